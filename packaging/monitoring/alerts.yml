@@ -44,12 +44,27 @@ groups:
           summary: "{{ $labels.job }} has several primaries, so operations can run twice."
           description: Stop the old primary, then follow "After a failure" in docs/guides/replication.md.
 
+      # With key-prefixes, the label `prefix` lets Alertmanager route this alert and the next two to a team.
       - alert: IdemAbandonedOperations
-        expr: max by (job) (idem_abandoned_records) > 0
+        expr: max by (job, prefix) (idem_prefix_abandoned_records or on (job, instance) idem_abandoned_records) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }} has {{ $value }} operations whose workers died or outlived their hold."
+          summary: "{{ $labels.job }} has {{ $value }} operations{{ with $labels.prefix }} with the prefix {{ . }}{{ end }} whose workers died or outlived their hold."
           description: Run `idemctl status ADDR --user operator`, and follow "Operations are stuck" in runbook.md.
+
+      - alert: IdemPrefixNearLimit
+        expr: max by (job, prefix) (idem_prefix_pending_operations / (idem_prefix_pending_limit > 0)) > 0.85
+        labels: { severity: warning }
+        annotations:
+          summary: "The prefix {{ $labels.prefix }} of {{ $labels.job }} uses more than 85% of its limit on pending operations."
+          description: Follow "A prefix has reached its limit" in teams.md.
+
+      - alert: IdemPrefixAtLimit
+        expr: sum by (job, prefix) (increase(idem_prefix_outcomes_total{outcome="limited"}[5m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} refuses new operations with the prefix {{ $labels.prefix }}, because too many are pending."
+          description: Follow "A prefix has reached its limit" in teams.md.
 
       - alert: IdemAbandonedOperationsExpireSoon
         expr: min by (job) (idem_abandoned_time_left_seconds) < 3600
@@ -174,7 +189,7 @@ groups:
           description: Check the free space and the speed of the disk.
 
       - alert: IdemOutOfMemory
-        expr: increase(idem_error_replies_total{code="OOM"}[5m]) > 0
+        expr: increase(idem_memory_refusals_total[5m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} rejects writes at maxmemory."

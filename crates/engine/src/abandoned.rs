@@ -3,6 +3,8 @@
 //! A record becomes abandoned when time passes, without a command or a log record. The [`Census`] therefore walks the
 //! keyspace again and again. A pass takes at most [`PASS_MS_MAX`], so its figures lag by at most twice that time.
 
+use std::collections::BTreeMap;
+
 use idem_protocol::UnixMs;
 use idem_protocol::idem::IdemState;
 
@@ -49,14 +51,19 @@ impl Resolved {
 }
 
 /// The records that were abandoned when a pass began.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct Tally {
     began_ms: u64,
     found: Abandoned,
+    /// The number of records, by the index of their key prefix.
+    by_prefix: BTreeMap<usize, u64>,
 }
 
 impl Tally {
-    fn add(&mut self, pending: PendingRef<'_>) {
+    fn add(&mut self, pending: PendingRef<'_>, prefix: Option<usize>) {
+        if let Some(prefix) = prefix {
+            *self.by_prefix.entry(prefix).or_default() += 1;
+        }
         let state = pending.record.state;
         self.found.count += 1;
         self.found.forgotten += u64::from(state.is_forgotten());
@@ -66,11 +73,14 @@ impl Tally {
         }
     }
 
-    fn remove(&mut self, resolved: Resolved) {
+    fn remove(&mut self, resolved: Resolved, prefix: Option<usize>) {
         if resolved.hold_until_ms <= self.began_ms {
             self.found.count = self.found.count.saturating_sub(1);
             self.found.forgotten = self.found.forgotten.saturating_sub(resolved.is_forgotten.into());
             self.found.nearest_deadline_ms.take_if(|_| self.found.count == 0);
+            if let Some(count) = prefix.and_then(|prefix| self.by_prefix.get_mut(&prefix)) {
+                *count = count.saturating_sub(1);
+            }
         }
     }
 }
@@ -96,6 +106,10 @@ impl Census {
         self.finished.found
     }
 
+    pub(crate) fn abandoned_of_prefix(&self, prefix: usize) -> u64 {
+        self.finished.by_prefix.get(&prefix).copied().unwrap_or(0)
+    }
+
     /// Does a bounded amount of work. Returns true if the pass is behind its pace.
     pub(crate) fn step(&mut self, keyspace: &Keyspace, now: UnixMs) -> bool {
         let now_ms = now.get();
@@ -119,14 +133,15 @@ impl Census {
                 if hold_until_ms.is_some_and(|until_ms| until_ms <= pass.tally.began_ms)
                     && !found.deadline.has_expired(now)
                 {
-                    pass.tally.add(found);
+                    pass.tally.add(found, keyspace.prefixes().index_of(found.key));
                 }
             }
             (pass.db, pass.position) = match (part.next, pass.db.checked_add(1)) {
                 (Some(position), _) => (pass.db, position),
                 (None, Some(db)) => (db, 0),
                 (None, None) => {
-                    (self.finished, self.running) = (pass.tally, None);
+                    self.finished = std::mem::take(&mut pass.tally);
+                    self.running = None;
                     return false;
                 }
             };
@@ -135,12 +150,13 @@ impl Census {
     }
 
     /// Subtracts a record that a client has completed or aborted. An operator then sees the effect without a new pass.
-    pub(crate) fn note_resolved(&mut self, db: u8, position: u64, resolved: Resolved) {
-        self.finished.remove(resolved);
+    pub(crate) fn note_resolved(&mut self, keyspace: &Keyspace, db: u8, key: &[u8], resolved: Resolved) {
+        let prefix = keyspace.prefixes().index_of(key);
+        self.finished.remove(resolved, prefix);
         if let Some(pass) = &mut self.running
-            && (db, position) < (pass.db, pass.position)
+            && (db, keyspace.position_of_key(key)) < (pass.db, pass.position)
         {
-            pass.tally.remove(resolved);
+            pass.tally.remove(resolved, prefix);
         }
     }
 }

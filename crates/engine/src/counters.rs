@@ -118,7 +118,7 @@ impl ErrorCounts {
     }
 }
 
-const IDEM_METRICS: usize = IdemMetric::RefusedComplete as usize + 1;
+pub(crate) const IDEM_METRICS: usize = IdemMetric::RefusedComplete as usize + 1;
 
 /// The IDEM counter that a decision increments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +133,8 @@ pub enum IdemMetric {
     Conflict,
     /// BEGIN replied `completed`.
     Replayed,
+    /// BEGIN got OOM at the limit of its key prefix.
+    Limited,
     /// BEGIN was in doubt, and wrote a forgotten record. Its reply counts too.
     InDoubt,
     /// COMPLETE stored a result; a repeated COMPLETE that finds it stored is not counted again.
@@ -164,6 +166,11 @@ impl Counters {
     /// Increments the counter for `metric`.
     pub(crate) fn count(&mut self, metric: IdemMetric) {
         self.idem[metric as usize] += 1;
+    }
+
+    /// The OOM replies that were caused by the memory, and not by the limit of a key prefix.
+    pub fn memory_refusals(&self) -> u64 {
+        self.errors.0[ErrorCode::Oom as usize] - self.idem(IdemMetric::Limited)
     }
 
     /// The counter for `metric`.

@@ -45,6 +45,7 @@ pub mod group;
 pub mod keyspace;
 pub mod log;
 pub mod node;
+pub mod prefixes;
 mod random;
 pub mod request;
 pub mod results;
@@ -65,7 +66,9 @@ pub use decide::limits;
 pub use eviction::{EvictionPolicy, MemoryLimit};
 pub use keyspace::Keyspace;
 pub use log::{Log, Reservation};
-pub use node::{Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, Retry};
+pub use node::{
+    Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, PrefixFigures, Retry,
+};
 pub use request::Request;
 #[cfg(feature = "sabotage")]
 pub use sabotage::Sabotage;

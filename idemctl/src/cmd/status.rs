@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use crate::deployment::{Deployment, POLL_INTERVAL, Target};
 use crate::exit::{Exit, Result};
-use crate::health::{Kind, NodeRow, Problem, Severity, ShardRow, Status};
+use crate::health::{Kind, NodeRow, PrefixRow, Problem, Severity, ShardRow, Status};
 use crate::output::{Output, counted, duration, size, table, word};
 
 const HELP: &str = "\
@@ -19,7 +19,7 @@ pub(crate) struct Args {
     /// Return when everything is healthy. Meanwhile, print each new problem on stderr.
     #[arg(long)]
     wait: bool,
-    /// Ignore abandoned operations, for example during a rolling upgrade.
+    /// Ignore abandoned operations and prefixes at their limit, for example during a rolling upgrade.
     #[arg(long)]
     nodes_only: bool,
     /// Ignore differences in users and options, while a rolling restart changes them.
@@ -46,7 +46,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         };
         let (mut status, _) = Status::gather(&survey, &deployment).await;
         status.ignore(|problem| match problem.kind {
-            Kind::Abandoned => args.nodes_only,
+            Kind::Abandoned | Kind::PrefixLimit => args.nodes_only,
             Kind::Options | Kind::Users => args.allow_differences,
             _ => false,
         });
@@ -98,6 +98,22 @@ impl Display for Status {
         for line in table(header, self.nodes.iter().map(cells)) {
             writeln!(f, "{line}")?;
         }
+        if !self.prefixes.is_empty() {
+            let header = [
+                "PREFIX",
+                "PENDING",
+                "ABANDONED",
+                "LIMIT",
+                "ACQUIRED",
+                "REPLAYED",
+                "CONFLICT",
+                "LIMITED",
+                "WRITTEN",
+            ];
+            writeln!(f)?;
+            table(header, self.prefixes.iter().map(prefix_cells))
+                .try_for_each(|line| writeln!(f, "{line}"))?;
+        }
         match &self.operations {
             Some(operations) => {
                 let records = counted(operations.records, "record");
@@ -133,6 +149,21 @@ fn shard_cells(shard: &ShardRow) -> [String; 5] {
         shard.keys.map_or("-".into(), |keys| keys.to_string()),
         shard.slot_count.to_string(),
         shard.slots.clone(),
+    ]
+}
+
+fn prefix_cells(row: &PrefixRow) -> [String; 9] {
+    [
+        row.prefix.clone(),
+        row.pending.to_string(),
+        row.abandoned.to_string(),
+        row.limit
+            .map_or("-".into(), |limit| format!("{} of {}", limit.used, limit.max)),
+        row.outcomes["acquired"].to_string(),
+        row.outcomes["replayed"].to_string(),
+        row.outcomes["conflict"].to_string(),
+        row.outcomes["limited"].to_string(),
+        size(row.written_bytes),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Turns a survey into the nodes' rows and a list of problems. `status` prints the result, and the console serves it.
 
 mod differences;
+mod prefixes;
 mod problem;
 mod problems;
 mod resources;
@@ -11,6 +12,7 @@ mod tests;
 use serde::Serialize;
 
 pub(crate) use self::differences::between_nodes;
+pub(crate) use self::prefixes::PrefixRow;
 pub(crate) use self::problem::{Kind, Problem, Severity};
 use crate::horizon::Horizon;
 use crate::output::word;
@@ -32,6 +34,9 @@ pub(crate) struct Status {
     pub(crate) shards: Vec<ShardRow>,
     /// `None` without a primary.
     pub(crate) operations: Option<Operations>,
+    /// The entries of `key-prefixes`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) prefixes: Vec<PrefixRow>,
     /// The latest horizon of all shards, if it is recent. It is information, and never a problem.
     pub(crate) horizon: Option<Horizon>,
     /// The most severe first.
@@ -134,6 +139,7 @@ impl Status {
                 nearest_deadline_ms: Some(info.number("idem_abandoned_nearest_deadline_ms"))
                     .filter(|ms| *ms > 0),
             }),
+            prefixes: primary.map(|(_, info)| prefixes::rows(info)).unwrap_or_default(),
             horizon: primary
                 .and_then(|(_, info)| Horizon::of(info))
                 .filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX),

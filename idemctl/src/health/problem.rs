@@ -47,6 +47,7 @@ pub(crate) enum Kind {
     Noreplicas,
     Options,
     Paused,
+    PrefixLimit,
     Recovering,
     Removed,
     Replaced,

@@ -38,6 +38,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
     let mut problems = match &survey.primaries()[..] {
         [(_, primary)] => {
             let mut problems = of_operations(primary, arguments);
+            problems.extend(super::prefixes::of_limits(primary, arguments));
             problems.extend(
                 primary
                     .replicas()

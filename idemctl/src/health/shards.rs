@@ -151,6 +151,7 @@ impl Status {
         other.locate_problems();
         self.nodes.extend(other.nodes);
         self.add_problems(other.problems);
+        super::prefixes::add_shard(&mut self.prefixes, other.prefixes);
         let horizons = self.horizon.take().into_iter().chain(other.horizon);
         self.horizon = horizons.min_by_key(|horizon| horizon.age_ms);
         if let (Some(sum), Some(more)) = (&mut self.operations, other.operations) {

@@ -47,6 +47,16 @@ impl Info {
         self.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
     }
 
+    /// The parts of a field such as `keys=1,expires=0`.
+    pub(crate) fn parts(&self, name: &str) -> Option<Info> {
+        let parts = self.get(name)?.split(',').filter_map(|part| part.split_once('='));
+        Some(Info(
+            parts
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+        ))
+    }
+
     /// The rest of each field name that begins with `prefix`.
     pub(crate) fn names_after(&self, prefix: &str) -> impl Iterator<Item = &str> {
         self.0.keys().filter_map(move |name| name.strip_prefix(prefix))

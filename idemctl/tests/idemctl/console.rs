@@ -112,7 +112,11 @@ fn only_a_get_with_the_token_from_the_own_origin_is_answered() {
 #[ignore = "needs Chromium and testsuite/clients/install"]
 fn the_page_follows_a_cluster_in_chromium() {
     idem_harness::require::program("chromium");
-    let cluster = Cluster::three(&options().option("cluster-name", "payments"));
+    let cluster = Cluster::three(
+        &options()
+            .option("cluster-name", "payments")
+            .option("key-prefixes", "payments:=1000"),
+    );
     let primary = &cluster[cluster.freeze_roles()];
     let (console, url) = start(primary);
     let mut script = Library::Ioredis.interpreter();

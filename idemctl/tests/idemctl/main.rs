@@ -15,6 +15,7 @@ mod pending;
 mod resolve;
 mod steps;
 mod support;
+mod teams;
 mod tls;
 mod truth;
 mod usage;

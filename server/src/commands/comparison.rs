@@ -14,7 +14,7 @@ use crate::stats::Page;
 pub(super) const SECTION: &str = "Comparison";
 
 /// If one of these differs between nodes, a failover or a move changes what clients get.
-const DATA_OPTIONS: [&str; 12] = [
+const DATA_OPTIONS: [&str; 13] = [
     "appendfsync",
     "client-output-buffer-limit",
     "client-query-buffer-limit",
@@ -22,6 +22,7 @@ const DATA_OPTIONS: [&str; 12] = [
     "databases",
     "idem-evictable",
     "idem-max-ttl-ms",
+    "key-prefixes",
     "maxclients",
     "maxmemory",
     "maxmemory-policy",

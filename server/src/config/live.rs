@@ -128,6 +128,11 @@ impl Configuration {
         for (row, value) in &rows {
             set(&mut options, row, value).map_err(|reason| failed(row.name, &reason))?;
         }
+        if !options.key_prefixes.has_same_names(&self.options.key_prefixes) {
+            let reason = "only the limits can change at run time; list the same prefixes as CONFIG GET does, or restart the server \
+                          with the new list";
+            return Err(failed("key-prefixes", reason));
+        }
         let for_role = if self.is_cluster_node {
             check_cluster_node(&options)
         } else {

@@ -14,6 +14,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use idem_engine::prefixes::KeyPrefixes;
 use idem_engine::{Durability, EvictionPolicy};
 use idem_protocol::idem::TTL_MS_CEILING;
 use idem_transport::{Address, ClientAuth, NodeAddress, TlsFiles};
@@ -232,6 +233,11 @@ options! {
     /// Longest ttl_ms that BEGIN and EXTEND accept (at most 7776000000, which is 90 days)
     "idem-max-ttl-ms" "MS", default "604800000", MUTABLE
         => idem_max_ttl_ms: u64 as Number(1, TTL_MS_CEILING);
+
+    /// Key prefixes that get their own metrics, each with an optional limit on pending operations per shard, such as
+    /// payments:=10000,search:. A * stands for all other keys. CONFIG SET can change only the limits
+    "key-prefixes" "PREFIX[=LIMIT],...", default "", MUTABLE
+        => key_prefixes: KeyPrefixes as Text(str::parse::<KeyPrefixes>);
 
     /// Size of new log segments, including the header (1mb to 4gb)
     "wal-segment-bytes" "SIZE", default "64mb", MUTABLE

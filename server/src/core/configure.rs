@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `maxmemory`, `-policy`, `-samples`, `idem-evictable` | with the next write |
 //! | `appendfsync` | for all unsent replies, and from the next commit group |
-//! | `proto-max-bulk-len`, `client-query-buffer-limit`, `idem-max-ttl-ms` | with each client's next command |
+//! | `proto-max-bulk-len`, `client-query-buffer-limit`, `idem-max-ttl-ms`, `key-prefixes` | with each client's next command |
 //! | `client-output-buffer-limit` | immediately |
 //! | `client-buffers-total` | immediately; clients over the limit are dropped |
 //! | `maxclients` | for new connections |
@@ -108,6 +108,7 @@ pub(crate) fn configure_node(node: &mut Node, options: &Options) {
     node.set_bulk_bytes_max(options.proto_max_bulk_len);
     node.limit_transactions(options.client_query_buffer_limit);
     node.set_ttl_ms_max(options.idem_max_ttl_ms);
+    node.set_prefixes(options.key_prefixes.clone());
 }
 
 /// The options that connections cache.

@@ -85,9 +85,9 @@ impl Endpoints for Status {
     async fn metrics(&self) -> Exposition {
         let sample = sampler::request(self.source.clone()).await;
         let (process, mut exposition) = (self.process(sample.readiness.is_ok()), Exposition::default());
-        for (metric, label, value) in process.series().iter().chain(sample.page.series()) {
-            let label = metric.label.map(|name| (name, label.as_str()));
-            exposition.add((metric.name, metric.help, metric.kind), label, *value);
+        for (metric, labels, value) in process.series().iter().chain(sample.page.series()) {
+            let labels = labels.iter().map(|(name, value)| (*name, value.as_str()));
+            exposition.add((metric.name, metric.help, metric.kind), labels, *value);
         }
         self.histograms.expose(&mut exposition);
         exposition

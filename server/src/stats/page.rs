@@ -52,13 +52,14 @@ impl Number for Duration {
     }
 }
 
-/// The description of a metric. A metric has at most one label.
+/// The description of a metric.
 #[derive(Clone, Copy)]
 pub(crate) struct Metric {
     pub(crate) name: &'static str,
     pub(crate) help: &'static str,
     pub(crate) kind: Kind,
-    pub(crate) label: Option<&'static str>,
+    /// The label that [`Figure::series`] sets.
+    label: Option<&'static str>,
 }
 
 impl Metric {
@@ -84,8 +85,8 @@ impl Metric {
     }
 }
 
-/// A metric, the value of its label, and its number.
-pub(crate) type Series = (Metric, String, f64);
+/// A metric, the names and values of its labels, and its number.
+pub(crate) type Series = (Metric, Vec<(&'static str, String)>, f64);
 
 /// The figures for one reader, in the order of their declaration.
 #[derive(Default)]
@@ -174,10 +175,20 @@ impl<V: Number> Figure<'_, V> {
 
     /// Adds the value to a metric with a label. If a label repeats, `/metrics` shows its highest value.
     pub(crate) fn series(self, metric: Metric, label: impl Display) {
+        self.labeled(metric, metric.label.map(|name| (name, label)));
+    }
+
+    /// Adds the value to a metric with any number of labels.
+    pub(crate) fn labeled<L: Display>(
+        self,
+        metric: Metric,
+        labels: impl IntoIterator<Item = (&'static str, L)>,
+    ) {
         if !self.page.is_info {
+            let labels = labels.into_iter().map(|(name, value)| (name, value.to_string()));
             self.page
                 .series
-                .push((metric, label.to_string(), self.value.to_f64()));
+                .push((metric, labels.collect(), self.value.to_f64()));
         }
     }
 }

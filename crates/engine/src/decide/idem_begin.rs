@@ -12,6 +12,7 @@ use super::call::{Call, Decided};
 use super::idem_args::{duration_ms, tokens};
 use crate::counters::IdemMetric;
 use crate::decision::Decision;
+use crate::prefixes::{KeyPrefix, is_step};
 use crate::view::View;
 
 /// The index of the first option, and the number of arguments with all options.
@@ -41,6 +42,14 @@ struct Arguments<'c> {
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let args = Arguments::parse(call, view)?;
     let live = view.idem(call.db, args.key)?.map(|(record, _)| record);
+    // A duplicate and a takeover find a record, and a step belongs to an operation that has begun. The limit spares them,
+    // because it would otherwise keep the pending operations from finishing.
+    if live.is_none()
+        && let Some(prefix) = view.prefix_at_limit(args.key)
+        && !is_step(args.key)
+    {
+        return Ok(Decision::error(limit_error(prefix)).counted(IdemMetric::Limited));
+    }
     Ok(match transition::begin(live, args.fingerprint) {
         Begin::Acquire => match args.kept() {
             Some(begin) => put_kept(
@@ -63,6 +72,16 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
             Decision::reply(Reply::bulks(&[b"completed", result])).counted(IdemMetric::Replayed)
         }
     })
+}
+
+#[cold]
+fn limit_error(prefix: &KeyPrefix) -> String {
+    format!(
+        "OOM the key prefix '{}' has reached its limit of {} pending operations; retry later, resolve them, or raise the limit \
+         in key-prefixes",
+        prefix.name,
+        prefix.pending_max.unwrap_or_default()
+    )
 }
 
 /// Writes a kept or a forgotten record.

@@ -25,6 +25,7 @@ use super::database::Database;
 use super::entry::{Content, EntryRef};
 use super::hash_value::HashValue;
 use super::lazy_free::FREED_PER_RECORD;
+use crate::prefixes::KeyPrefixes;
 
 impl Keyspace {
     /// Applies one record. `time` is the record's time; during a replay it can be older than the state.
@@ -130,7 +131,7 @@ impl Keyspace {
     fn put(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, content: Content<'_>) {
         let hash = self.hasher.hash(key);
         let on_expired = |entry: EntryRef<'_>| self.expiry_watch.note(db, entry);
-        let old = database_mut(&mut self.databases, db, self.is_shard).put(
+        let old = database_mut(&mut self.databases, db, self.is_shard, &self.prefixes).put(
             hash,
             key,
             deadline.get(),
@@ -172,7 +173,7 @@ impl Keyspace {
     fn put_fields(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, fields: &Pairs<'_>) {
         let hash = self.hasher.hash(key);
         let hasher = self.hasher.clone();
-        let database = database_mut(&mut self.databases, db, self.is_shard);
+        let database = database_mut(&mut self.databases, db, self.is_shard, &self.prefixes);
         let is_live_hash = |entry: EntryRef<'_>| is_live(&entry, time) && entry.is_hash();
         if database.find(hash, key).is_some_and(is_live_hash) {
             database.change_hash(hash, key, |value| set_all(value, fields, &hasher));
@@ -219,12 +220,17 @@ impl Keyspace {
     }
 }
 
-fn database_mut(databases: &mut Vec<Option<Box<Database>>>, db: u8, is_shard: bool) -> &mut Database {
+fn database_mut<'d>(
+    databases: &'d mut Vec<Option<Box<Database>>>,
+    db: u8,
+    is_shard: bool,
+    prefixes: &KeyPrefixes,
+) -> &'d mut Database {
     let index = usize::from(db);
     if databases.len() <= index {
         databases.resize_with(index + 1, || None);
     }
-    databases[index].get_or_insert_with(|| Box::new(Database::new(is_shard && db == 0)))
+    databases[index].get_or_insert_with(|| Box::new(Database::new(is_shard && db == 0, prefixes)))
 }
 
 /// Whether a string is a completed IDEM record.

@@ -68,6 +68,7 @@ use self::database::{Database, ExpiryContext};
 use self::expired::ExpiryWatch;
 use self::hasher::KeyHasher;
 use self::lazy_free::LazyFree;
+use crate::prefixes::KeyPrefixes;
 use crate::results::Catalog;
 
 /// The memory of a tombstone in a half-full B-tree.
@@ -94,6 +95,7 @@ pub struct Keyspace {
     hasher: KeyHasher,
     lazy_free: LazyFree,
     expiry_watch: ExpiryWatch,
+    prefixes: KeyPrefixes,
     is_shard: bool,
     ownership: Option<Arc<Ownership>>,
     horizon: Option<Horizon>,
@@ -119,6 +121,7 @@ impl Keyspace {
             hasher,
             lazy_free: LazyFree::default(),
             expiry_watch: ExpiryWatch::default(),
+            prefixes: KeyPrefixes::default(),
             is_shard: false,
             ownership: None,
             horizon: None,

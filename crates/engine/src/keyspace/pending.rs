@@ -1,4 +1,4 @@
-//! Finds pending IDEM records.
+//! Finds and counts pending IDEM records.
 //!
 //! Pending records have no index, because it would cost every BEGIN and COMPLETE time. A search reads one flag per entry.
 
@@ -9,6 +9,7 @@ use super::Keyspace;
 use super::entry::ValueRef;
 use super::expired::ExpiredPending;
 use super::table::Hashed;
+use crate::prefixes::{KeyPrefixes, Pending};
 
 /// An empty partition counts as this many entries, so that a step over many of them stays short.
 const EXAMINED_MIN: usize = 16;
@@ -63,6 +64,29 @@ impl Keyspace {
             examined: ordered.examined.max(EXAMINED_MIN),
             next: ordered.next,
         }
+    }
+
+    pub(crate) fn prefixes(&self) -> &KeyPrefixes {
+        &self.prefixes
+    }
+
+    pub(crate) fn set_prefixes(&mut self, prefixes: KeyPrefixes) {
+        assert!(
+            self.databases.is_empty() || prefixes.has_same_names(&self.prefixes),
+            "the counts begin with the first key"
+        );
+        self.prefixes = prefixes;
+    }
+
+    /// The pending records of the prefix with this index, in all databases.
+    pub(crate) fn pending_of_prefix(&self, prefix: usize) -> Pending {
+        let mut sum = Pending::default();
+        for database in self.databases.iter().flatten() {
+            let pending = database.pending_of_prefix(prefix);
+            sum.operations += pending.operations;
+            sum.steps += pending.steps;
+        }
+        sum
     }
 
     /// The position of `key` in hash order.

@@ -238,6 +238,7 @@ impl Node {
     ) {
         self.command_stats.count(call.route, error);
         self.counters.count_command(error);
+        self.count_by_prefix(call, &effects);
         if let Some(metric) = effects.metric {
             self.counters.count(metric);
             // A copy's hold lasts longer by its time in transit. The target would revive a hold that this reply has ended.

@@ -20,6 +20,7 @@ mod execute;
 mod host;
 mod log_bound;
 mod pending;
+mod prefixes;
 mod reserve;
 mod results;
 mod role;
@@ -37,7 +38,7 @@ use idem_protocol::{Epoch, Lsn, UnixMs};
 pub use crate::barrier::Durability;
 pub use execute::Retry;
 pub use host::{Host, NoHost};
-
+pub use prefixes::PrefixFigures;
 pub use role::NotReplicated;
 pub use shard::NotImported;
 
@@ -48,6 +49,7 @@ use crate::counters::Counters;
 use crate::eviction::MemoryLimit;
 use crate::keyspace::Keyspace;
 use crate::log::Log;
+use crate::prefixes::Activities;
 use crate::random::Random;
 use crate::results::Loads;
 #[cfg(feature = "sabotage")]
@@ -92,6 +94,7 @@ pub struct Node {
     barrier: Barrier,
     counters: Counters,
     command_stats: CommandStats,
+    prefix_activities: Activities,
     epoch: Epoch,
     is_replica: bool,
     has_replicas: bool,
@@ -138,6 +141,7 @@ impl Node {
             barrier: Barrier::new(config.policy, Lsn::ZERO, UnixMs::ZERO),
             counters: Counters::default(),
             command_stats: CommandStats::default(),
+            prefix_activities: Activities::default(),
             epoch: Epoch::default(),
             is_replica: false,
             has_replicas: false,
@@ -279,6 +283,7 @@ impl Node {
     pub fn reset_counters(&mut self) {
         self.counters = Counters::default();
         self.command_stats = CommandStats::default();
+        self.prefix_activities = Activities::new(self.keyspace.prefixes());
     }
 
     /// Changes `appendfsync`; see [`Barrier::set_policy`].

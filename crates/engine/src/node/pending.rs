@@ -23,8 +23,7 @@ impl Node {
     #[cold]
     pub(super) fn note_resolved(&mut self, call: Call<'_>, resolved: Resolved, host: &mut dyn Host) {
         let key = call.arg(1);
-        self.census
-            .note_resolved(call.db, self.keyspace.position_of_key(key), resolved);
+        self.census.note_resolved(&self.keyspace, call.db, key, resolved);
         host.note_resolved(call.route, KeyExcerpt::new(call.db, key));
     }
 }

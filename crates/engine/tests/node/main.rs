@@ -19,6 +19,7 @@ mod members;
 mod memory;
 mod model;
 mod pending;
+mod prefixes;
 mod recovery;
 mod results;
 mod sabotage;

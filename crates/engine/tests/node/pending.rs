@@ -41,7 +41,7 @@ fn scan_step(world: &mut World, cursor: &str, options: &str) -> (String, Vec<Str
 }
 
 /// The sorted keys of a whole scan. `between` runs after each step.
-fn scan(world: &mut World, options: &str, mut between: impl FnMut(&mut World)) -> Vec<String> {
+pub(crate) fn scan(world: &mut World, options: &str, mut between: impl FnMut(&mut World)) -> Vec<String> {
     let (mut cursor, mut keys) = ("0".to_owned(), Vec::new());
     loop {
         let (next, found) = scan_step(world, &cursor, options);
@@ -56,7 +56,7 @@ fn scan(world: &mut World, options: &str, mut between: impl FnMut(&mut World)) -
 }
 
 /// Ticks as the server does. Returns the number of ticks.
-fn run_for(world: &mut World, ms: u64) -> u64 {
+pub(crate) fn run_for(world: &mut World, ms: u64) -> u64 {
     let mut ticks = 0;
     for _ in 0..ms / 100 {
         world.now += 100;

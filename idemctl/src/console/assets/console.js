@@ -77,7 +77,7 @@ function drawSummary(tone, headline, detail) {
   if (byId("icon").href !== href) byId("icon").href = href;
 }
 
-function drawStatus({ health, cluster, primary, nodes, shards = [], operations, horizon, problems }) {
+function drawStatus({ health, cluster, primary, nodes, shards = [], prefixes = [], operations, horizon, problems }) {
   const urgent = problems.filter((problem) => problem.severity !== "notice");
   const tone = { healthy: "fine", degraded: "warning", critical: "critical" }[health];
   const headline = !primary ? "No primary" : urgent.length ? `${counted(urgent.length, "problem")} to fix` : "All is well";
@@ -99,6 +99,19 @@ function drawStatus({ health, cluster, primary, nodes, shards = [], operations, 
   draw(byId("nodes"), nodes, () => nodes.map((node) => nodeCard(node, urgent)));
   byId("shards-section").hidden = shards.length === 0;
   draw(byId("shards"), shards, () => shards.map(shardCard));
+  byId("prefixes-section").hidden = prefixes.length === 0;
+  draw(byId("prefixes"), prefixes, () => prefixes.map(prefixRow));
+}
+
+function prefixRow({ prefix, pending, abandoned, limit, outcomes, written_bytes }) {
+  const tone = limit && limit.used >= limit.max ? "critical" : null;
+  return element("tr", {},
+    element("td", { class: "mono" }, prefix),
+    element("td", { class: "number", "data-tone": tone }, whole(pending)),
+    element("td", { class: "number" }, whole(abandoned)),
+    element("td", { class: "wide number", "data-tone": tone }, limit ? `${whole(limit.used)} of ${whole(limit.max)}` : "–"),
+    ...["acquired", "replayed", "conflict", "limited"].map((outcome) => element("td", { class: "wide number" }, whole(outcomes[outcome]))),
+    element("td", { class: "wide number" }, size(written_bytes)));
 }
 
 function shardCard({ id, primary, slot_count, keys }) {

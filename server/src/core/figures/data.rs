@@ -190,6 +190,11 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
         );
         page.value(age).series(metric.by("cause"), horizon.cause.word());
     }
+    page.value(counters.memory_refusals()).counter(
+        "idem_memory_refusals_total",
+        "OOM replies, without those at the limit of a key prefix.",
+    );
+    super::prefixes::write(page, node);
 }
 
 pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {

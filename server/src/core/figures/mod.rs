@@ -7,6 +7,7 @@
 //! * The client libraries own `idem_outcomes_total`, `idem_settled_total`, `idem_unsettled_*` and `idem_http_*`.
 
 mod data;
+mod prefixes;
 mod process;
 mod replication;
 mod shards;

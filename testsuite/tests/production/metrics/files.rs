@@ -8,6 +8,7 @@ use std::process::Command;
 use idem_testsuite::certificates::Authority;
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::docs::check_table;
+use idem_testsuite::nodes::Node;
 use idem_testsuite::require;
 use idem_testsuite::shards::Shards;
 use idem_testsuite::testdir::TestDir;
@@ -36,11 +37,11 @@ fn unknown_name(query: &str, series: &BTreeSet<String>) -> Option<String> {
         .filter(|one| words(one).next().is_some_and(|name| names.contains(&name)))
         .collect();
     let is_built_in = |name: &str| words(BUILT_IN).any(|word| word == name);
-    // No series has more than one label.
+    // The parts between quotes are label values.
     let exists = |name: &str| {
         selected
             .iter()
-            .any(|one| words(one).take(2).any(|word| word == name))
+            .any(|one| one.split('"').step_by(2).flat_map(words).any(|word| word == name))
     };
     if let Some(name) = names.iter().find(|name| !is_built_in(name) && !exists(name)) {
         return Some((*name).to_owned());
@@ -109,7 +110,7 @@ fn the_files_name_only_what_a_cluster_exports() {
     let primary = &cluster[cluster.freeze_roles()];
     primary.ask("IDEM k BEGIN f o 600000 HOLD 1");
     primary.wait_for("idem_abandoned_records", "1");
-    let shards = Shards::created(&[1], &options());
+    let shards = Shards::created(&[1], &options().option("key-prefixes", "payments:=10"));
     let nodes = cluster.nodes.iter().chain(shards[0].nodes());
     let pages = Vec::from_iter(nodes.map(|node| Probe::of(node).text()));
     let series: BTreeSet<String> = pages.iter().flat_map(|page| parse(page).into_keys()).collect();
@@ -138,27 +139,36 @@ fn the_files_name_only_what_a_cluster_exports() {
     check_syntax(dir.path(), &pages, &dashboard);
 }
 
-/// A metric's row in the manual, with the values of its label if they are fixed.
+/// A metric's row in the manual, with the values of its labels if they are fixed.
 fn describe(name: &str, help: &str, series: &BTreeSet<String>) -> [String; 2] {
-    let prefix = format!("{name}{{");
-    let labels: Vec<_> = series
+    let opening = format!("{name}{{");
+    let pairs = series
         .iter()
-        .filter_map(|one| one.strip_prefix(&prefix)?.split_once('='))
-        .collect();
-    match labels.first() {
-        None => [format!("`{name}`"), help.to_owned()],
-        Some((label @ ("address" | "version"), _)) => [format!("`{name}{{{label}}}`"), help.to_owned()],
-        Some((label, _)) => {
-            let values: Vec<_> = labels
-                .iter()
-                .map(|(_, value)| value.trim_end_matches('}').replace('"', "`"))
-                .collect();
-            [
-                format!("`{name}{{{label}}}`"),
-                format!("{}: {}.", help.trim_end_matches('.'), values.join(", ")),
-            ]
+        .filter_map(|one| one.strip_prefix(&opening)?.strip_suffix('}'))
+        .flat_map(|labels| labels.split(','))
+        .filter_map(|pair| pair.split_once('='));
+    let mut labels = BTreeSet::new();
+    let mut values = BTreeSet::new();
+    for (label, value) in pairs {
+        labels.insert(label);
+        if !matches!(label, "address" | "version" | "prefix") {
+            values.insert(value);
         }
     }
+    let labels = Vec::from_iter(labels).join(",");
+    let values = Vec::from_iter(values).join(", ").replace('"', "`");
+    [
+        if labels.is_empty() {
+            format!("`{name}`")
+        } else {
+            format!("`{name}{{{labels}}}`")
+        },
+        if values.is_empty() {
+            help.to_owned()
+        } else {
+            format!("{}: {values}.", help.trim_end_matches('.'))
+        },
+    ]
 }
 
 fn check_syntax(dir: &Path, pages: &[String], dashboard: &Value) {
@@ -222,4 +232,39 @@ fn the_alerts_about_stuck_operations_fire() {
     let file = json!({ "rule_files": ["alerts.yml"], "evaluation_interval": "15s", "tests": tests });
     fs::write(&path, file.to_string()).unwrap();
     promtool(dir.path(), &["test", "rules", path.to_str().unwrap()], "");
+}
+
+#[test]
+#[ignore = "needs promtool"]
+fn a_prefix_at_its_limit_alerts_only_its_own_team() {
+    require::program("promtool");
+    let node = Node::primary(options().option("key-prefixes", "mail:=1,payments:=1"));
+    let before = parse(&Probe::of(&node).text());
+    node.ask("IDEM mail:1 BEGIN f o 600000 HOLD 1 KEEP; IDEM mail:2 BEGIN f o 600000");
+    node.wait_for("idem_abandoned_records", "1");
+    let after = parse(&Probe::of(&node).text());
+
+    let series = after.iter().map(|(name, value)| {
+        let values = format!("{} {value}", before.get(name).unwrap_or(&0.0));
+        json!({ "series": name, "values": values })
+    });
+    let expected = [
+        "IdemAbandonedOperations",
+        "IdemPrefixNearLimit",
+        "IdemPrefixAtLimit",
+    ]
+    .map(|alert| json!({ "labels": format!("{{alertname=\"{alert}\",prefix=\"mail:\"}}"), "value": 1 }));
+    let expr = r#"count by (alertname, prefix) (ALERTS{alertname=~"Idem(Abandoned|Prefix|OutOfMemory).*"})"#;
+    let check = json!({ "expr": expr, "eval_time": "1m", "exp_samples": expected });
+    let test =
+        json!({ "interval": "1m", "input_series": Vec::from_iter(series), "promql_expr_test": [check] });
+    let dir = node.dir.path();
+    let path = dir.join("tests.yml");
+    fs::write(dir.join("alerts.yml"), ALERTS).unwrap();
+    fs::write(
+        &path,
+        json!({ "rule_files": ["alerts.yml"], "tests": [test] }).to_string(),
+    )
+    .unwrap();
+    promtool(dir, &["test", "rules", path.to_str().unwrap()], "");
 }

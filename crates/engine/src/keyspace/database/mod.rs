@@ -12,6 +12,7 @@ use super::slot::{Slot, upper};
 use super::slot_counts::SlotCounts;
 use super::table::{Ordered, Table};
 use super::wheel::{Location, Wheel};
+use crate::prefixes::{KeyPrefixes, Pending, PendingByPrefix};
 
 #[derive(Debug, Default)]
 pub(super) struct Database {
@@ -28,27 +29,38 @@ struct IdemCounts {
     all: u64,
     pending: u64,
     released: u64,
+    pending_by_prefix: PendingByPrefix,
 }
 
 impl IdemCounts {
     #[inline]
     fn add(&mut self, entry: EntryRef<'_>) {
         self.all += u64::from(entry.is_idem());
-        self.pending += u64::from(entry.is_pending());
+        if entry.is_pending() {
+            self.pending += 1;
+            self.pending_by_prefix.add(entry.key());
+        }
         self.released += u64::from(entry.is_released());
     }
 
     #[inline]
     fn remove(&mut self, entry: EntryRef<'_>) {
         self.all -= u64::from(entry.is_idem());
-        self.pending -= u64::from(entry.is_pending());
+        if entry.is_pending() {
+            self.pending -= 1;
+            self.pending_by_prefix.remove(entry.key());
+        }
         self.released -= u64::from(entry.is_released());
     }
 }
 
 impl Database {
-    pub(super) fn new(counts_slots: bool) -> Database {
+    pub(super) fn new(counts_slots: bool, prefixes: &KeyPrefixes) -> Database {
         Database {
+            idem_counts: IdemCounts {
+                pending_by_prefix: PendingByPrefix::new(prefixes),
+                ..IdemCounts::default()
+            },
             slot_counts: counts_slots.then(SlotCounts::new),
             ..Database::default()
         }
@@ -68,6 +80,10 @@ impl Database {
 
     pub(super) fn idem_pending_records(&self) -> u64 {
         self.idem_counts.pending
+    }
+
+    pub(super) fn pending_of_prefix(&self, prefix: usize) -> Pending {
+        self.idem_counts.pending_by_prefix.get(prefix)
     }
 
     pub(super) fn idem_released_records(&self) -> u64 {

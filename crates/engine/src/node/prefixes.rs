@@ -1,0 +1,56 @@
+//! The configuration and the figures of the [key prefixes](crate::prefixes).
+
+use super::Node;
+use crate::decide::call::Call;
+use crate::decision::Effects;
+use crate::prefixes::{Activities, Activity, KeyPrefix, KeyPrefixes, Pending};
+
+/// The figures of one prefix, over all databases.
+#[derive(Clone, Copy, Debug)]
+pub struct PrefixFigures<'n> {
+    /// Its name and limit.
+    pub prefix: &'n KeyPrefix,
+    /// Its pending records.
+    pub pending: Pending,
+    /// Its part of [`Node::abandoned`].
+    pub abandoned: u64,
+    /// Its replies and writes.
+    pub activity: Activity,
+}
+
+impl Node {
+    /// Sets `key-prefixes`.
+    ///
+    /// # Panics
+    /// If the names change while the node has keys.
+    pub fn set_prefixes(&mut self, prefixes: KeyPrefixes) {
+        if !prefixes.has_same_names(self.keyspace.prefixes()) {
+            self.prefix_activities = Activities::new(&prefixes);
+        }
+        self.keyspace.set_prefixes(prefixes);
+    }
+
+    /// The figures of each prefix, sorted by name.
+    pub fn prefix_figures(&self) -> impl Iterator<Item = PrefixFigures<'_>> {
+        let prefixes = self.keyspace.prefixes().list().iter().enumerate();
+        prefixes.map(|(index, prefix)| PrefixFigures {
+            prefix,
+            pending: self.keyspace.pending_of_prefix(index),
+            abandoned: self.census.abandoned_of_prefix(index),
+            activity: self.prefix_activities.get(index),
+        })
+    }
+
+    #[inline]
+    pub(super) fn count_by_prefix(&mut self, call: Call<'_>, effects: &Effects<'_>) {
+        let prefixes = self.keyspace.prefixes();
+        let record = effects.record.as_ref().map(|(_, record)| record);
+        if let Some(metric) = effects.metric {
+            if let Some(prefix) = prefixes.index_of(call.arg(1)) {
+                self.prefix_activities.count_idem(prefix, metric, record);
+            }
+        } else if let Some(record) = record {
+            self.prefix_activities.count_write(prefixes, record);
+        }
+    }
+}

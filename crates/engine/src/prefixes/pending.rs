@@ -1,0 +1,59 @@
+//! Counts the pending records of each prefix as they enter and leave a database.
+
+use super::list::KeyPrefixes;
+
+/// The pending records of one prefix. An expired record counts until a tick removes it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pending {
+    /// The records that count against the limit.
+    pub operations: u64,
+    /// The records with `#` in their key.
+    pub steps: u64,
+}
+
+/// The libraries store a step of the operation `key` under `key#name`.
+pub(crate) fn is_step(key: &[u8]) -> bool {
+    memchr::memchr(b'#', key).is_some()
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct PendingByPrefix {
+    /// Only the names are current. The keyspace has the limits.
+    prefixes: KeyPrefixes,
+    counts: Vec<Pending>,
+}
+
+impl PendingByPrefix {
+    pub(crate) fn new(prefixes: &KeyPrefixes) -> PendingByPrefix {
+        PendingByPrefix {
+            prefixes: prefixes.clone(),
+            counts: vec![Pending::default(); prefixes.list().len()],
+        }
+    }
+
+    pub(crate) fn get(&self, prefix: usize) -> Pending {
+        self.counts[prefix]
+    }
+
+    pub(crate) fn add(&mut self, key: &[u8]) {
+        if let Some(count) = self.count_of(key) {
+            *count += 1;
+        }
+    }
+
+    pub(crate) fn remove(&mut self, key: &[u8]) {
+        if let Some(count) = self.count_of(key) {
+            *count -= 1;
+        }
+    }
+
+    #[inline]
+    fn count_of(&mut self, key: &[u8]) -> Option<&mut u64> {
+        let pending = &mut self.counts[self.prefixes.index_of(key)?];
+        Some(if is_step(key) {
+            &mut pending.steps
+        } else {
+            &mut pending.operations
+        })
+    }
+}

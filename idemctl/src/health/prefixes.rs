@@ -1,0 +1,108 @@
+//! The figures and the problems of the prefixes in `key-prefixes`. The threshold is that of `packaging/monitoring/alerts.yml`.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::problem::{Kind, Problem, Severity, problem};
+use crate::output::{counted, shell_word};
+use crate::survey::Info;
+
+const USED_PERCENT_MAX: u64 = 85;
+/// The server's name for the keys without a listed prefix.
+const OTHER_KEYS: &str = "*";
+const OUTCOMES: [&str; 8] = [
+    "acquired",
+    "replayed",
+    "pending",
+    "conflict",
+    "abandoned",
+    "limited",
+    "completed",
+    "aborted",
+];
+
+#[derive(Debug, Serialize)]
+pub(crate) struct PrefixRow {
+    pub(crate) prefix: String,
+    /// Operations and steps.
+    pub(crate) pending: u64,
+    pub(crate) abandoned: u64,
+    /// The limit holds per shard, so this is the shard with the least room.
+    pub(crate) limit: Option<Limit>,
+    /// Totals since the primary's start.
+    pub(crate) outcomes: BTreeMap<&'static str, u64>,
+    pub(crate) written_bytes: u64,
+}
+
+/// Pending operations, without their steps.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Limit {
+    pub(crate) used: u64,
+    pub(crate) max: u64,
+}
+
+pub(super) fn rows(primary: &Info) -> Vec<PrefixRow> {
+    (0..)
+        .map_while(|index| primary.parts(&format!("idem_prefix{index}")))
+        .map(|parts| PrefixRow {
+            prefix: parts.get("name").unwrap_or_default().to_owned(),
+            pending: parts.number("pending_records"),
+            abandoned: parts.number("abandoned_records"),
+            limit: (parts.number("pending_limit") > 0).then(|| Limit {
+                used: parts.number("pending_operations"),
+                max: parts.number("pending_limit"),
+            }),
+            outcomes: OUTCOMES.map(|outcome| (outcome, parts.number(outcome))).into(),
+            written_bytes: parts.number("written_bytes"),
+        })
+        .collect()
+}
+
+/// Adds the rows of another shard to `sums`.
+pub(super) fn add_shard(sums: &mut Vec<PrefixRow>, shard: Vec<PrefixRow>) {
+    for row in shard {
+        let Some(sum) = sums.iter_mut().find(|sum| sum.prefix == row.prefix) else {
+            sums.push(row);
+            continue;
+        };
+        sum.pending += row.pending;
+        sum.abandoned += row.abandoned;
+        sum.written_bytes += row.written_bytes;
+        let limits = sum.limit.into_iter().chain(row.limit);
+        sum.limit = limits.min_by_key(|limit| limit.max.saturating_sub(limit.used));
+        for (outcome, count) in row.outcomes {
+            *sum.outcomes.entry(outcome).or_default() += count;
+        }
+    }
+}
+
+/// One problem for each prefix that is at its limit, or near it.
+pub(super) fn of_limits(primary: &Info, arguments: &str) -> Vec<Problem> {
+    rows(primary)
+        .iter()
+        .filter_map(|row| of_limit(row, arguments))
+        .collect()
+}
+
+fn of_limit(row: &PrefixRow, arguments: &str) -> Option<Problem> {
+    let Limit { used, max } = row.limit?;
+    let severity = if used >= max {
+        Severity::Critical
+    } else if used.saturating_mul(100) > max.saturating_mul(USED_PERCENT_MAX) {
+        Severity::Notice
+    } else {
+        return None;
+    };
+    let cause = format!(
+        "The prefix '{}' has {}. At its limit of {max}, its new operations get OOM.",
+        row.prefix,
+        counted(used, "pending operation")
+    );
+    let next = "Ask its team to resolve them, or raise the limit in key-prefixes with CONFIG SET.";
+    let mut command = format!("idemctl pending {arguments}");
+    if row.prefix != OTHER_KEYS {
+        command += &format!(" --prefix={}", shell_word(&row.prefix));
+    }
+    Some(problem(severity, Kind::PrefixLimit, cause, next).with_command(command))
+}

@@ -1,0 +1,125 @@
+//! The guide "Several teams on one cluster", with its configuration, its user and its commands.
+
+use idem_harness::cluster::Cluster;
+use idem_harness::nodes::{Node, options};
+use idem_harness::shards::{Shards, key_in};
+use idem_harness::wait::wait_until;
+use serde_json::{Value, json};
+
+use crate::support::{abandon, check, idemctl, json_lines, run, shell};
+
+fn block(language: &str) -> &'static str {
+    let mut blocks = include_str!("../../../docs/guides/teams.md").split("```");
+    blocks
+        .find_map(|block| block.strip_prefix(language))
+        .unwrap()
+        .trim()
+}
+
+fn prefixes() -> &'static str {
+    block("toml").split('"').nth(1).unwrap()
+}
+
+fn begin(node: &Node, key: &str) -> String {
+    node.ask(&format!("IDEM {key} BEGIN f o 600000 HOLD 600000 KEEP"))
+}
+
+fn status_of_mail(node: &Node) -> Value {
+    let row = json_lines(&idemctl(node, "status ADDR --json"))[0]["prefixes"][1].clone();
+    assert_eq!(row["prefix"], "mail:");
+    row
+}
+
+#[test]
+fn a_team_at_its_limit_stops_only_itself_also_after_a_restart() {
+    let mut node = Node::primary(options().option("key-prefixes", prefixes()));
+    abandon(&node, (0..500).map(|number| format!("mail:{number}")));
+    node.ask("SAVE");
+    abandon(&node, (500..1000).map(|number| format!("mail:{number}")));
+    node.kill_and_start();
+    assert!(begin(&node, "mail:new").contains(block("text")));
+    assert!(begin(&node, "payments:1").contains("acquired"));
+    check(
+        &idemctl(&node, "status ADDR"),
+        2,
+        "The prefix 'mail:' has 1000 pending",
+    );
+    check(&idemctl(&node, "status ADDR --nodes-only"), 0, "1000 of 1000");
+    assert_eq!(status_of_mail(&node)["outcomes"]["limited"], 1);
+
+    assert!(
+        node.ask("CONFIG SET key-prefixes mail:")
+            .contains("only the limits")
+    );
+    assert_eq!(node.ask(block("redis")), "OK");
+    assert!(begin(&node, "mail:new").contains("acquired"));
+}
+
+#[test]
+fn a_replica_takes_records_above_its_limit_and_counts_them_after_a_failover() {
+    let cluster = Cluster::three(&options().option("key-prefixes", "mail:=1"));
+    let old = &cluster[cluster.freeze_roles()];
+    old.ask("CONFIG SET key-prefixes mail:=2");
+    abandon(old, ["mail:1", "mail:2"]);
+    check(&idemctl(old, "status ADDR --nodes-only"), 2, "key-prefixes");
+    let new = &cluster[cluster.move_primary()];
+    assert!(begin(new, "mail:3").contains("OOM"));
+    assert_eq!(status_of_mail(new)["limit"], json!({ "used": 2, "max": 1 }));
+}
+
+#[test]
+fn the_limit_holds_per_shard_and_the_count_follows_a_move() {
+    let shards = Shards::created(&[1, 1], &options().option("key-prefixes", "mail:=1"));
+    let [source, target] = [0, 1].map(|index| shards[index].primary());
+    assert!(begin(source, &key_in("mail:", "0")).contains("acquired"));
+    assert!(begin(target, &key_in("mail:", "16383")).contains("acquired"));
+    let next = key_in("mail:", "1");
+    assert!(begin(source, &next).contains("OOM"));
+    shards.move_slots(0, 1, "0");
+    wait_until("the source has room", || {
+        begin(source, &next).contains("acquired")
+    });
+    let row = status_of_mail(source);
+    assert_eq!(row["pending"], 3);
+    assert_eq!(row["limit"], json!({ "used": 2, "max": 1 }));
+}
+
+#[test]
+fn a_team_lists_and_resolves_only_its_own_operations() {
+    let shards = Shards::created(&[3, 1], &options().option("key-prefixes", prefixes()));
+    for node in shards[0].nodes().iter().chain(shards[1].nodes()) {
+        assert_eq!(node.ask(&block("acl").replacen("user", "ACL SETUSER", 1)), "OK");
+    }
+    let mut router = shards.router();
+    for key in ["mail:17", "mail:18", "payments:secret"] {
+        let begin = format!("IDEM {key} BEGIN f o 600000 HOLD 1 KEEP");
+        wait_until("the hold ends", || router.ask(&begin).contains("abandoned"));
+    }
+    let node = shards[1].primary();
+    let as_team = |line: &str| {
+        let line = line.replace("ADDR", &node.address.to_string());
+        run(shell(node.dir.path())
+            .env("REDISCLI_AUTH", "CHANGE-mail-oncall")
+            .arg(line))
+    };
+    for line in block("sh").lines() {
+        let output = as_team(line);
+        check(&output, 0, "mail:17");
+        assert!(!output.stdout.contains("secret"), "{output:?}");
+    }
+    let resolve = |arguments: &str| as_team(&format!("idemctl resolve ADDR --user mail-oncall {arguments}"));
+    check(&resolve("payments:secret --abort"), 1, "NOPERM");
+    check(&resolve("--prefix '' --abort --yes"), 0, "");
+    for (key, reply) in [
+        ("mail:17", "sent"),
+        ("mail:18", "acquired"),
+        ("payments:secret", "abandoned"),
+    ] {
+        assert!(
+            router
+                .ask(&format!("IDEM {key} BEGIN f p 600000 HOLD 600000 RETRYABLE"))
+                .contains(reply),
+            "{key}"
+        );
+    }
+}
