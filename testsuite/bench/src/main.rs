@@ -39,6 +39,7 @@ mod machine;
 mod million;
 mod only;
 mod options;
+mod pair;
 mod parts;
 mod pin;
 mod postgres;

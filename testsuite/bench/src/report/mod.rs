@@ -8,6 +8,7 @@ mod gateway;
 mod kept;
 mod libraries;
 mod numbers;
+mod pair;
 mod parts;
 pub(crate) mod phases;
 mod replicated;
