@@ -43,6 +43,7 @@ mod pair;
 mod parts;
 mod pin;
 mod postgres;
+mod prefixes;
 mod rates;
 mod replication;
 mod report;
@@ -104,7 +105,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, kept, shared, arrivals, restart, outages, slow; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, kept, prefixes, shared, arrivals, restart, outages, slow; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -173,6 +174,7 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         "replicated",
         "abandoned",
         "kept",
+        "prefixes",
         "shared",
         "arrivals",
         "restart",

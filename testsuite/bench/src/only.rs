@@ -9,7 +9,7 @@ use super::load::Shape;
 use super::wire::Phase;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 29] = [
+const WORDS: [(&str, Kind); 30] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
@@ -26,6 +26,7 @@ const WORDS: [(&str, Kind); 29] = [
     ("slow", Kind::Part),
     ("abandoned", Kind::Part),
     ("kept", Kind::Part),
+    ("prefixes", Kind::Part),
     ("shared", Kind::Part),
     ("arrivals", Kind::Part),
     ("restart", Kind::Part),
@@ -74,7 +75,7 @@ impl Filter {
         self.has(Kind::Part, word)
     }
 
-    /// Whether the filter has this word. Only then do `capacity`, `replicated`, `abandoned`, `kept`, `shared`, `arrivals`, `restart`, `outages`, `slow`, `clients` and `libraries` run. They need gigabytes of disk,
+    /// Whether the filter has this word. Only then do `capacity`, `replicated`, `abandoned`, `kept`, `prefixes`, `shared`, `arrivals`, `restart`, `outages`, `slow`, `clients` and `libraries` run. They need gigabytes of disk,
     /// mounts, and other languages.
     pub(crate) fn names(&self, word: &str) -> bool {
         self.0.contains(&word)

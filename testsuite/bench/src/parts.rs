@@ -5,7 +5,7 @@ use idem_harness::require::is_installed;
 use crate::server::{System, Testbed};
 use crate::{
     Failure, Options, Results, abandoned, capacity, cluster, gateway, kept, latency, libraries, million, pin,
-    rates, replication, restart, shards, shared,
+    prefixes, rates, replication, restart, shards, shared,
 };
 
 /// Runs the benchmark. Calls `after_round` with the results so far, so that an interrupted run still has a report.
@@ -81,6 +81,9 @@ pub(crate) fn run(
         }
         if options.only.names("capacity") {
             results.capacities.push(capacity::round(testbed, options, round)?);
+        }
+        if options.only.names("prefixes") {
+            results.prefixes.push(prefixes::round(testbed, options, round)?);
         }
         if options.only.names("kept") {
             results.kept.push(kept::round(testbed, options, round)?);

@@ -13,6 +13,7 @@ use super::kept::KeptRound;
 use super::latency::Latency;
 use super::libraries::LibraryRates;
 use super::million::{Insert, Snapshot};
+use super::pair::Comparison;
 use super::rates::Run;
 use super::replication::Replication;
 use super::restart::Restart;
@@ -56,6 +57,8 @@ pub(crate) struct Results {
     pub restarts: Vec<Restart>,
     /// Part `kept`.
     pub kept: Vec<KeptRound>,
+    /// Part `prefixes`.
+    pub prefixes: Vec<Vec<Comparison>>,
     /// Part `shared`.
     pub shared: Vec<SharedRound>,
     /// Part `shards`: moves.

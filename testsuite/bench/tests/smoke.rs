@@ -93,8 +93,9 @@ fn the_part_abandoned_runs() {
 }
 
 #[test]
-fn the_part_kept_runs() {
-    let (report, _) = quick_run("kept");
+fn the_parts_kept_and_prefixes_run() {
+    let (report, _) = quick_run("kept,prefixes");
+    assert!(report.contains("64 prefixes ÷ none"), "{report}");
     assert!(report.contains("### Kept records"), "{report}");
 }
 

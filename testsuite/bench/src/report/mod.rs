@@ -11,6 +11,7 @@ mod numbers;
 mod pair;
 mod parts;
 pub(crate) mod phases;
+mod prefixes;
 mod replicated;
 mod replication;
 mod restart;
@@ -61,6 +62,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         restart::render(&results.restarts),
         abandoned::render(&results.searches),
         kept::render(&results.kept),
+        prefixes::render(&results.prefixes),
         shared::render(&results.shared),
         shards::render(&results.moves, &results.instructions),
     ]

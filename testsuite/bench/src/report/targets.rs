@@ -82,6 +82,10 @@ pub(crate) fn all(results: &Results) -> Vec<Target> {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::kept::targets(&results.kept));
     }
+    if !results.prefixes.is_empty() {
+        targets.retain(|target| target.ok.is_some());
+        targets.extend(super::prefixes::targets(&results.prefixes));
+    }
     if !results.arrivals.is_empty() {
         targets.retain(|target| target.ok.is_some());
         targets.push(super::arrivals::target(&results.arrivals));
