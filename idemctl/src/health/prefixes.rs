@@ -28,7 +28,7 @@ pub(crate) struct PrefixRow {
     /// Operations and steps.
     pub(crate) pending: u64,
     pub(crate) abandoned: u64,
-    /// The limit holds per shard, so this is the shard with the least room.
+    /// The limit holds per shard, so this is the shard with the most pending operations.
     pub(crate) limit: Option<Limit>,
     /// Totals since the primary's start.
     pub(crate) outcomes: BTreeMap<&'static str, u64>,
@@ -70,7 +70,7 @@ pub(super) fn add_shard(sums: &mut Vec<PrefixRow>, shard: Vec<PrefixRow>) {
         sum.abandoned += row.abandoned;
         sum.written_bytes += row.written_bytes;
         let limits = sum.limit.into_iter().chain(row.limit);
-        sum.limit = limits.min_by_key(|limit| limit.max.saturating_sub(limit.used));
+        sum.limit = limits.max_by_key(|limit| limit.used);
         for (outcome, count) in row.outcomes {
             *sum.outcomes.entry(outcome).or_default() += count;
         }
