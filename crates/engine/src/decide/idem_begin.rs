@@ -42,9 +42,10 @@ struct Arguments<'c> {
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let args = Arguments::parse(call, view)?;
     let live = view.idem(call.db, args.key)?.map(|(record, _)| record);
-    // A duplicate and a takeover find a record, and a step belongs to an operation that has begun. The limit spares them,
-    // because it would otherwise keep the pending operations from finishing.
-    if live.is_none()
+    // Only a new operation meets the limit of its prefix. A duplicate and a takeover find a record, and a step belongs to an
+    // operation that has begun. A transaction with DEL and BEGIN replaces a record, which a refusal would leave deleted.
+    let is_new_record = live.is_none() && !view.follows_deletion;
+    if is_new_record
         && let Some(prefix) = view.prefix_at_limit(args.key)
         && !is_step(args.key)
     {
@@ -74,10 +75,11 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     })
 }
 
+/// The name has no quotes, because clients cut an error at its first quote to keep keys out of their logs.
 #[cold]
 fn limit_error(prefix: &KeyPrefix) -> String {
     format!(
-        "OOM the key prefix '{}' has reached its limit of {} pending operations; retry later, resolve them, or raise the limit \
+        "OOM the key prefix {} has reached its limit of {} pending operations; retry later, resolve them, or raise the limit \
          in key-prefixes",
         prefix.name,
         prefix.pending_max.unwrap_or_default()

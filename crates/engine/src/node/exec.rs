@@ -174,6 +174,7 @@ impl Node {
         self.watches.remove(&mut session.watched);
         let first_db = session.db;
         let mut records = SubRecordsBuf::default();
+        let mut has_deleted = false;
         let mut dependency = Dependency::default();
         let mut budget = ReplyBudget::new(out, transaction.queue().len(), self.config.bulk_bytes_max);
         out.extend_from_slice(format!("*{}\r\n", transaction.queue().len()).as_bytes());
@@ -195,6 +196,7 @@ impl Node {
             let call = Call::new(request, session.db, &scratch);
             let mut view = self.view(session, now);
             view.set_follows_write(!records.is_empty());
+            view.follows_deletion = has_deleted;
             let decided = decide(call, &mut view, &|key| host.may_read(key));
             let lookups = view.lookups();
             dependency.merge(view.dependency());
@@ -206,6 +208,7 @@ impl Node {
             if let Some((db, record)) = &effects.record {
                 let position = self.appended().plus(records.records().len() as u64);
                 records.push(*db, record);
+                has_deleted |= matches!(request.route.spec.id, CommandId::Del | CommandId::Unlink);
                 self.keyspace.apply(position, now, *db, record);
             }
             self.counters.count_lookups(lookups);

@@ -61,6 +61,8 @@ pub(crate) struct View<'k> {
     now: UnixMs,
     /// An earlier command of the same transaction has written, so the log will reach `now`.
     follows_write: bool,
+    /// An earlier command of the same transaction has deleted a key.
+    pub(crate) follows_deletion: bool,
     dependency: Dependency,
     /// `None` while lookups are not counted.
     lookups: Option<Lookups>,
@@ -78,6 +80,7 @@ impl<'k> View<'k> {
             state,
             now,
             follows_write: false,
+            follows_deletion: false,
             dependency: Dependency::default(),
             lookups: None,
             wanted: Vec::new(),

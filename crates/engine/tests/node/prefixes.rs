@@ -112,6 +112,24 @@ fn the_limit_covers_transactions_and_all_databases() {
 }
 
 #[test]
+fn a_transaction_replaces_a_result_at_the_limit() {
+    let world = &mut world("a:=1");
+    for line in [
+        "IDEM a:1 BEGIN f o 9000",
+        "IDEM a:1 COMPLETE f o old",
+        "IDEM a:2 BEGIN f o 9000",
+        "MULTI",
+        "DEL a:1",
+        "IDEM a:1 BEGIN f o 9000",
+        "IDEM a:1 COMPLETE f o new",
+        "EXEC",
+    ] {
+        world.line(line);
+    }
+    expect(world, "IDEM a:1 BEGIN f p 9000", "new");
+}
+
+#[test]
 fn written_bytes_and_abandoned_records_belong_to_their_prefix() {
     let world = &mut world("a:,b:");
     for (prefix, line) in [
