@@ -163,6 +163,15 @@ def test_the_table_keeps_its_decline_and_its_fingerprint(age_seconds):
         pay("bridge", changed)
 
 
+def test_a_mismatch_does_not_free_the_key_for_a_new_worker():
+    order = new_order(age_seconds=DAY)
+    changed = order | {"card": "another"}
+    pay("old", order)
+    assert failure("bridge", changed) == "Mismatch"
+    pay("new", changed)
+    assert len(charges()) == 1
+
+
 @both_sides_of_the_horizon
 def test_a_rollback_from_the_bridge_needs_no_idemd(server, age_seconds):
     order = new_order(age_seconds=age_seconds)

@@ -90,3 +90,10 @@ def test_a_dead_letter_of_a_long_outage_can_be_published_again(server, queues):
         queues.publish("charges", body)
         until(lambda: server.state(KEY) == "completed")
     assert len(charges()) == 1
+
+
+def test_a_dead_letter_survives_being_looked_at(queues):
+    queues.publish("charges.dead", "order")
+    for _ in range(25):
+        delivery = until(lambda: queues.channel.basic_get("charges.dead")[0])
+        queues.channel.basic_reject(delivery.delivery_tag, requeue=True)
