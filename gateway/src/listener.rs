@@ -23,6 +23,7 @@ use crate::config::Options;
 use crate::gateway::Gateway;
 use crate::half_close::Input;
 use crate::headers::Peer;
+use crate::platform::set_user_timeout;
 use crate::reply::{Reply, boxed};
 use crate::tls::{self, Certificates};
 use crate::upstream::{BUFFER_BYTES, HEADERS_MAX};
@@ -157,7 +158,7 @@ impl Listener {
         let _ = socket.set_tcp_nodelay(true);
         let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(Duration::from_secs(30)));
         // The kernel then also drops a client that has stopped reading.
-        let _ = socket.set_tcp_user_timeout(Some(self.client_timeout));
+        let _ = set_user_timeout(&socket, self.client_timeout);
         let Some(acceptor) = self.certificates.server() else {
             return self.converse(stream, connection, stopping).await;
         };

@@ -28,6 +28,7 @@ mod headers;
 mod listener;
 mod logging;
 mod passthrough;
+mod platform;
 mod recorder;
 mod redirects;
 mod reload;

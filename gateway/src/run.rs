@@ -6,7 +6,6 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::process::{Resource, getrlimit, setrlimit};
 use sd_notify::NotifyState;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Builder;
@@ -17,6 +16,7 @@ use tokio::time::timeout;
 use crate::config::Options;
 use crate::gateway::Gateway;
 use crate::listener::Listener;
+use crate::platform::raise_open_file_limit;
 use crate::status::{self, Status};
 use crate::store::{self, ReloadableStore};
 use crate::tls::Certificates;
@@ -34,9 +34,7 @@ pub(crate) enum Failure {
 pub(crate) fn run(options: &Arc<Options>) -> Result<(), Failure> {
     logging::install();
     // Each client can need two file descriptors, and the usual soft limit is 1024.
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, files) {
+    if let Err(error) = raise_open_file_limit() {
         tracing::warn!("cannot raise the limit of open files: {error}");
     }
     let threads = options.threads.or(std::thread::available_parallelism().ok());

@@ -32,6 +32,7 @@ pub mod first_copy;
 pub mod install;
 mod link;
 pub mod log_stream;
+mod platform;
 pub mod receiver;
 pub mod repair;
 mod result_files;

@@ -1,8 +1,8 @@
-//! The socket of a link. One thread polls it together with an eventfd, through which the link's owner wakes the thread.
+//! The socket of a link. One thread polls it together with an [`Event`], through which the link's owner wakes the thread.
 //! The owner can also take the socket, and poll it itself.
 
 use std::io::{self, Write};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -11,10 +11,11 @@ use idem_link::{LinkError, Refusal};
 use idem_protocol::repl::{self, Message};
 use idem_protocol::{Address, Lsn};
 use idem_transport::{Dialer, Stream};
-use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 use crate::log_stream::Socket;
+use crate::platform::Event;
 
 /// The minimum free space for one read.
 const READ_BYTES: usize = 256 << 10;
@@ -28,9 +29,9 @@ struct Shared {
     position: AtomicU64,
     read_index: AtomicU64,
     stopped: AtomicBool,
-    /// The eventfd is signalled. This saves a system call per commit while the thread is busy.
+    /// The event is signalled. This saves a system call per commit while the thread is busy.
     woken: AtomicBool,
-    event: OwnedFd,
+    event: Event,
 }
 
 impl LinkHandle {
@@ -41,7 +42,7 @@ impl LinkHandle {
             read_index: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             woken: AtomicBool::new(false),
-            event: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
+            event: Event::new()?,
         })))
     }
 
@@ -80,14 +81,13 @@ impl LinkHandle {
 
     fn wake(&self) {
         if !self.0.woken.swap(true, SeqCst) {
-            // The write fails only if the counter overflows, and the thread is awake in that case.
-            let _ = rustix::io::write(&self.0.event, &1_u64.to_ne_bytes());
+            self.0.event.signal();
         }
     }
 
     /// The thread must read the position after this call, or it could miss an update.
     fn reset(&self) {
-        let _ = rustix::io::read(&self.0.event, &mut [0_u8; 8]);
+        self.0.event.clear();
         self.0.woken.store(false, SeqCst);
     }
 }

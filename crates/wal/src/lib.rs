@@ -52,6 +52,7 @@ pub mod error;
 mod history;
 pub mod housekeeping;
 pub mod lock;
+mod platform;
 pub mod reader;
 pub mod recovery;
 pub mod results;

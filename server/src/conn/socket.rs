@@ -18,6 +18,7 @@ use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::clients::{OutputBuffer, Socket};
+use crate::os::platform;
 
 /// How long a closing connection discards input. Unread input would cause a TCP reset, and the client might lose the
 /// last reply.
@@ -64,7 +65,7 @@ fn send_with(
 pub(super) fn has_untransmitted(stream: &AsyncStream) -> bool {
     // With this option, a socket is writable only without such bytes. The direct query, an ioctl, needs `unsafe`.
     stream.tcp().is_some()
-        && SockRef::from(stream).set_tcp_notsent_lowat(1).is_ok()
+        && platform::block_writes_until_transmitted(&SockRef::from(stream)).is_ok()
         && !has_event(stream, PollFlags::OUT)
 }
 
@@ -78,7 +79,7 @@ pub(super) fn end_replies(stream: &AsyncStream) {
 
 /// Whether the client has closed its sending side or reset the connection, even behind unread input.
 pub(super) fn has_hung_up(stream: &AsyncStream) -> bool {
-    has_event(stream, PollFlags::RDHUP)
+    has_event(stream, platform::PEER_HUNG_UP)
 }
 
 /// Asks the kernel without waiting. A broken connection has every event.

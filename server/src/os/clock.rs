@@ -1,6 +1,6 @@
 //! The server clock: monotonic Unix milliseconds. All deadlines refer to this clock.
 //!
-//! The clock starts at the later of the wall clock and the log's time. It then advances with `CLOCK_BOOTTIME`, which
+//! The clock starts at the later of the wall clock and the log's time. It then advances with [`boot_time`], which
 //! includes suspend and ignores wall clock steps. A step therefore never expires a key early. [`Clock::observe_wall`]
 //! detects steps so that the server can warn.
 //!
@@ -12,6 +12,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use idem_protocol::time::UnixMs;
 
+use super::platform::BOOT_CLOCK;
+
 /// The smallest wall clock step that causes a warning, in milliseconds. NTP slewing stays far below it.
 const STEP_MS_MIN: i64 = 1_000;
 
@@ -20,7 +22,7 @@ pub const AHEAD_MS_MAX: u64 = 60_000;
 
 /// The monotonic time since boot.
 pub fn boot_time() -> Duration {
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    let now = rustix::time::clock_gettime(BOOT_CLOCK);
     let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
     let nanos = u32::try_from(now.tv_nsec).unwrap_or(0);
     Duration::new(seconds, nanos)

@@ -6,6 +6,7 @@ pub(crate) mod entropy;
 pub mod exit;
 pub(crate) mod liveness;
 pub mod logging;
+pub(crate) mod platform;
 pub(crate) mod procfs;
 pub mod reload;
 pub(crate) mod signals;

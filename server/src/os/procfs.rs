@@ -1,4 +1,6 @@
-//! Process statistics from `/proc`. An unreadable value is reported as 0.
+//! Process statistics from `/proc`. An unreadable value is reported as 0, so macOS reports only zeros.
+
+use super::platform::read_proc;
 
 /// Clock ticks per second in `/proc/self/stat`. The kernel ABI fixes this value.
 const USER_HZ: f64 = 100.0;
@@ -13,7 +15,7 @@ pub(crate) struct Memory {
 
 /// Memory of this process.
 pub(crate) fn memory() -> Memory {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = read_proc("self/status");
     Memory {
         resident: kilobytes(&status, "VmRSS:"),
         peak: kilobytes(&status, "VmHWM:"),
@@ -22,10 +24,7 @@ pub(crate) fn memory() -> Memory {
 
 /// Memory of the machine, in bytes.
 pub(crate) fn total_memory() -> u64 {
-    kilobytes(
-        &std::fs::read_to_string("/proc/meminfo").unwrap_or_default(),
-        "MemTotal:",
-    )
+    kilobytes(&read_proc("meminfo"), "MemTotal:")
 }
 
 /// Parses a line such as `VmRSS: 1234 kB` and returns bytes.
@@ -39,7 +38,7 @@ fn kilobytes(text: &str, name: &str) -> u64 {
 
 /// CPU seconds of this process: user, system.
 pub(crate) fn cpu_seconds() -> (f64, f64) {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    let stat = read_proc("self/stat");
     // The second field is the program name in parentheses. It may contain spaces.
     let fields: Vec<&str> = stat
         .rsplit(')')

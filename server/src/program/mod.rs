@@ -7,7 +7,7 @@ use tokio::runtime::LocalOptions;
 use crate::config::{self, Flags, LogFormat};
 use crate::lifecycle::{Settings, run};
 use crate::os::exit::{Exit, exit_on_panic};
-use crate::os::{logging, reload};
+use crate::os::{logging, platform, reload};
 
 /// Runs the program `idemd` with the arguments of this process. The flags override `settings`.
 pub fn main(mut settings: Settings) -> Exit {
@@ -44,7 +44,7 @@ pub fn main(mut settings: Settings) -> Exit {
         tracing::warn!("{warning}");
     }
     (settings.config_file, settings.levels) = (flags.config().cloned(), levels);
-    use_small_pages();
+    platform::use_small_pages();
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = match builder.enable_all().build_local(LocalOptions::default()) {
         Ok(runtime) => runtime,
@@ -62,14 +62,6 @@ pub fn main(mut settings: Settings) -> Exit {
     // Background disk work is crash-safe, so the exit does not wait for it.
     runtime.shutdown_background();
     exit
-}
-
-/// Disables transparent huge pages, as Redis does. Faulting in a 2 MiB page stalled all clients for 5 ms on a virtual
-/// machine.
-fn use_small_pages() {
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!("cannot disable transparent huge pages: {error}");
-    }
 }
 
 /// Prints the reason for an exit on stderr, regardless of the log level.

@@ -2,8 +2,9 @@
 
 use std::sync::LazyLock;
 
-use rustix::process::{getpriority_process, setpriority_process};
 use tokio::runtime::{Builder, Runtime};
+
+use crate::os::platform;
 
 /// The number of concurrent reads. Each needs a thread and a file descriptor.
 const READERS_MAX: usize = 16;
@@ -26,8 +27,7 @@ static POOL: LazyLock<Runtime> = LazyLock::new(|| {
 
 /// With few cores, many busy readers would otherwise delay the command thread and the wal thread, and thus every client.
 fn yield_to_other_threads() {
-    let thread = Some(rustix::thread::gettid());
-    let _ = getpriority_process(thread).and_then(|nice| setpriority_process(thread, nice + NICER));
+    platform::lower_thread_priority(NICER);
 }
 
 /// Runs a blocking `job` on a reader's thread. Callers get their turns in order.

@@ -9,9 +9,10 @@
 
 use std::time::Duration;
 
-use rustix::time::{ClockId, Timespec, clock_getres, clock_gettime};
+use rustix::time::{Timespec, clock_getres, clock_gettime};
 
 use crate::os::clock::boot_time;
+use crate::os::platform::COARSE_CLOCK;
 
 /// The smallest limit, in ticks, for which the coarse clock is accurate enough.
 const TICKS_MIN: u32 = 2;
@@ -67,11 +68,11 @@ impl Stopwatch {
 
 /// The resolution of the coarse clock.
 pub(crate) fn tick_length() -> Duration {
-    duration(clock_getres(ClockId::MonotonicCoarse))
+    duration(clock_getres(COARSE_CLOCK))
 }
 
 fn last_tick() -> Duration {
-    duration(clock_gettime(ClockId::MonotonicCoarse))
+    duration(clock_gettime(COARSE_CLOCK))
 }
 
 fn duration(time: Timespec) -> Duration {

@@ -20,6 +20,7 @@ use idem_protocol::wal::snapshot_name;
 use rustix::io::Errno;
 
 use crate::error::{FatalError, WriteError};
+use crate::platform::DAMAGE_ERRORS;
 use crate::reader::{SnapshotProblem, snapshot};
 use crate::storage::durable::{list_lsns, read_exact_or_end, sync_directory};
 use crate::storage::{Dir, Storage, StorageFile};
@@ -146,7 +147,7 @@ pub fn file_bytes<S: Storage>(storage: &S, id: FileId) -> io::Result<u64> {
 /// Whether a failed `open` means that the file is missing or destroyed. Other errors, such as a wrong permission, can pass.
 pub fn is_lost(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound
-        || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::UCLEAN))
+        || Errno::from_io_error(error).is_some_and(|errno| DAMAGE_ERRORS.contains(&errno))
 }
 
 /// Whether each file exists with its listed length.

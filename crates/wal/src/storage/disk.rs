@@ -1,21 +1,21 @@
 //! The real file system. Files are opened relative to directory descriptors, never by full path.
 //!
-//! `sync_data` is fdatasync, which also flushes a changed length. Optional features such as `fallocate` and direct I/O
+//! `sync_data` is fdatasync on Linux, which also flushes a changed length. Optional features such as `fallocate` and direct I/O
 //! are not used. Locking is in [`crate::lock`].
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use rustix::fs::{AtFlags, Mode, OFlags, Stat, StatxFlags, makedev, mkdirat, renameat, statat, statx};
+use rustix::fs::{Mode, OFlags, RawMode, Stat, mkdirat, renameat};
 use rustix::io::Errno;
 
 use self::handles::Handles;
 use self::regular::open_regular;
 use super::{Dir, Storage, StorageFile};
+use crate::platform::{self, FileId};
 
 pub(crate) use self::regular::open_directory;
 
@@ -58,9 +58,9 @@ pub struct DiskStorage {
 }
 
 /// Permissions of new files before the umask: the log holds clients' values.
-const FILE_MODE: u32 = 0o640;
+const FILE_MODE: RawMode = 0o640;
 /// Permissions of new directories before the umask.
-const DIR_MODE: u32 = 0o750;
+const DIR_MODE: u16 = 0o750;
 
 impl DiskStorage {
     /// Opens an existing data directory.
@@ -105,8 +105,7 @@ impl DiskStorage {
 
     /// The present path of the directory, which may have been moved since it was opened.
     pub fn current_path(&self) -> PathBuf {
-        fs::read_link(format!("/proc/self/fd/{}", self.handles.root.as_raw_fd()))
-            .unwrap_or_else(|_| self.handles.path.clone())
+        platform::path_of(&self.handles.root).unwrap_or_else(|_| self.handles.path.clone())
     }
 
     /// Turns `sync_dir` into a no-op. Sabotage builds use this to prove that the crash tests detect a missing sync.
@@ -135,47 +134,6 @@ impl DiskStorage {
             sync_failed: self.sync_failed.clone(),
             #[cfg(feature = "sabotage")]
             no_sync: false,
-        }
-    }
-}
-
-/// Identifies a file on this machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct FileId {
-    device: u64,
-    inode: u64,
-}
-
-impl FileId {
-    /// Returns the id and the length of the file at `path`.
-    ///
-    /// Timestamps are not requested. Since Linux 6.13, reading them makes the next write update them. On ext4 without a
-    /// journal, each sync then writes the inode and takes a third longer.
-    fn of_path(directory: impl AsFd, path: &str) -> rustix::io::Result<(FileId, u64)> {
-        let wanted = StatxFlags::INO | StatxFlags::SIZE;
-        match statx(&directory, path, AtFlags::empty(), wanted) {
-            Ok(found) => {
-                let id = FileId {
-                    device: makedev(found.stx_dev_major, found.stx_dev_minor),
-                    inode: found.stx_ino,
-                };
-                Ok((id, found.stx_size))
-            }
-            // Old kernels and some sandboxes lack statx.
-            Err(Errno::NOSYS | Errno::PERM) => {
-                let stat = statat(directory, path, AtFlags::empty())?;
-                Ok((FileId::from(stat), u64::try_from(stat.st_size).unwrap_or(0)))
-            }
-            Err(errno) => Err(errno),
-        }
-    }
-}
-
-impl From<Stat> for FileId {
-    fn from(stat: Stat) -> FileId {
-        FileId {
-            device: stat.st_dev,
-            inode: stat.st_ino,
         }
     }
 }
@@ -210,7 +168,7 @@ impl Storage for DiskStorage {
     }
 
     fn open_uncached(&self, dir: Dir, name: &str) -> io::Result<DiskFile> {
-        match self.open_with(dir, name, OFlags::RDONLY | OFlags::DIRECT) {
+        match self.open_with(dir, name, OFlags::RDONLY | platform::UNCACHED) {
             Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => self.open(dir, name),
             opened => opened,
         }
@@ -248,7 +206,7 @@ impl Storage for DiskStorage {
         let (source, target) = (root.join(dir.join(name)), root.join(Dir::Diverged.join(path)));
         fs::DirBuilder::new()
             .recursive(true)
-            .mode(DIR_MODE)
+            .mode(DIR_MODE.into())
             .create(target.with_file_name(""))?;
         match fs::rename(&source, &target) {
             // `wal` and `snap` may be separate mounts.
@@ -289,7 +247,11 @@ impl Storage for DiskStorage {
             return Ok(());
         }
         self.sync_failed.check()?;
-        match mkdirat(&self.handles.root, dir.path(), Mode::from_raw_mode(DIR_MODE)) {
+        match mkdirat(
+            &self.handles.root,
+            dir.path(),
+            Mode::from_raw_mode(RawMode::from(DIR_MODE)),
+        ) {
             // Check now that the entry is a directory, instead of failing in a later write.
             Err(Errno::EXIST) => self.handles.with(dir, |_| Ok(())),
             other => Ok(other?),
@@ -298,7 +260,7 @@ impl Storage for DiskStorage {
 
     fn is_still_linked(&self, dir: Dir, name: &str, file: &DiskFile, bytes: u64) -> io::Result<bool> {
         // Resolve from the data directory, to detect a replaced `wal` as well as a replaced file.
-        match FileId::of_path(&self.handles.root, &dir.join(name)) {
+        match platform::id_and_length(&self.handles.root, &dir.join(name)) {
             Ok((named, length)) if named == file.id => return Ok(length >= bytes),
             Ok(_) | Err(Errno::NOENT | Errno::NOTDIR) => {}
             Err(errno) => return Err(errno.into()),
@@ -370,7 +332,7 @@ impl StorageFile for DiskFile {
     }
 
     fn evict(&self, bytes: u64) {
-        let _ = rustix::fs::fadvise(&self.file, 0, bytes.try_into().ok(), rustix::fs::Advice::DontNeed);
+        platform::evict(&self.file, bytes);
     }
 }
 

@@ -4,10 +4,8 @@
 //! namespace until the drop. Threads that it starts meanwhile can reach the nodes as well.
 
 use std::fs::File;
+use std::io;
 use std::net::Ipv4Addr;
-use std::os::fd::AsFd;
-
-use rustix::thread::move_into_link_name_space;
 
 use crate::nodes::Node;
 use crate::process::namespace::Namespace;
@@ -48,7 +46,7 @@ impl Lan {
         let open =
             |process: &str| File::open(format!("/proc/{process}/ns/net")).map_err(|error| error.to_string());
         let original = open("thread-self")?;
-        move_into_link_name_space(open(&switch.pid().to_string())?.as_fd(), None)
+        enter(&open(&switch.pid().to_string())?)
             .map_err(|error| format!("cannot enter a network namespace: {error}"))?;
         Ok(Lan {
             machines,
@@ -81,7 +79,22 @@ impl Lan {
 
 impl Drop for Lan {
     fn drop(&mut self) {
-        move_into_link_name_space(self.original.as_fd(), None)
-            .expect("the thread was in this namespace before");
+        enter(&self.original).expect("the thread was in this namespace before");
     }
+}
+
+/// Moves the calling thread into `namespace`.
+#[cfg(target_os = "linux")]
+fn enter(namespace: &File) -> io::Result<()> {
+    use std::os::fd::AsFd;
+
+    Ok(rustix::thread::move_into_link_name_space(
+        namespace.as_fd(),
+        None,
+    )?)
+}
+
+#[cfg(target_os = "macos")]
+fn enter(_namespace: &File) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
