@@ -9,6 +9,7 @@ mod config;
 mod output_buffer;
 mod process_clients;
 mod process_config;
+mod process_dev;
 mod process_hostile;
 mod process_recovery;
 mod process_snapshots;

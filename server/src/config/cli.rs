@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 use clap::error::ErrorKind;
-use clap::{Arg, Command, value_parser};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, Command, value_parser};
 use idem_replica::Address;
 
 use super::Options;
@@ -18,6 +19,10 @@ pub fn command() -> Command {
         .version(env!("CARGO_PKG_VERSION"))
         .about("A durable idempotency server that speaks the Redis protocol")
         .after_help(after_help())
+        .arg(Arg::new("dev").long("dev").action(ArgAction::SetTrue).help(
+            "Start a server for development: port 7379, small files, no horizon, and a temporary directory that is \
+             deleted when the server stops. Excludes --dir, --config, replicas and clusters",
+        ))
         .arg(
             Arg::new("config")
                 .long("config")
@@ -145,6 +150,11 @@ impl Flags {
     pub fn generate(&self) -> Option<String> {
         let what = self.matches.get_one::<String>("generate")?;
         idem_options::generate(command(), what)
+    }
+
+    /// Whether the command line has the flag `--name`, which must be a known one.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.matches.value_source(name) == Some(ValueSource::CommandLine)
     }
 
     /// The configuration file.

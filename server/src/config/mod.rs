@@ -37,7 +37,11 @@ pub use values::{Announced, LogFormat};
 /// # Errors
 /// An option is unknown, invalid or contradicts another option.
 pub fn load(flags: &Flags) -> Result<Options, ConfigError> {
-    let mut options = Options::default();
+    load_over(Options::default(), flags)
+}
+
+/// Like [`load`], with `options` as the defaults.
+pub(crate) fn load_over(mut options: Options, flags: &Flags) -> Result<Options, ConfigError> {
     if let Some(path) = flags.config() {
         file::load_file(path, &mut options)?;
     }

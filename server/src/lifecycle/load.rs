@@ -42,7 +42,6 @@ pub(super) struct Loader {
     /// The data directory existed before this process.
     existed: bool,
     options: Options,
-    #[cfg_attr(not(feature = "sabotage"), allow(dead_code))]
     settings: Settings,
     tls: Option<Tls>,
     dialer: Dialer,
@@ -366,7 +365,11 @@ impl Loader {
         if !files.indexes_fit() {
             recovery::remove_dead_files(&storage, &report).map_err(failed)?;
         }
-        let opened = recovery::open(&storage, report, params).map_err(failed)?;
+        let opened = if self.settings.is_development && report.verdict == Verdict::New {
+            recovery::create_development_log(&storage, params).map_err(failed)?
+        } else {
+            recovery::open(&storage, report, params).map_err(failed)?
+        };
         for note in &opened.notes {
             tracing::info!("{note}");
         }

@@ -96,6 +96,7 @@ pub async fn run(mut options: Options, settings: Settings) -> Result<Exit, Start
         addresses,
         listeners: listeners.into(),
         metrics,
+        on_ready: settings.on_ready,
     };
     process.serve(state, loader, signals, liveness).await
 }

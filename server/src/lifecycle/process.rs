@@ -1,5 +1,6 @@
 //! The runs of one process. Each run loads the log, serves, and closes the log.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -34,6 +35,7 @@ pub(super) struct Process {
     pub(super) addresses: Addresses,
     pub(super) listeners: Rc<[Listener]>,
     pub(super) metrics: Option<MetricsPort>,
+    pub(super) on_ready: Option<fn(Option<SocketAddr>)>,
 }
 
 impl Process {
@@ -58,6 +60,9 @@ impl Process {
             if !core_loop.is_shutting_down() {
                 if !std::mem::replace(&mut is_announced, true) {
                     ready.print();
+                    if let Some(on_ready) = self.on_ready {
+                        on_ready(self.addresses.plain);
+                    }
                 }
                 tracing::info!("{ready}");
                 systemd::ready(ready.address);

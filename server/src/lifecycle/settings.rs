@@ -1,5 +1,6 @@
 //! The inputs of a start besides the options.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use crate::os::logging::Levels;
@@ -29,6 +30,10 @@ pub struct Settings {
     pub config_file: Option<PathBuf>,
     /// The handle that CONFIG SET log-level uses.
     pub levels: Levels,
+    /// A new log begins without a horizon, and with the deployment id that all servers for development share.
+    pub is_development: bool,
+    /// Runs after the ready line, with the address of the plaintext port.
+    pub on_ready: Option<fn(Option<SocketAddr>)>,
     /// The injected bugs of a test build.
     #[cfg(feature = "sabotage")]
     pub sabotage: Sabotage,

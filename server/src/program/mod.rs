@@ -1,9 +1,12 @@
 //! The program `idemd`: parses the flags, sets up the process and runs the server.
 
+mod dev;
+
 use std::io::Write;
 
 use tokio::runtime::LocalOptions;
 
+use self::dev::DevServer;
 use crate::config::{self, Flags, LogFormat};
 use crate::lifecycle::{Settings, run};
 use crate::os::exit::{Exit, exit_on_panic};
@@ -35,7 +38,19 @@ pub fn main(mut settings: Settings) -> Exit {
             Ok(()) | Err(_) => Exit::Clean,
         };
     }
-    let options = match config::load(&flags) {
+    // The temporary directory lives until this function returns.
+    let dev = match flags.has("dev").then(|| DevServer::create(&flags)).transpose() {
+        Ok(dev) => dev,
+        Err(message) => return fail(Exit::Usage, &message),
+    };
+    let loaded = match &dev {
+        Some(dev) => {
+            dev.adjust(&mut settings);
+            config::load_over(dev.defaults(), &flags)
+        }
+        None => config::load(&flags),
+    };
+    let options = match loaded {
         Ok(options) => options,
         Err(error) => return fail(Exit::Usage, &error.to_string()),
     };

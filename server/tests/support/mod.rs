@@ -92,7 +92,7 @@ impl Server {
         Server::run(command).wait_ready()
     }
 
-    fn wait_ready(mut self) -> Server {
+    pub fn wait_ready(mut self) -> Server {
         self.ready = self.process.ready_line();
         self.address = field(&self.ready, "addr").parse().unwrap();
         self
@@ -105,7 +105,7 @@ impl Server {
         Server::run(command)
     }
 
-    fn run(mut command: Command) -> Server {
+    pub fn run(mut command: Command) -> Server {
         Server {
             process: Daemon::start(&mut command),
             ready: String::new(),

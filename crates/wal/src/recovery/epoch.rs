@@ -48,6 +48,8 @@ pub(super) struct Resume {
     pub(super) spares: Vec<Spare>,
     /// The number of the epoch to begin. A replica has `None`: its own record would fork the log.
     pub(super) epoch_number: Option<u64>,
+    /// The epoch sets no horizon, although the log is new. Only a log for development does that.
+    pub(super) omits_horizon: bool,
 }
 
 pub(super) fn salt(entropy: &mut dyn FnMut() -> [u8; 16]) -> Salt {
@@ -151,8 +153,8 @@ pub(super) fn resume_log<S: Storage>(
     let mut entropy = params.entropy;
     let salts: SaltSource = Box::new(move || salt(&mut entropy));
     let mut writer = LogWriter::resume(storage.clone(), control.clone(), resume.writer, salts)?;
-    let cause =
-        HorizonCause::of_epoch(known.horizon_due, batch.appended()).filter(|_| resume.epoch_number.is_some());
+    let cause = HorizonCause::of_epoch(known.horizon_due, batch.appended())
+        .filter(|_| resume.epoch_number.is_some() && !resume.omits_horizon);
     if let Some(number) = resume.epoch_number {
         let record = Record::EpochStart {
             epoch: Epoch { number, nonce },

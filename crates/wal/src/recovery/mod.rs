@@ -57,7 +57,7 @@ pub use cases::Row;
 pub use dead_files::remove_dead_files;
 pub use epoch::{Opened, epoch_start_bytes};
 pub use error::OpenError;
-pub use open::{begin_copy, create_cluster_log, open};
+pub use open::{begin_copy, create_cluster_log, create_development_log, open};
 pub use params::{OpenParams, VerifyOptions};
 pub use report::{Finding, FindingKind, Location, LogEnd, LogReport, SegmentSummary, Verdict};
 pub use sink::{NullSink, RecordLocation, Sink};

@@ -40,6 +40,9 @@ const EMPTY_SEGMENT_BYTES: u64 = 1 << 20;
 /// The space that a new file may need beyond its length, for partial blocks and metadata.
 const FILE_OVERHEAD_BYTES: u64 = 64 << 10;
 
+/// Clients reject a server whose id has changed. With a fixed id, an application outlives a restart of `idemd --dev`.
+const DEVELOPMENT_ID: ClusterId = ClusterId([0xde; 16]);
+
 /// Applies the verdict and, if the control file names the role primary, begins a new epoch.
 ///
 /// The caller holds the directory lock, and made `report` from this directory with `retain_tail`.
@@ -65,6 +68,21 @@ pub fn open<S: Storage>(
             recovered => recovered?,
         }
     };
+    resume_log(storage, control, resume, EpochReason::Start, params, notes)
+}
+
+/// Creates and opens a log that does not guard against the loss of an earlier one: it has no horizon, and always the same
+/// deployment id. The directory's verdict must be NEW.
+pub fn create_development_log<S: Storage>(
+    storage: &S,
+    mut params: OpenParams,
+) -> Result<Opened<S>, OpenError> {
+    create_directories(storage)?;
+    let mut notes = Vec::new();
+    let (control, mut resume) = create_log(storage, &mut params, &mut notes, |control| {
+        control.cluster = DEVELOPMENT_ID;
+    })?;
+    resume.omits_horizon = true;
     resume_log(storage, control, resume, EpochReason::Start, params, notes)
 }
 
@@ -101,6 +119,7 @@ pub fn begin_copy<S: Storage>(
         writer: create_first_segment(storage, &mut control, first, &mut params)?,
         spares: Vec::new(),
         epoch_number: None,
+        omits_horizon: false,
     };
     let control = ControlFile::unpublished(storage.clone(), control);
     resume_log(storage, control, resume, EpochReason::Start, params, Vec::new())
@@ -136,6 +155,7 @@ fn create_log<S: Storage>(
         writer: create_first_segment(storage, &mut control, Lsn::ZERO, params)?,
         spares,
         epoch_number: Some(1),
+        omits_horizon: false,
     };
     let control = ControlFile::create(storage.clone(), control).map_err(OpenError::control)?;
     Ok((control, resume))
@@ -263,6 +283,7 @@ fn recover_log<S: Storage>(
             writer,
             spares,
             epoch_number,
+            omits_horizon: false,
         },
     ))
 }

@@ -171,6 +171,7 @@ impl<S: Storage> Restoration<S> {
             writer,
             spares: Vec::new(),
             epoch_number: Some(origin.highest_epoch.saturating_add(1)),
+            omits_horizon: false,
         };
 
         let snapshot = SnapshotWriter::begin(storage.clone(), origin.cluster, origin.lsn)
