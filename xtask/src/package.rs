@@ -26,7 +26,7 @@ enum Part {
     Node,
     /// The Rust clients and the crates that they depend on.
     Crates,
-    /// The wheel and the sdist. Needs python3 with venv.
+    /// The Python client as a wheel and an sdist. Needs python3 with venv.
     Python,
     /// An unsigned bundle for Maven Central. Needs JDK 17, Maven and zip.
     Java,
@@ -34,6 +34,8 @@ enum Part {
     Deb,
     /// A tar archive with static binaries. Needs Rust's musl target and musl-gcc.
     Static,
+    /// The wheel idemd-server, with the same binaries. Also needs python3 with venv.
+    Wheel,
 }
 
 #[derive(Debug, Default, Args)]
@@ -48,7 +50,7 @@ pub(crate) struct Options {
 
 pub(crate) const OUT: &str = "target/package";
 
-/// Builds the artifacts, and prints their checksums. Returns the paths of the artifacts that contain programs.
+/// Builds the artifacts, and prints their checksums. Returns the paths of the Debian package and the static archive.
 pub(crate) fn run(options: &Options) -> Result<Vec<PathBuf>, Failure> {
     tidy::check_copies()?;
     let out = workspace().join(OUT);
@@ -71,6 +73,7 @@ pub(crate) fn run(options: &Options) -> Result<Vec<PathBuf>, Failure> {
             _ if !options.only.is_empty() && !options.only.contains(part) => {}
             Part::Deb => programs.push(debian_package(profile, scratch.path(), &out)?),
             Part::Static => programs.push(static_archive(profile, scratch.path(), &out)?),
+            Part::Wheel => server_wheel(profile, scratch.path(), &out)?,
             _ => {
                 let name = format!("{part:?}").to_lowercase();
                 let mut script = Command::new(workspace().join("packaging/build-part"));
@@ -112,11 +115,9 @@ fn debian_package(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, 
 }
 
 fn static_archive(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, Failure> {
-    require("musl-gcc", "apt-get install musl-tools")?;
-    let target = format!("{ARCH}-unknown-linux-musl");
-    let name = format!("idemd-{VERSION}-{target}");
+    let name = format!("idemd-{VERSION}-{}", static_target());
     let dir = scratch.join(&name);
-    stage(&["--locked", profile, "--target", &target], &dir)?;
+    stage_static(profile, &dir)?;
     let files = [
         "LICENSE-APACHE",
         "LICENSE-MIT",
@@ -136,6 +137,22 @@ fn static_archive(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, 
             .arg(name),
     )?;
     Ok(archive)
+}
+
+fn server_wheel(profile: &str, scratch: &Path, out: &Path) -> Result<(), Failure> {
+    let dir = scratch.join("wheel");
+    stage_static(profile, &dir)?;
+    let mut script = Command::new(workspace().join("packaging/build-wheel"));
+    stdout_of(script.arg(dir).arg(out)).map(drop)
+}
+
+fn static_target() -> String {
+    format!("{ARCH}-unknown-linux-musl")
+}
+
+fn stage_static(profile: &str, dir: &Path) -> Result<(), Failure> {
+    require("musl-gcc", "apt-get install musl-tools")?;
+    stage(&["--locked", profile, "--target", &static_target()], dir)
 }
 
 /// Builds the programs, and puts them into `dir` with their man pages and completions.
