@@ -8,6 +8,8 @@ permissions:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+  platforms:
+    uses: ./.github/workflows/platforms.yml
   package:
     needs: ci
     runs-on: ubuntu-24.04
@@ -27,6 +29,7 @@ jobs:
           micromamba create --yes --prefix "$RUNNER_TEMP/helm" --channel conda-forge kubernetes-helm=4.2.0
           echo "$RUNNER_TEMP/helm/bin" >>"$GITHUB_PATH"
       - run: cargo xtask package
+      - run: packaging/check/wheel target/package
       - name: Call the static server from each client package
         run: |
           tar -xf target/package/*-musl.tar.gz -C "$RUNNER_TEMP"

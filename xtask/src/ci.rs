@@ -75,7 +75,10 @@ fn packaging() -> Result<(), Failure> {
     )?;
     let programs = idemd.parent().expect("a program is in a directory");
     run_script("packaging/helm/check", |command| command.arg(programs))?;
+    run_script("packaging/check/compose", |command| command.arg(programs))?;
+    run_script("packaging/check/targets", |command| command)?;
     let artifacts = package::run(&package::Options::default())?;
+    run_script("packaging/check/wheel", |command| command.arg(package::OUT))?;
     run_script("packaging/check/clients", |command| {
         command.arg(package::OUT).arg(&idemd)
     })?;
