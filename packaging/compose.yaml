@@ -21,6 +21,6 @@ services:
       # Without the address, Docker would open the server to your whole network.
       - 127.0.0.1:7379:7379
     healthcheck:
-      # Any read will do. `status` would also fail for a warning, such as a nearly full disk.
+      # Any read will do. `status` would also fail for a warning, such as an abandoned operation.
       test: [CMD, /usr/bin/idemctl, horizon, "127.0.0.1:7379", --timeout, 2s]
       interval: 5s
