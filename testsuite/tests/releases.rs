@@ -1,7 +1,7 @@
 //! Goal: this build reads the data directories of every release, and refuses any other format.
 //!
 //! Method: `releases/VERSION.tar.gz` has directories that the release has written, and the replies that it gave for them.
-//! `IDEM_BLESS=1` adds the archive of a new version. **Nobody changes an existing archive.**
+//! `IDEM_BLESS=1` adds the archive of a new version. **Never change an existing archive.**
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,13 +22,17 @@ const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/releases");
 /// A server without a cluster, and the three nodes of a shard.
 const NODES: [&str; 4] = ["server", "node-0", "node-1", "node-2"];
 
+const LATE: &str = "32503680000000";
 /// Every kind of record. All deadlines move to the year 3000.
 const WRITES: &str = "SET {k}string v; INCR {k}counter; HSET {k}hash a 1 b 2; HDEL {k}hash b; SET {k}gone v; DEL {k}gone; \
     MULTI; SET {k}first 1; SET {k}second 2; EXEC; ONCE {k}once 600000; LIMIT {k}limit 1 600000; \
+    HORIZON SET 0; IDEM {k}kept BEGIN f o 600000 HOLD 1 KEEP; IDEM {k}released BEGIN f o 600000 HOLD 1 KEEP; \
+    IDEM {k}forgotten BEGIN f o 600000 HOLD 600000 KEEP AGE 600000; PEXPIREAT {k}forgotten LATE; \
     IDEM {k}pending BEGIN f o 600000; IDEM {k}dead BEGIN f o 600000 HOLD 1; IDEM {k}aborted BEGIN f o 600000; \
     IDEM {k}aborted ABORT f o; IDEM {k}done BEGIN f o 600000; IDEM {k}done COMPLETE f o receipt; \
     PEXPIREAT {k}once LATE; PEXPIREAT {k}limit LATE; PEXPIREAT {k}pending LATE; PEXPIREAT {k}dead LATE; PEXPIREAT {k}done LATE";
 const READS: &str = "MGET {k}string {k}counter {k}gone {k}first {k}second {k}aborted; HGETALL {k}hash; ONCE {k}once 1; \
+    IDEM {k}kept BEGIN f x 2 HOLD 1; IDEM {k}forgotten BEGIN f x 1; IDEM {k}released INSPECT; STRLEN {k}released; \
     STRLEN {k}limit; IDEM {k}pending BEGIN f x 1; IDEM {k}dead BEGIN f x 2 HOLD 1; IDEM {k}done BEGIN f x 1; PEXPIRETIME {k}done";
 
 fn tar(flags: &str, archive: &Path, dir: &Path, members: &[&str]) {
@@ -72,7 +76,7 @@ fn new_shards() -> Result<(Shards, Lan), String> {
 /// Writes keys with the tag `tag`, and returns the commands that read them.
 fn write(node: &Node, tag: &str) -> String {
     let on_disk = node.number("results_on_disk");
-    let replies = node.ask(&WRITES.replace("{k}", tag).replace("LATE", "32503680000000"));
+    let replies = node.ask(&WRITES.replace("{k}", tag).replace("LATE", LATE));
     assert!(!replies.contains('-'), "{replies}");
     wait_until("the result is on the disk", || {
         node.number("results_on_disk") > on_disk
@@ -82,7 +86,8 @@ fn write(node: &Node, tag: &str) -> String {
         node.ask(&format!("IDEM {tag}dead BEGIN f x 2 HOLD 1"))
             .contains("abandoned")
     });
-    node.ask(&format!("SET {tag}last v"));
+    let release = format!("IDEM {tag}released ABORT f o; PEXPIREAT {tag}released {LATE}");
+    assert_eq!(node.ask(&release), ":1; :1");
     READS.replace("{k}", tag)
 }
 
