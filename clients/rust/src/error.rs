@@ -32,7 +32,7 @@ pub enum ErrorKind {
     Timeout,
     /// The node does not accept writes (`READONLY`, `MASTERDOWN`, `LOADING`, `BUSY`, redirections). Transient.
     NotWritable,
-    /// The node has reached its memory limit (`OOM`). Transient.
+    /// The node has reached its memory limit, or the key's prefix its limit on pending operations (`OOM`). Transient.
     NoMemory,
     /// The node's disk is full (`MISCONF`). Transient.
     NoSpace,

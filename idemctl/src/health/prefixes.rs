@@ -30,7 +30,7 @@ pub(crate) struct PrefixRow {
     pub(crate) abandoned: u64,
     /// The limit holds per shard, so this is the shard with the most pending operations.
     pub(crate) limit: Option<Limit>,
-    /// Totals since the primary's start.
+    /// Totals since the primary's start or its last CONFIG RESETSTAT.
     pub(crate) outcomes: BTreeMap<&'static str, u64>,
     pub(crate) written_bytes: u64,
 }

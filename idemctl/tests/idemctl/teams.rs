@@ -90,6 +90,7 @@ fn a_team_lists_and_resolves_only_its_own_operations() {
     for node in shards[0].nodes().iter().chain(shards[1].nodes()) {
         assert_eq!(node.ask(&block("acl").replacen("user", "ACL SETUSER", 1)), "OK");
     }
+    shards[0].cluster().freeze_roles();
     let mut router = shards.router();
     for key in ["mail:17", "mail:18", "payments:secret"] {
         let begin = format!("IDEM {key} BEGIN f o 600000 HOLD 1 KEEP");

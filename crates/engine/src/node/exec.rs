@@ -8,6 +8,8 @@
 //! During step 3 the keyspace is ahead of the log. No client or snapshot can observe that, because all steps run in one
 //! call. Nothing is rolled back: as in Redis, a failing command gets an error reply and the rest still run.
 
+use std::collections::BTreeSet;
+
 use idem_protocol::command::errors::Text;
 use idem_protocol::command::{CommandId, Flags};
 use idem_protocol::resp::encode::{Reply, encode};
@@ -174,7 +176,7 @@ impl Node {
         self.watches.remove(&mut session.watched);
         let first_db = session.db;
         let mut records = SubRecordsBuf::default();
-        let mut has_deleted = false;
+        let mut deleted_keys = BTreeSet::new();
         let mut dependency = Dependency::default();
         let mut budget = ReplyBudget::new(out, transaction.queue().len(), self.config.bulk_bytes_max);
         out.extend_from_slice(format!("*{}\r\n", transaction.queue().len()).as_bytes());
@@ -196,7 +198,8 @@ impl Node {
             let call = Call::new(request, session.db, &scratch);
             let mut view = self.view(session, now);
             view.set_follows_write(!records.is_empty());
-            view.follows_deletion = has_deleted;
+            view.follows_deletion =
+                request.route.spec.id == CommandId::Idem && deleted_keys.contains(&(call.db, call.arg(1)));
             let decided = decide(call, &mut view, &|key| host.may_read(key));
             let lookups = view.lookups();
             dependency.merge(view.dependency());
@@ -208,7 +211,9 @@ impl Node {
             if let Some((db, record)) = &effects.record {
                 let position = self.appended().plus(records.records().len() as u64);
                 records.push(*db, record);
-                has_deleted |= matches!(request.route.spec.id, CommandId::Del | CommandId::Unlink);
+                if matches!(request.route.spec.id, CommandId::Del | CommandId::Unlink) {
+                    deleted_keys.extend(request.args.iter().skip(1).map(|key| (*db, key)));
+                }
                 self.keyspace.apply(position, now, *db, record);
             }
             self.counters.count_lookups(lookups);

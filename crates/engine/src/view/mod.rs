@@ -61,7 +61,7 @@ pub(crate) struct View<'k> {
     now: UnixMs,
     /// An earlier command of the same transaction has written, so the log will reach `now`.
     follows_write: bool,
-    /// An earlier command of the same transaction has deleted a key.
+    /// An earlier command of the same transaction has removed this command's key with DEL or UNLINK.
     pub(crate) follows_deletion: bool,
     dependency: Dependency,
     /// `None` while lookups are not counted.

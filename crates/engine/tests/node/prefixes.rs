@@ -76,12 +76,12 @@ fn running_operations_finish_above_the_limit() {
         "acquired",
     );
     expect(world, "IDEM a:1#charge BEGIN f o 9000", "acquired");
-    expect(world, "IDEM a:1 COMPLETE f o done", "1");
+    assert_eq!(world.line("IDEM a:1 COMPLETE f o done").text(), "1");
     expect(world, "IDEM a:1 BEGIN f p 9000", "done");
 
     world.now += 10;
     expect(world, "IDEM a:2 BEGIN f p 9000 HOLD 10 KEEP", "abandoned");
-    expect(world, "IDEM a:2 ABORT f o", "1");
+    assert_eq!(world.line("IDEM a:2 ABORT f o").text(), "1");
     expect(world, "IDEM a:2 BEGIN f p 9000 HOLD 10 KEEP", "acquired");
     expect(
         world,
@@ -122,11 +122,13 @@ fn a_transaction_replaces_a_result_at_the_limit() {
         "DEL a:1",
         "IDEM a:1 BEGIN f o 9000",
         "IDEM a:1 COMPLETE f o new",
+        "IDEM a:3 BEGIN f o 9000",
         "EXEC",
     ] {
         world.line(line);
     }
     expect(world, "IDEM a:1 BEGIN f p 9000", "new");
+    assert_eq!(figures(world, "a:").pending.operations, 1);
 }
 
 #[test]

@@ -244,6 +244,10 @@ fn a_prefix_at_its_limit_alerts_only_its_own_team() {
     node.wait_for("idem_abandoned_records", "1");
     let after = parse(&Probe::of(&node).text());
 
+    assert_eq!(node.ask("CONFIG SET maxmemory 1"), "OK");
+    assert!(node.ask("IDEM payments:1 BEGIN f o 600000").contains("maxmemory"));
+    assert_eq!(parse(&Probe::of(&node).text())["idem_memory_refusals_total"], 1.0);
+
     let series = after.iter().map(|(name, value)| {
         let values = format!("{} {value}", before.get(name).unwrap_or(&0.0));
         json!({ "series": name, "values": values })
