@@ -1,4 +1,4 @@
-//! The socket of a link. One thread polls it together with an [`Event`], through which the link's owner wakes the thread.
+//! The socket of a link. One thread polls it together with a [`Wakeup`], through which the link's owner wakes the thread.
 //! The owner can also take the socket, and poll it itself.
 
 use std::io::{self, Write};
@@ -15,7 +15,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 use crate::log_stream::Socket;
-use crate::platform::Event;
+use crate::platform::Wakeup;
 
 /// The minimum free space for one read.
 const READ_BYTES: usize = 256 << 10;
@@ -31,7 +31,7 @@ struct Shared {
     stopped: AtomicBool,
     /// The event is signalled. This saves a system call per commit while the thread is busy.
     woken: AtomicBool,
-    event: Event,
+    event: Wakeup,
 }
 
 impl LinkHandle {
@@ -42,7 +42,7 @@ impl LinkHandle {
             read_index: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             woken: AtomicBool::new(false),
-            event: Event::new()?,
+            event: Wakeup::new()?,
         })))
     }
 

@@ -3,37 +3,37 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-/// A descriptor that is readable from [`Event::signal`] until [`Event::clear`]. No method blocks.
+/// A descriptor that is readable from [`Wakeup::signal`] until [`Wakeup::clear`]. No method blocks.
 #[derive(Debug)]
-pub(crate) struct Event {
+pub(crate) struct Wakeup {
     reader: OwnedFd,
     /// `None` for an eventfd, which is its own writer.
     writer: Option<OwnedFd>,
 }
 
-impl Event {
+impl Wakeup {
     #[cfg(target_os = "linux")]
-    pub(crate) fn new() -> io::Result<Event> {
+    pub(crate) fn new() -> io::Result<Wakeup> {
         use rustix::event::{EventfdFlags, eventfd};
 
-        Ok(Event {
+        Ok(Wakeup {
             reader: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
             writer: None,
         })
     }
 
     #[cfg(target_os = "macos")]
-    pub(crate) fn new() -> io::Result<Event> {
+    pub(crate) fn new() -> io::Result<Wakeup> {
         let (reader, writer) = std::os::unix::net::UnixStream::pair()?;
         reader.set_nonblocking(true)?;
         writer.set_nonblocking(true)?;
-        Ok(Event {
+        Ok(Wakeup {
             reader: reader.into(),
             writer: Some(writer.into()),
         })
     }
 
-    /// Call this at most once between two calls of [`Event::clear`], because sockets do not merge their signals.
+    /// Call this at most once between two calls of [`Wakeup::clear`], because sockets do not merge their signals.
     pub(crate) fn signal(&self) {
         let writer = self.writer.as_ref().unwrap_or(&self.reader);
         // The write fails only if the descriptor is full, and it is readable in that case.
@@ -45,7 +45,7 @@ impl Event {
     }
 }
 
-impl AsFd for Event {
+impl AsFd for Wakeup {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.reader.as_fd()
     }

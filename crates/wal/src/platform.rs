@@ -11,23 +11,23 @@ pub(crate) use self::system::{DAMAGE_ERRORS, UNCACHED, evict, id_and_length, pat
 
 /// Identifies a file on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FileId {
+pub(crate) struct InodeId {
     device: Dev,
     inode: u64,
 }
 
-impl From<Stat> for FileId {
-    fn from(stat: Stat) -> FileId {
-        FileId {
+impl From<Stat> for InodeId {
+    fn from(stat: Stat) -> InodeId {
+        InodeId {
             device: stat.st_dev,
             inode: stat.st_ino,
         }
     }
 }
 
-fn id_and_length_by_stat(directory: impl AsFd, path: &str) -> rustix::io::Result<(FileId, u64)> {
+fn id_and_length_by_stat(directory: impl AsFd, path: &str) -> rustix::io::Result<(InodeId, u64)> {
     let stat = statat(directory, path, AtFlags::empty())?;
-    Ok((FileId::from(stat), u64::try_from(stat.st_size).unwrap_or(0)))
+    Ok((InodeId::from(stat), u64::try_from(stat.st_size).unwrap_or(0)))
 }
 
 #[cfg(target_os = "linux")]
@@ -40,7 +40,7 @@ mod system {
     use rustix::fs::{Advice, AtFlags, OFlags, StatxFlags, fadvise, makedev, statx};
     use rustix::io::Errno;
 
-    use super::{FileId, id_and_length_by_stat};
+    use super::{InodeId, id_and_length_by_stat};
 
     /// The errors with which a disk or a file system reports damage.
     pub(crate) const DAMAGE_ERRORS: &[Errno] = &[Errno::IO, Errno::UCLEAN];
@@ -52,11 +52,11 @@ mod system {
     ///
     /// Timestamps are not requested. Since Linux 6.13, reading them makes the next write update them. On ext4 without a
     /// journal, each sync then writes the inode and takes a third longer.
-    pub(crate) fn id_and_length(directory: impl AsFd, path: &str) -> rustix::io::Result<(FileId, u64)> {
+    pub(crate) fn id_and_length(directory: impl AsFd, path: &str) -> rustix::io::Result<(InodeId, u64)> {
         let wanted = StatxFlags::INO | StatxFlags::SIZE;
         match statx(&directory, path, AtFlags::empty(), wanted) {
             Ok(found) => {
-                let id = FileId {
+                let id = InodeId {
                     device: makedev(found.stx_dev_major, found.stx_dev_minor),
                     inode: found.stx_ino,
                 };
@@ -91,14 +91,14 @@ mod system {
     use rustix::fs::OFlags;
     use rustix::io::Errno;
 
-    use super::{FileId, id_and_length_by_stat};
+    use super::{InodeId, id_and_length_by_stat};
 
     pub(crate) const DAMAGE_ERRORS: &[Errno] = &[Errno::IO];
 
     /// macOS has no such flag, so a scrub may read the cache instead of the disk.
     pub(crate) const UNCACHED: OFlags = OFlags::empty();
 
-    pub(crate) fn id_and_length(directory: impl AsFd, path: &str) -> rustix::io::Result<(FileId, u64)> {
+    pub(crate) fn id_and_length(directory: impl AsFd, path: &str) -> rustix::io::Result<(InodeId, u64)> {
         id_and_length_by_stat(directory, path)
     }
 

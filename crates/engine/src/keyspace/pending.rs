@@ -9,7 +9,7 @@ use super::Keyspace;
 use super::entry::ValueRef;
 use super::expired::ExpiredPending;
 use super::table::Hashed;
-use crate::prefixes::{KeyPrefixes, Pending};
+use crate::prefixes::{KeyPrefixes, PendingCounts};
 
 /// An empty partition counts as this many entries, so that a step over many of them stays short.
 const EXAMINED_MIN: usize = 16;
@@ -79,8 +79,8 @@ impl Keyspace {
     }
 
     /// The pending records of the prefix with this index, in all databases.
-    pub(crate) fn pending_of_prefix(&self, prefix: usize) -> Pending {
-        let mut sum = Pending::default();
+    pub(crate) fn pending_of_prefix(&self, prefix: usize) -> PendingCounts {
+        let mut sum = PendingCounts::default();
         for database in self.databases.iter().flatten() {
             let pending = database.pending_of_prefix(prefix);
             sum.operations += pending.operations;

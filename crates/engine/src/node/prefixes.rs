@@ -3,7 +3,7 @@
 use super::Node;
 use crate::decide::call::Call;
 use crate::decision::Effects;
-use crate::prefixes::{Activities, Activity, KeyPrefix, KeyPrefixes, Pending};
+use crate::prefixes::{Activities, Activity, KeyPrefix, KeyPrefixes, PendingCounts};
 
 /// The figures of one prefix, over all databases.
 #[derive(Clone, Copy, Debug)]
@@ -11,7 +11,7 @@ pub struct PrefixFigures<'n> {
     /// Its name and limit.
     pub prefix: &'n KeyPrefix,
     /// Its pending records.
-    pub pending: Pending,
+    pub pending: PendingCounts,
     /// Its part of [`Node::abandoned`].
     pub abandoned: u64,
     /// Its replies and writes.

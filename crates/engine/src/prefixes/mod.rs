@@ -17,5 +17,5 @@ mod trie;
 pub(crate) use self::activity::Activities;
 pub use self::activity::Activity;
 pub use self::list::{KeyPrefix, KeyPrefixes};
-pub use self::pending::Pending;
+pub use self::pending::PendingCounts;
 pub(crate) use self::pending::{PendingByPrefix, is_step};

@@ -4,7 +4,7 @@ use super::list::KeyPrefixes;
 
 /// The pending records of one prefix. An expired record counts until a tick removes it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pending {
+pub struct PendingCounts {
     /// The records that count against the limit.
     pub operations: u64,
     /// The records with `#` in their key.
@@ -20,18 +20,18 @@ pub(crate) fn is_step(key: &[u8]) -> bool {
 pub(crate) struct PendingByPrefix {
     /// Only the names are current. The keyspace has the limits.
     prefixes: KeyPrefixes,
-    counts: Vec<Pending>,
+    counts: Vec<PendingCounts>,
 }
 
 impl PendingByPrefix {
     pub(crate) fn new(prefixes: &KeyPrefixes) -> PendingByPrefix {
         PendingByPrefix {
             prefixes: prefixes.clone(),
-            counts: vec![Pending::default(); prefixes.list().len()],
+            counts: vec![PendingCounts::default(); prefixes.list().len()],
         }
     }
 
-    pub(crate) fn get(&self, prefix: usize) -> Pending {
+    pub(crate) fn get(&self, prefix: usize) -> PendingCounts {
         self.counts[prefix]
     }
 

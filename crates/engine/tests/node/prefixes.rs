@@ -1,7 +1,7 @@
 //! The option `key-prefixes`: its syntax, its limit and its figures.
 
 use idem_engine::counters::IdemMetric;
-use idem_engine::prefixes::{KeyPrefixes, Pending};
+use idem_engine::prefixes::{KeyPrefixes, PendingCounts};
 use idem_engine::{Durability, PrefixFigures};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -197,7 +197,7 @@ proptest! {
             run_for(world, 1000);
             let keys = scan(world, "", |_| {});
             for (name, _) in LIMITS {
-                let mut expected = Pending::default();
+                let mut expected = PendingCounts::default();
                 for key in keys.iter().filter(|key| limit_of(key).0 == name) {
                     expected.steps += u64::from(key.contains('#'));
                     expected.operations += u64::from(!key.contains('#'));

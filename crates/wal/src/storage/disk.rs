@@ -15,7 +15,7 @@ use rustix::io::Errno;
 use self::handles::Handles;
 use self::regular::open_regular;
 use super::{Dir, Storage, StorageFile};
-use crate::platform::{self, FileId};
+use crate::platform::{self, InodeId};
 
 pub(crate) use self::regular::open_directory;
 
@@ -130,7 +130,7 @@ impl DiskStorage {
     fn file(&self, (file, stat): (File, Stat)) -> DiskFile {
         DiskFile {
             file,
-            id: FileId::from(stat),
+            id: InodeId::from(stat),
             sync_failed: self.sync_failed.clone(),
             #[cfg(feature = "sabotage")]
             no_sync: false,
@@ -298,7 +298,7 @@ impl Storage for DiskStorage {
 #[derive(Debug)]
 pub struct DiskFile {
     file: File,
-    id: FileId,
+    id: InodeId,
     sync_failed: SyncFailed,
     #[cfg(feature = "sabotage")]
     no_sync: bool,

@@ -12,7 +12,7 @@ use super::slot::{Slot, upper};
 use super::slot_counts::SlotCounts;
 use super::table::{Ordered, Table};
 use super::wheel::{Location, Wheel};
-use crate::prefixes::{KeyPrefixes, Pending, PendingByPrefix};
+use crate::prefixes::{KeyPrefixes, PendingByPrefix, PendingCounts};
 
 #[derive(Debug, Default)]
 pub(super) struct Database {
@@ -82,7 +82,7 @@ impl Database {
         self.idem_counts.pending
     }
 
-    pub(super) fn pending_of_prefix(&self, prefix: usize) -> Pending {
+    pub(super) fn pending_of_prefix(&self, prefix: usize) -> PendingCounts {
         self.idem_counts.pending_by_prefix.get(prefix)
     }
 
