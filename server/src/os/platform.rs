@@ -1,4 +1,5 @@
-//! The calls that differ between Linux and macOS. macOS is only for development, so it does without the tuning.
+//! The calls that differ between Linux and macOS. macOS is only for development, so it does without the tuning, the
+//! process statistics, and a shutdown's wait for untransmitted replies.
 
 pub(crate) use self::system::{
     BOOT_CLOCK, COARSE_CLOCK, PEER_HUNG_UP, block_writes_until_transmitted, lower_thread_priority, read_proc,

@@ -1,7 +1,7 @@
 //! The real file system. Files are opened relative to directory descriptors, never by full path.
 //!
-//! `sync_data` is fdatasync on Linux, which also flushes a changed length. Optional features such as `fallocate` and direct I/O
-//! are not used. Locking is in [`crate::lock`].
+//! `sync_data` is fdatasync on Linux, which also flushes a changed length. No write uses an optional feature such as
+//! `fallocate` or direct I/O. Locking is in [`crate::lock`].
 
 use std::fs::{self, File};
 use std::io;
