@@ -32,8 +32,8 @@ func (b *Bank) Charge(_ context.Context, _, _ string, _ int) (string, error) {
 	return "new", nil
 }
 
-func (b *Bank) FindCharge(context.Context, string) (id string, found bool, err error) {
-	return "found", errors.Is(b.failure, context.DeadlineExceeded), nil
+func (b *Bank) FindPayment(context.Context, string) (payment Payment, found bool, err error) {
+	return Payment{ChargeID: "found"}, errors.Is(b.failure, context.DeadlineExceeded), nil
 }
 
 // Results are stored as JSON, so all fields must be exported.
@@ -44,12 +44,12 @@ type Payment struct {
 
 func newCharges(store idemd.Store, bank *Bank) (*idemd.Executor, error) {
 	askBank := func(ctx context.Context, abandoned idemd.Attempt) (Payment, idemd.Resolution, error) {
-		id, found, err := bank.FindCharge(ctx, abandoned.Key)
+		payment, found, err := bank.FindPayment(ctx, abandoned.Key)
 		switch {
 		case err != nil:
 			return Payment{}, idemd.Unknown, err
 		case found:
-			return Payment{ChargeID: id}, idemd.Completed, nil
+			return payment, idemd.Completed, nil
 		}
 		return Payment{}, idemd.RunAgain, nil
 	}

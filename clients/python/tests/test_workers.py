@@ -54,7 +54,7 @@ def test_the_payment():
         with pytest.raises(error):
             pay("b")
     store.advance(60)
-    bank.find_charge.return_value = "ch_1"
+    bank.find_payment.return_value = {"charge": "ch_1"}
     assert pay("b") == pay("forgotten", created_at=0) == {"charge": "ch_1"}
     with pytest.raises(ConflictError):
         pay("b", cents=6)
@@ -96,7 +96,7 @@ while True:
 """
     assert spawn(sys.executable, "-c", code + die).wait(PATIENCE) == -9
     owner = server.inspect("shop:charge:a")["owner"]
-    module = {"bank": SimpleNamespace(find_charge=lambda reference: reference in charges() and "receipt")}
+    module = {"bank": SimpleNamespace(find_payment=lambda reference: reference in charges() and {"charge": "receipt"})}
     exec(code, module)
     assert until(lambda: module["once"].run_once("a", never), PendingError) == {"charge": "receipt"}
     assert (server.state("shop:charge:a"), server.inspect("shop:charge:a")["owner"]) == ("completed", owner)

@@ -39,8 +39,8 @@ mod bank {
         })
     }
 
-    pub(super) async fn find_charge(_id: &[u8]) -> Result<Option<u64>, Error> {
-        Ok(Some(42))
+    pub(super) async fn find_payment(_id: &[u8]) -> Result<Option<super::Payment>, Error> {
+        Ok(Some(super::Payment::Charged(42)))
     }
 }
 
@@ -51,8 +51,8 @@ async fn pay(store: MemoryStore, order: Order) -> Fallible<String> {
         .hold(Duration::from_secs(60))
         .retention(Duration::from_secs(7 * 86_400))
         .resolve_abandoned(|abandoned| async move {
-            match bank::find_charge(&abandoned.key).await {
-                Ok(Some(id)) => Resolution::Completed(Payment::Charged(id)),
+            match bank::find_payment(&abandoned.key).await {
+                Ok(Some(payment)) => Resolution::Completed(payment),
                 Ok(None) => Resolution::RunAgain,
                 Err(_) => Resolution::Unknown,
             }
@@ -121,10 +121,10 @@ fn the_guide_has_these_examples() {
     let without_spaces = |text: &str| String::from_iter(text.split_whitespace());
     let http_doctest = include_str!("../../../rust-http/src/lib.rs").replace("//!", "");
     let tested = without_spaces(include_str!("guide.rs")) + &without_spaces(&http_doctest);
-    for rest in include_str!("../../../../docs/guides/rust.md")
-        .split("```rust\n")
-        .skip(2)
-    {
+    let guide = include_str!("../../../../docs/guides/rust.md");
+    let examples = Vec::from_iter(guide.split("```rust\n").skip(2));
+    assert_eq!(examples.len(), 4);
+    for rest in examples {
         let (example, _) = rest.split_once("```").unwrap();
         assert!(tested.contains(&without_spaces(example)), "{example}");
     }

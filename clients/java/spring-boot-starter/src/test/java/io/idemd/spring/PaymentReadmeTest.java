@@ -37,8 +37,8 @@ class PaymentReadmeTest {
             throw failures.next();
         }
 
-        Optional<String> findCharge(String id) {
-            return Optional.of("charge " + id);
+        Optional<Payment> findPayment(String id) {
+            return Optional.of(new Payment("charge " + id, false));
         }
     }
 
@@ -70,9 +70,8 @@ class PaymentReadmeTest {
     static class Application {
         @Bean
         IdempotentResolver<Payment> askBank(Bank bank) {
-            return call -> bank.findCharge(call.key())
-                    .map(chargeId -> Resolution.completed(new Payment(chargeId, false)))
-                    .orElse(Resolution.runAgain());
+            return call ->
+                    bank.findPayment(call.key()).map(Resolution::completed).orElse(Resolution.runAgain());
         }
     }
 
