@@ -134,6 +134,18 @@ def test_there_and_back_under_concurrent_duplicates(server, store):
 
 
 @both_stores
+@pytest.mark.parametrize(
+    ("first", "duplicate", "error"),
+    [("bridge", "old", "InProgress"), ("bridge", "new", "PendingError"), ("new", "bridge", "PendingError")],
+)
+def test_a_duplicate_during_the_charge_is_refused(first, duplicate, error):
+    order, errors = new_order(), []
+    hooks["before_charge"] = lambda: errors.append(failure(duplicate, order))
+    assert [pay(first, order)] == charges()
+    assert errors == [error]
+
+
+@both_stores
 @pytest.mark.parametrize(("release", "expected_charges"), [("bridge", 1), ("wrong", 2)])
 def test_only_reading_the_table_charges_twice(release, expected_charges):
     order = new_order()
