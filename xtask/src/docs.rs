@@ -1,7 +1,8 @@
 //! `cargo xtask docs`: builds the searchable site with mdBook, into `target/site`.
 //!
 //! The pages are written for GitHub, and lie all over the repository. This task copies them into one folder in the same
-//! layout, so their relative links still work. A link to any other file becomes a link to the repository.
+//! layout, so their relative links still work. It also copies the examples and configuration files that they link.
+//! Any other link, such as one to a folder, becomes a link to the repository.
 //!
 //! Deliberately absent: a check of the links, which `cargo xtask tidy` makes.
 
@@ -64,7 +65,7 @@ pub(crate) fn run() -> Result<(), Failure> {
 struct Site {
     /// The table of contents in the form of mdBook's `SUMMARY.md`.
     summary: String,
-    /// The pages and images, by their paths from the root.
+    /// The pages, images and linked files, by their paths from the root.
     files: BTreeSet<String>,
 }
 
@@ -93,6 +94,11 @@ impl Site {
                 )));
             }
             files.insert(file.to_owned());
+        }
+        for page in files.clone().iter().filter(|file| file.ends_with(".md")) {
+            let linked = links(repository.text(page).unwrap_or_default()).into_values();
+            let targets = linked.filter_map(|link| follow(page, &link));
+            files.extend(targets.filter(|file| !file.ends_with(".md") && repository.text(file).is_some()));
         }
         Ok(Site { summary, files })
     }
@@ -159,7 +165,8 @@ mod tests {
             (CONTENTS, contents),
             ("docs/a.md", ""),
             ("docs/images/a.svg", ""),
-            ("go/README.md", ""),
+            ("go/README.md", "[linked](example.go)"),
+            ("go/example.go", ""),
             ("go/main.go", ""),
         ]))
     }
@@ -182,8 +189,7 @@ mod tests {
     #[test]
     fn only_links_that_leave_the_site_change() {
         let site = site(LIST).unwrap();
-        let inside =
-            "[a](../docs/a.md#x) [b](#x) [c](https://a.example) [d](../docs/images/a.svg) `[e](main.go)`";
+        let inside = "[a](../docs/a.md#x) [b](#x) [f](example.go) [c](https://a.example) [d](../docs/images/a.svg) `[e](main.go)`";
         assert_eq!(site.with_source_urls("go/README.md", inside), inside);
         assert_eq!(
             site.with_source_urls("go/README.md", "[main.go#L3](main.go#L3) [b]\n\n[b]: ../go/"),
