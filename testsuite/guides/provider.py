@@ -23,6 +23,10 @@ class Unreachable(Exception):
     pass
 
 
+class Mismatch(Exception):
+    pass
+
+
 def new_order(key="17", *, card="visa", age_seconds=0):
     return {"id": key, "card": card, "cents": 500, "created_at": time.time() - age_seconds}
 
@@ -36,6 +40,7 @@ def charge(order):
         raise Unreachable
     _reach("before_charge")
     result = {"order": order["id"], "charge": str(uuid.uuid4()), "declined": order["card"] == "empty"}
+    result |= {"card": order["card"], "cents": order["cents"]}
     with LEDGER.open("a") as ledger:
         ledger.write(json.dumps(result) + "\n")
     _reach("after_charge")

@@ -180,7 +180,16 @@ def test_a_mismatch_does_not_free_the_key_for_a_new_worker():
     changed = order | {"card": "another"}
     pay("old", order)
     assert failure("bridge", changed) == "Mismatch"
-    pay("new", changed)
+    assert failure("new", changed) == "Mismatch"
+    assert len(charges()) == 1
+
+
+@pytest.mark.parametrize("release", ["bridge", "new"])
+def test_a_forgotten_order_does_not_pay_for_another_amount(server, release):
+    order = new_order(age_seconds=DAY)
+    pay("new", order)
+    server.redis.delete(KEY)
+    assert failure(release, order | {"cents": 900}) == "Mismatch"
     assert len(charges()) == 1
 
 
