@@ -172,7 +172,7 @@ def test_the_table_keeps_its_decline_and_its_fingerprint(age_seconds):
     assert failure("bridge", changed) == "Mismatch"
     assert [pay("bridge", order)] == [pay("new", order)] == [decline] == charges()
     with pytest.raises(ConflictError):
-        pay("bridge", changed)
+        pay("new", changed)
 
 
 def test_a_mismatch_does_not_free_the_key_for_a_new_worker():
