@@ -27,6 +27,7 @@ mod cmd;
 mod compare;
 mod exit;
 mod extension;
+mod generations;
 mod line;
 mod log;
 mod marker;

@@ -8,7 +8,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use crate::exit::{Context, Result};
+use crate::exit::{Context, Error, Result};
 use crate::progress;
 
 /// Prints a message on stderr. Unlike `eprintln!`, it does not panic when stderr is closed.
@@ -29,6 +29,12 @@ pub(crate) fn write_note(message: fmt::Arguments<'_>) {
     // stderr has no buffer. With `writeln!`, a reader of the log could see half of the line.
     let line = format!("walctl: {message}\n");
     let _ = progress::suspend(|| io::stderr().write_all(line.as_bytes()));
+}
+
+/// Fails unless a person answers `question` with yes. A script has no terminal, and must pass `--yes`.
+pub(crate) fn confirm(question: &str) -> Result<()> {
+    progress::finish();
+    idem_cli::confirm("walctl", question).map_err(|refusal| Error::usage(refusal.to_string()))
 }
 
 /// Named fields in a fixed order. Null fields are omitted. The text form has one field per line.

@@ -3,10 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use idem_cli::text::now_ms;
 use idem_protocol::control::Control;
 use idem_protocol::results::ListedFile;
 use idem_protocol::wal::{HeaderError, SegmentHeader, segment_name, snapshot_name};
-use idem_protocol::{ClusterId, Lsn, NodeId};
+use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::is_locked;
 use idem_wal::reader::HeaderPage;
@@ -254,6 +255,16 @@ impl Source {
     /// The control file, unless it is missing or damaged.
     pub(crate) fn control(&self) -> Option<Control> {
         self.read_control().ok()
+    }
+
+    /// How far the log's clock was ahead of its machine's clock. Without a control file, this is 0.
+    pub(crate) fn clock_offset_ms(&self) -> i64 {
+        self.control().map_or(0, |control| control.clock_offset_ms)
+    }
+
+    /// The time that the source's clock would show now, which decides what has expired. `log_time` is that of its last record.
+    pub(crate) fn present_time(&self, log_time: UnixMs) -> UnixMs {
+        UnixMs::new(now_ms().saturating_add_signed(self.clock_offset_ms())).max(log_time)
     }
 
     /// A missing or unreadable file counts as damaged.

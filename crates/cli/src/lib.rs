@@ -2,8 +2,10 @@
 
 #![forbid(unsafe_code)]
 
+mod confirm;
 mod connect;
 pub mod parse;
 pub mod text;
 
+pub use confirm::{Unconfirmed, confirm};
 pub use connect::{ConnectArgs, PASSWORD_VARIABLE};

@@ -45,6 +45,16 @@ pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Res
     }
 }
 
+/// Whether [`choose`] would find a base.
+pub(crate) fn has_base(source: &Source, target: Target) -> Result<bool> {
+    for start in source.snapshots()?.into_iter().rev() {
+        if load_snapshot(source, start, target)?.is_ok() {
+            return Ok(true);
+        }
+    }
+    Ok(source.segments()?.first() == Some(&Lsn::ZERO))
+}
+
 /// The error for a log that is missing from lsn 0 to `missing_to`, or entirely.
 pub(super) fn no_base(missing_to: Option<Lsn>) -> Error {
     let to = missing_to.map_or("the end".to_owned(), |lsn| lsn.to_string());

@@ -22,13 +22,14 @@ use self::transfer::Transfer;
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::new_directory::staging::{self, Staging};
 use crate::new_directory::write;
-use crate::output::{Output, note};
-use crate::progress;
+use crate::output::{Output, confirm, note};
 use crate::source::Source;
+use crate::state::Target;
+use crate::{generations, progress};
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let source = Source::directory(&args.dir)?;
-    let destination = staging::check_destination(&args.into, &args.dir)?;
+    let source = generations::pick(&args.dir, args.point.target().unwrap_or(Target::Repair))?;
+    let destination = staging::check_destination(&args.into, source.path())?;
     let mut bad_files = BTreeSet::new();
     loop {
         let attempt = retry_if_overtaken(|| restore(args, &source, &destination, &bad_files, out));
@@ -69,7 +70,7 @@ fn restore(
         }
     } else {
         if prepared.loses_keys() && !args.yes {
-            report::confirm()?;
+            confirm("accept this loss")?;
         }
         let staging = Staging::create(destination)?;
         if args.verify {

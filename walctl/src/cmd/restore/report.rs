@@ -1,13 +1,11 @@
 //! The dialogue with the operator: the loss and its confirmation before a restore, and the summary after it.
 
-use std::io::{self, IsTerminal, Write};
-
 use idem_cli::text::Time;
 
 use super::args::Args;
 use super::plan::total_bytes;
 use super::prepare::Prepared;
-use crate::exit::{Context, Error, Result};
+use crate::exit::Result;
 use crate::output::{Output, note, object};
 use crate::source::Source;
 
@@ -40,21 +38,12 @@ pub(super) fn loss(source: &Source, prepared: &Prepared) {
         "the restored state ends at {}; a later operation is abandoned if its retry has created_at, and otherwise runs again",
         Time::from(state.time)
     );
+    note!(
+        "records expire by the source's clock, which now shows {}",
+        Time::from(source.present_time(state.time))
+    );
     if source.control().is_none() {
         note!("without a valid control file, walctl cannot detect missing segments at the end of the log");
-    }
-}
-
-pub(super) fn confirm() -> Result<()> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return Err(Error::usage("nothing was written; add --yes to accept this loss"));
-    }
-    write!(io::stderr(), "walctl: accept this loss? [y/N] ").context("writing the prompt")?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).context("reading the answer")?;
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Error::usage("cancelled; nothing was written")),
     }
 }
 

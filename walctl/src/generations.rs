@@ -1,0 +1,79 @@
+//! Finds the copies behind a path that an operator has typed.
+//!
+//! `fetch --renew-after` keeps two *generations* of a backup: `DIR`, and `DIR.previous`, which ends where `DIR` begins or
+//! a little later. In an incident, the operator should not have to know which one has the wanted moment.
+
+use std::path::{Path, PathBuf};
+
+use idem_wal::control::CONTROL_NAME;
+use idem_wal::storage::Dir;
+
+use crate::exit::Result;
+use crate::marker;
+use crate::output::note;
+use crate::source::Source;
+use crate::state::{self, Target};
+
+/// The name under which `idemd-backup@.service` keeps a backup in its folder.
+const CURRENT: &str = "current";
+
+/// Opens a data directory, a backup, or a folder with the backup `current`. Returns at least one source, the newest first.
+pub(crate) fn open_all(path: &Path) -> Result<Vec<Source>> {
+    let mut sources = Vec::new();
+    for generation in paths(path) {
+        sources.push(Source::directory(&generation)?);
+    }
+    // An operator may have begun a backup of another log under the old name.
+    let cluster = |source: &Source| source.identity().map(|(cluster, _)| cluster);
+    if let Some(newest) = cluster(&sources[0]) {
+        sources.retain(|source| cluster(source) == Some(newest));
+    }
+    Ok(sources)
+}
+
+/// Opens the newest generation from which a replay can reach `target`. If none can, the oldest one explains best why.
+pub(crate) fn pick(path: &Path, target: Target) -> Result<Source> {
+    let mut sources = open_all(path)?;
+    let mut index = 0;
+    while index + 1 < sources.len() && !state::has_base(&sources[index], target)? {
+        note!(
+            "{} has no usable state at or before {target}",
+            sources[index].path().display()
+        );
+        index += 1;
+    }
+    let source = sources.swap_remove(index);
+    if source.path() != path {
+        note!("reading {}", source.path().display());
+    }
+    Ok(source)
+}
+
+fn paths(typed: &Path) -> Vec<PathBuf> {
+    let has_log = |dir: &Path| dir.join(CONTROL_NAME).exists() || dir.join(Dir::Wal.path()).exists();
+    if has_log(typed) && !marker::exists(typed) {
+        return vec![typed.to_owned()];
+    }
+    let mut found = backups_named(typed);
+    if found.is_empty() {
+        found = backups_named(&typed.join(CURRENT));
+    }
+    if found.is_empty() {
+        found.push(typed.to_owned());
+    }
+    found
+}
+
+fn backups_named(current: &Path) -> Vec<PathBuf> {
+    // This drops a trailing slash.
+    let current = PathBuf::from_iter(current.components());
+    let previous = current.with_added_extension("previous");
+    let new = current.with_added_extension("new");
+    // A renewal that was killed between its two renames leaves the newest records in `DIR.new`.
+    let is_amid_renewal = !current.exists() && previous.exists() && new.join(CONTROL_NAME).exists();
+    let mut found = vec![if is_amid_renewal { new } else { current }, previous];
+    // A path such as `.` has no name to extend.
+    found.dedup();
+    found.retain(|dir| marker::exists(dir));
+    found
+}
