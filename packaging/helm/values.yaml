@@ -45,6 +45,8 @@ tlsSecret: ""
 backup:
   enabled: false
   renewAfter: 1d
+  # Each shard's --new-log, such as {"0": "ID"}. It may stay after the new backup has begun.
+  newLog: {}
   # Each backup's volume. An upgrade cannot change these values.
   storage:
     size: 100Gi

@@ -36,6 +36,9 @@ spec:
             - {{ include "idemd.nodes" (list $ $shard) }}
             - --into=/backup/current
             - --renew-after={{ $.Values.backup.renewAfter }}
+            {{- with get $.Values.backup.newLog (toString $shard) }}
+            - --new-log={{ . }}
+            {{- end }}
             {{- print "--user=replica --password-file=/secrets/replica.password" (include "idemd.tls" $) | splitList " " | toYaml | nindent 12 }}
           resources: {{ toJson $.Values.backup.resources }}
           {{- include "idemd.container" $ | nindent 10 }}

@@ -18,14 +18,14 @@ use rustix::process::Signal;
 use super::{assert_no_server_starts, check};
 use crate::results::support::{fill_file, inodes};
 
-struct Fetch {
+pub(super) struct Fetch {
     process: Process,
     dir: PathBuf,
     log: PathBuf,
 }
 
 impl Fetch {
-    fn start(addresses: &[SocketAddr], dir: &Path, flags: &str) -> Fetch {
+    pub(super) fn start(addresses: &[SocketAddr], dir: &Path, flags: &str) -> Fetch {
         let (addresses, log) = (
             Vec::from_iter(addresses.iter().map(SocketAddr::to_string)),
             dir.with_extension("log"),
@@ -46,12 +46,12 @@ impl Fetch {
         }
     }
 
-    fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap()
     }
 
     #[track_caller]
-    fn assert_follows(&self, primary: &Node) {
+    pub(super) fn assert_follows(&self, primary: &Node) {
         wait_until("the primary takes a write", || {
             primary
                 .try_ask("INCR writes")
@@ -70,7 +70,7 @@ impl Fetch {
     }
 
     #[track_caller]
-    fn assert_exits(&self, code: i32, words: &str) {
+    pub(super) fn assert_exits(&self, code: i32, words: &str) {
         assert_eq!(
             self.process.wait_exit(TIMEOUT).and_then(|status| status.code()),
             Some(code)

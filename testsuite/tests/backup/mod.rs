@@ -4,6 +4,7 @@ mod alert;
 mod fetch;
 mod guide;
 mod machines;
+mod new_log;
 mod region;
 mod segment;
 

@@ -8,6 +8,7 @@ use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{Lsn, UnixMs};
 use idem_replica::first_copy::{self, CopyParams, LocalLog};
 use idem_replica::follower::FollowerStep;
+use idem_replica::history::hello;
 use idem_replica::{BACKUP_MARKER, LinkError, install};
 use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
 use idem_wal::lock::{DirLock, LOCK_WAIT};
@@ -15,7 +16,7 @@ use idem_wal::recovery::{self, NullSink, OpenParams, Verdict, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
 use super::nodes::Link;
-use crate::exit::{Context, Error, Result};
+use crate::exit::{Context, Error, Exit, Result};
 use crate::output::note;
 use crate::source::Source;
 use crate::{marker, output_guard};
@@ -61,7 +62,7 @@ impl Backup {
         }
         if !report.verdict.starts() {
             let message = format!(
-                "{dir} has verdict {}; fetch into a new directory",
+                "{dir} has verdict {}; fetch into a new directory, or after a restore, pass --new-log with the new cluster id",
                 report.verdict.word()
             );
             return Err(Error::Failed(report.verdict.into(), message));
@@ -142,6 +143,16 @@ impl Backup {
         self.log.close().context(self.dir.display())?;
         marker::raise_current_at(&self.dir, self.log.time().get().min(now_ms()))
     }
+}
+
+/// The ids of the backup in `dir`, if `error` says that it is too damaged to open. The hello has no history.
+pub(super) fn damaged_log(dir: &Path, error: &Error) -> Option<Hello> {
+    let is_damaged = matches!(error.exit(), Exit::Rot | Exit::Hole) && marker::exists(dir);
+    let control = Source::directory(dir).ok()?.control().filter(|_| is_damaged)?;
+    Some(Hello {
+        cluster: control.cluster,
+        ..hello(control.node, LinkKind::Observer, String::new(), None)
+    })
 }
 
 /// The settings for a full copy from the primary of `link`.

@@ -4,17 +4,20 @@
 
 mod backup;
 mod late_check;
+mod new_log;
 mod nodes;
 mod renewal;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use idem_cli::ConnectArgs;
 use idem_protocol::Lsn;
+use idem_protocol::repl::Hello;
 use idem_replica::{Address, LinkError};
 
-use self::backup::{Backup, copy_into, copy_params};
+use self::backup::{Backup, copy_into, copy_params, damaged_log};
+use self::new_log::{Decision, LogName};
 use self::nodes::Nodes;
 use self::renewal::{Damage, Renewal};
 use crate::exit::{Context, Error, Exit, Result};
@@ -32,6 +35,10 @@ With --renew-after, walctl makes a new full copy in DIR.new while DIR still foll
 shares the intact result files of DIR as hard links. walctl then renames DIR to \
 DIR.previous, and removes the older DIR.previous. It does the same when DIR has fallen behind the primary's kept log, \
 but then follows the primary again before it checks the shared files. Without that option, DIR only grows.
+
+After a restore, a forced failover or a promotion, DIR may be the only copy of some records. walctl then exits, and prints \
+the --new-log that names the primary's log. With that flag, it renames DIR to DIR.until-TIME for walctl merge, and begins \
+a new backup. The flag never moves a backup of the log that it names, so it can stay.
 
 Exit codes:
   1  no node answers at the start, the login or TLS fails, or a write fails
@@ -61,33 +68,73 @@ pub(crate) struct Args {
     /// Replace DIR with a new full copy at this interval, such as 1d. The old copy stays for one more interval.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, conflicts_with = "until_lsn")]
     renew_after: Option<u64>,
+    /// If the primary has this log and DIR has another, keep DIR under a dated name, and begin a new backup. The last one counts.
+    #[arg(long, value_name = "CLUSTER_ID", overrides_with = "new_log")]
+    new_log: Option<LogName>,
     #[command(flatten)]
     connect: ConnectArgs,
 }
 
+/// The reason why [`follow`] has returned.
+enum Outcome {
+    /// The backup ends here, at or beyond `--until-lsn`.
+    Reached(Lsn),
+    /// The backup is closed, and cannot resume. The primary may have another log.
+    Stuck { log: Box<Hello>, error: Error },
+}
+
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let path = output_guard::check_outside_data_directories(&args.into)?;
+    let end = loop {
+        match follow(args, &path)? {
+            Outcome::Reached(end) => break end,
+            Outcome::Stuck { log, error } => give_way_to_new_log(args, &path, &log, error)?,
+        }
+    };
+    let dir = args.into.display();
+    if let Some(until) = args.until_lsn.filter(|until| end > *until) {
+        note!(
+            "{dir} includes changes after lsn {until}: a snapshot, a record or an earlier fetch extends beyond it"
+        );
+    }
+    out.json_or_text(
+        &object! { lsn: end.get() },
+        format_args!("{dir} ends at lsn {end}"),
+    )?;
+    Ok(Exit::Clean)
+}
+
+fn follow(args: &Args, path: &Path) -> Result<Outcome> {
     let (dir, until) = (args.into.display(), args.until_lsn.unwrap_or(Lsn::MAX));
     let mut nodes = Nodes::new(&args.addr, &args.connect)?;
-    let path = output_guard::check_outside_data_directories(&args.into)?;
     let mut renewal = args
         .renew_after
-        .map(|interval_ms| Renewal::new(&path, interval_ms))
+        .map(|interval_ms| Renewal::new(path, interval_ms))
         .transpose()?;
-    let mut backup = Backup::open(&path, || {
-        loop {
-            let params = copy_params(&nodes.find_source()?, until);
-            let primary = params.primary.clone();
-            match copy_into(&path, params) {
-                Err(error @ (LinkError::Network(_) | LinkError::Redirected { .. })) => {
-                    note!("{primary}: {error}; repeating the first copy")
-                }
-                result => return result.context(primary),
-            }
-            std::thread::sleep(RECONNECT_AFTER);
+    let mut backup = match Backup::open(path, || make_first_copy(&mut nodes, path, until)) {
+        Ok(backup) => backup,
+        Err(error) => {
+            return match damaged_log(path, &error).filter(|_| args.new_log.is_some()) {
+                Some(log) => Ok(Outcome::Stuck {
+                    log: Box::new(log),
+                    error,
+                }),
+                None => Err(error),
+            };
         }
-    })?;
+    };
     while backup.end() < until {
-        let link = nodes.find(&backup.hello())?;
+        let link = match nodes.find(&backup.hello()) {
+            Err(error) if matches!(error.exit(), Exit::Foreign | Exit::Differs) => {
+                let log = Box::new(backup.hello());
+                backup.close()?;
+                if let Some(renewal) = renewal {
+                    renewal.end();
+                }
+                return Ok(Outcome::Stuck { log, error });
+            }
+            found => found?,
+        };
         match (link.needs_copy.clone(), &mut renewal) {
             (Some(reason), None) => {
                 backup.close()?;
@@ -117,14 +164,50 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     }
     let end = backup.end();
     backup.close()?;
-    if end > until {
-        note!(
-            "{dir} includes changes after lsn {until}: a snapshot, a record or an earlier fetch extends beyond it"
-        );
+    Ok(Outcome::Reached(end))
+}
+
+fn make_first_copy(nodes: &mut Nodes<'_>, path: &Path, until: Lsn) -> Result<()> {
+    loop {
+        let params = copy_params(&nodes.find_source()?, until);
+        let primary = params.primary.clone();
+        match copy_into(path, params) {
+            Err(error @ (LinkError::Network(_) | LinkError::Redirected { .. })) => {
+                note!("{primary}: {error}; repeating the first copy")
+            }
+            result => return result.context(primary),
+        }
+        std::thread::sleep(RECONNECT_AFTER);
     }
-    out.json_or_text(
-        &object! { lsn: end.get() },
-        format_args!("{dir} ends at lsn {end}"),
-    )?;
-    Ok(Exit::Clean)
+}
+
+/// Moves the backup away if `--new-log` allows that. Otherwise fails with the next step.
+fn give_way_to_new_log(args: &Args, path: &Path, backup: &Hello, error: Error) -> Result<()> {
+    // An empty node has a provisional cluster id, so only a working primary can name the new log.
+    let link = Nodes::new(&args.addr, &args.connect)?.find_source()?;
+    let (address, primary) = (link.primary.clone(), link.receiver.primary().clone());
+    drop(link);
+    let dir = args.into.display();
+    let message = match new_log::decide(args.new_log, backup, &primary) {
+        Decision::BeginNewBackup => {
+            let kept = new_log::keep_backup(path, backup)?;
+            note!(
+                "the old backup is now {0}, and a new one begins. If {address} lacks records of the old one, run: \
+                 walctl merge {0} --to {address}",
+                kept.display()
+            );
+            return Ok(());
+        }
+        Decision::NeedsFlag(name) => format!(
+            "{address} has another history than {dir}, which may be the only copy of some records. Check the address. \
+             After a restore, a forced failover or a promotion, keep this backup and begin a new one with the flag: \
+             --new-log {name}"
+        ),
+        Decision::PrimaryIsBehind => format!(
+            "{address} lacks the newest records of {dir}, and may be a primary that was replaced. Keep this backup, and \
+             check the address. If it is right, restart that server; walctl fetch then prints the flag for a new backup"
+        ),
+        Decision::SameLog => return Err(error),
+    };
+    Err(Error::Failed(error.exit(), message))
 }

@@ -96,8 +96,8 @@ impl<'a> Nodes<'a> {
         self.find(&empty)
     }
 
-    /// Repeats all addresses until the primary accepts `local`. Fails if most of them lead to a rejection, or if no
-    /// node of the cluster answers at the start.
+    /// Repeats all addresses until the primary accepts `local`. Fails if most of them lead to a rejection, if the
+    /// primary lacks records of `local`, or if no node of the cluster answers at the start.
     pub(super) fn find(&mut self, local: &Hello) -> Result<Link> {
         self.cluster = self
             .cluster
@@ -125,13 +125,18 @@ impl<'a> Nodes<'a> {
                     note!("{text}");
                 }
             }
-            // One node alone may be misconfigured or replaced.
-            let is_rejected = rejections.len() * 2 > addresses.len();
+            // One node alone may be misconfigured or replaced. Only a primary of this cluster can show that the logs differ.
+            let differs = rejections.contains(&Exit::Differs);
+            let is_rejected = differs || rejections.len() * 2 > addresses.len();
             rejected_since = is_rejected.then(|| rejected_since.unwrap_or_else(Instant::now));
             if (is_start && (is_rejected || !has_answer))
                 || rejected_since.is_some_and(|at| at.elapsed() >= REJECTED_FOR_MAX)
             {
-                let exit = rejections.pop().unwrap_or(Exit::Failed);
+                let exit = if differs {
+                    Exit::Differs
+                } else {
+                    rejections.pop().unwrap_or(Exit::Failed)
+                };
                 return Err(Error::Failed(
                     exit,
                     "the backup has stopped, because no address leads to its primary".to_owned(),
@@ -190,7 +195,7 @@ impl<'a> Nodes<'a> {
         {
             if remote.cluster != own {
                 let text = format!(
-                    "{address} belongs to the cluster {}, not to {own}; check the address, or after a restore, fetch into a new directory",
+                    "{address} belongs to the cluster {}, not to {own}",
                     remote.cluster
                 );
                 return Err(Failure::Rejected(Exit::Foreign, text));
@@ -201,8 +206,7 @@ impl<'a> Nodes<'a> {
             FollowerStep::FullResync(reason)
                 if !matches!(compare(local, remote), Relation::Empty | Relation::Prefix) =>
             {
-                let text = format!("{address}: {reason}; keep this backup, and fetch into a new directory");
-                return Err(Failure::Rejected(Exit::Differs, text));
+                return Err(Failure::Rejected(Exit::Differs, format!("{address}: {reason}")));
             }
             FollowerStep::FullResync(reason) => Some(reason),
             _ => None,

@@ -31,6 +31,9 @@ use crate::source::Source;
 /// A full copy loads the primary, so a failed one is not repeated at once.
 const RETRY_AFTER_MS: u64 = 600_000;
 
+/// The extensions of the copies beside DIR.
+pub(super) const GENERATIONS: [&str; 2] = ["new", "previous"];
+
 /// What happens to a new copy that has inherited a damaged result file from the primary.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Damage {
@@ -55,19 +58,9 @@ pub(super) struct Renewal {
 impl Renewal {
     /// Finishes a replacement that was interrupted between its two renames. `dir` is a resolved path.
     pub(super) fn new(dir: &Path, interval_ms: u64) -> Result<Renewal> {
-        let (new, previous) = (
-            dir.with_added_extension("new"),
-            dir.with_added_extension("previous"),
-        );
-        if let Some(((device, _), (parent_device, _))) = file_id(dir).zip(dir.parent().and_then(file_id))
-            && device != parent_device
-        {
-            return Err(Error::usage(format!(
-                "--renew-after renames {}, but it is a mount point; fetch into a directory inside it",
-                dir.display()
-            )));
-        }
-        // `DIR.previous` is the evidence: an operator who begins a new backup moves it away too.
+        let [new, previous] = GENERATIONS.map(|generation| dir.with_added_extension(generation));
+        check_renamable(dir, "--renew-after")?;
+        // `DIR.previous` is the evidence: `--new-log` moves it away before DIR.
         if !dir.exists() && previous.exists() && marker::exists(&new) && new.join(CONTROL_NAME).exists() {
             publish(&new, dir).context(dir.display())?;
         }
@@ -99,6 +92,15 @@ impl Renewal {
 
     pub(super) fn has_ended(&self) -> bool {
         self.copying.as_ref().is_some_and(JoinHandle::is_finished)
+    }
+
+    /// Waits for a running copy, so that no thread writes beside DIR afterwards.
+    pub(super) fn end(self) {
+        if let Some(thread) = self.copying
+            && let Err(error) = thread.join().expect("the copy does not panic")
+        {
+            note!("cannot finish {}: {error}", self.new.display());
+        }
     }
 
     /// Replaces a backup that cannot resume. Reading its result files could take hours, so their check comes last.
@@ -182,6 +184,17 @@ impl Renewal {
             self.previous.display()
         );
         Ok(new)
+    }
+}
+
+/// Fails if `dir` is a mount point, which `flag` could not rename.
+pub(super) fn check_renamable(dir: &Path, flag: &str) -> Result<()> {
+    match file_id(dir).zip(dir.parent().and_then(file_id)) {
+        Some(((device, _), (parent_device, _))) if device != parent_device => Err(Error::usage(format!(
+            "{flag} renames {}, but it is a mount point; fetch into a directory inside it",
+            dir.display()
+        ))),
+        _ => Ok(()),
     }
 }
 

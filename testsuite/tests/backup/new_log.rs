@@ -1,0 +1,204 @@
+//! `walctl fetch --new-log` begins a new backup for the named log and for no other, and keeps the old backup.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use idem_testsuite::cluster::Cluster;
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::{Strace, binaries};
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::{files, walctl};
+
+use super::fetch::Fetch;
+
+/// Fetches everything that `primary` has now.
+fn fetch(primary: &Node, dir: &Path, flags: &str) -> walctl::Output {
+    let lsn = primary.info("wal_lsn");
+    let mut arguments = vec!["--into", dir.to_str().unwrap(), "--until-lsn", &lsn];
+    arguments.extend(flags.split_whitespace());
+    walctl::run("fetch", primary.address.to_string(), &arguments)
+}
+
+/// The flag that ends a refusal.
+#[track_caller]
+fn printed_flag(log: &str) -> String {
+    log[log.rfind("--new-log ").expect(log)..].trim().to_owned()
+}
+
+fn flag_for(node: &Node) -> String {
+    format!("--new-log {}", node.info("deployment_id"))
+}
+
+/// The old backups beside `dir`, each before its generations.
+fn kept(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir.parent().unwrap()).unwrap();
+    let paths = paths.map(|entry| entry.unwrap().path());
+    let sorted = BTreeSet::from_iter(paths.filter(|path| path.to_str().unwrap().contains(".until-20")));
+    Vec::from_iter(sorted)
+}
+
+fn has_key(backup: &Path, key: &str) -> bool {
+    !walctl::dump(backup, &["--key", key]).lines.is_empty()
+}
+
+fn server_with(key: &str) -> Node {
+    let node = Node::primary(options());
+    assert_eq!(node.ask(&format!("SET {key} 1")), "OK");
+    node
+}
+
+#[test]
+fn the_flag_allows_one_log_and_can_stay() {
+    let [old, new, third] = ["old", "new", "third"].map(server_with);
+    let dir = old.dir.path().join("current");
+    assert_eq!(fetch(&old, &dir, "").code, 0);
+    for flags in [String::new(), flag_for(&old), flag_for(&third)] {
+        let refusal = Fetch::start(&[new.address], &dir, &flags);
+        refusal.assert_exits(6, "keep this backup");
+        assert_eq!(printed_flag(&refusal.log()), flag_for(&new));
+    }
+    // The named log is not at this address.
+    Fetch::start(&[old.address], &dir, &flag_for(&new)).assert_follows(&old);
+    assert!(kept(&dir).is_empty());
+
+    // An operator appends the flag to those of earlier restores.
+    let flags = format!("{} --renew-after 1d {}", flag_for(&third), flag_for(&new));
+    for _ in 0..2 {
+        Fetch::start(&[new.address], &dir, &flags).assert_follows(&new);
+    }
+    for other in [&old, &third] {
+        Fetch::start(&[other.address], &dir, &flags).assert_exits(6, &flag_for(other));
+    }
+    let [kept] = &kept(&dir)[..] else {
+        panic!("{:?}", kept(&dir))
+    };
+    assert!(has_key(kept, "old") && has_key(&dir, "new") && !has_key(&dir, "old"));
+    assert_eq!(walctl::verify(kept).code, 0);
+}
+
+#[test]
+fn only_the_primary_of_a_restored_cluster_names_the_new_log() {
+    let mut cluster = Cluster::three(&options());
+    let primary = cluster.freeze_roles();
+    assert_eq!(cluster[primary].ask("SET old 1"), "OK");
+    let dir = cluster[0].dir.path().join("current");
+    Fetch::start(&cluster.addresses(), &dir, "").assert_follows(&cluster[primary]);
+    cluster.kill_together(0..3);
+    cluster.nodes.iter().for_each(Node::wipe);
+    let report = walctl::run(
+        "restore",
+        &dir,
+        &["--into", cluster[2].data.to_str().unwrap(), "--yes"],
+    );
+    let flag = format!("--new-log {}", report.last()["cluster"].as_str().unwrap());
+
+    // The ids of the empty nodes are provisional.
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    let refusal = Fetch::start(&cluster.addresses(), &dir, "");
+    wait_until("fetch has tried the empty nodes", || {
+        refusal.log().contains("refused the link")
+    });
+    cluster[2].start();
+    refusal.assert_exits(6, "keep this backup");
+    assert_eq!(printed_flag(&refusal.log()), flag);
+
+    let primary = cluster.freeze_roles();
+    Fetch::start(&cluster.addresses(), &dir, &flag).assert_follows(&cluster[primary]);
+    assert!(kept(&dir).len() == 1 && has_key(&kept(&dir)[0], "old"));
+}
+
+#[test]
+fn each_promotion_that_loses_records_needs_its_own_flag() {
+    let mut primary = server_with("first");
+    let home = Node::new("backup", options());
+    let (dir, mut flag) = (home.dir.path().join("current"), flag_for(&primary));
+    for round in 1..=2 {
+        let mut replica = Node::replica(primary.address, options());
+        replica.catch_up(&primary);
+        replica.stop();
+        let lost = format!("lost-{round}");
+        assert_eq!(primary.ask(&format!("SET {lost} 1")), "OK");
+        // Only one of the two addresses will answer.
+        let addresses = [primary.address, replica.address];
+        Fetch::start(&addresses, &dir, &flag).assert_follows(&primary);
+        primary.kill();
+        replica.start();
+        replica.promote();
+
+        let refusal = Fetch::start(&addresses, &dir, &flag);
+        refusal.assert_exits(7, "keep this backup");
+        flag = printed_flag(&refusal.log());
+        // A later epoch does not invalidate the flag.
+        replica.kill_and_start();
+        Fetch::start(&addresses, &dir, &flag).assert_follows(&replica);
+        let kept = kept(&dir);
+        assert!(kept.len() == round && has_key(&kept[round - 1], &lost) && !has_key(&dir, &lost));
+        primary = replica;
+    }
+}
+
+#[test]
+fn a_replaced_primary_gets_no_flag() {
+    let old = server_with("first");
+    let (new, dir) = (
+        Node::replica(old.address, options()),
+        old.dir.path().join("current"),
+    );
+    new.catch_up(&old);
+    new.promote();
+    assert_eq!(fetch(&new, &dir, "").code, 0);
+    Fetch::start(&[old.address], &dir, &flag_for(&old)).assert_exits(7, "may be a primary that was replaced");
+    assert!(kept(&dir).is_empty());
+}
+
+#[test]
+fn a_damaged_backup_gives_way_only_to_another_log() {
+    let [old, new] = ["old", "new"].map(server_with);
+    let dir = old.dir.path().join("current");
+    assert_eq!(fetch(&old, &dir, "").code, 0);
+    fs::remove_file(files::segments(&dir).remove(0)).unwrap();
+    assert_eq!(fetch(&old, &dir, &flag_for(&old)).code, 5);
+    assert_eq!(fetch(&old, &dir, &flag_for(&new)).code, 5);
+    assert!(kept(&dir).is_empty());
+    assert_eq!(fetch(&new, &dir, &flag_for(&new)).code, 0);
+    assert!(kept(&dir).len() == 1 && has_key(&dir, "new"));
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn a_kill_before_any_rename_loses_no_generation() {
+    let [old, new] = ["old", "new"].map(server_with);
+    // The new log must be the longer one, or `--until-lsn` would end the run at once.
+    new.ask("SET longer 1; SET still-longer 1");
+    for step in 1.. {
+        let dir = old.dir.path().join(format!("{step}/current"));
+        for name in ["current", "current.new", "current.previous"] {
+            assert_eq!(fetch(&old, &dir.with_file_name(name), "").code, 0);
+        }
+        let fault = format!("rename,renameat,renameat2:signal=KILL:when={step}");
+        let strace = Strace::launch(&old.dir.path().join("trace"), &[&fault]);
+        let mut command = Command::new(&strace[0]);
+        command.args(&strace[1..]).arg(binaries::walctl());
+        command.args([
+            "fetch",
+            &new.address.to_string(),
+            "--until-lsn",
+            &new.info("wal_lsn"),
+        ]);
+        command.args(flag_for(&new).split(' ')).arg("--into").arg(&dir);
+        let has_finished = command.output().unwrap().status.success();
+
+        let flags = format!("{} --renew-after 1d", flag_for(&new));
+        Fetch::start(&[new.address], &dir, &flags).assert_follows(&new);
+        let kept = kept(&dir);
+        let generations = ["new", "previous"].map(|name| kept[0].with_added_extension(name));
+        assert_eq!(kept[1..], generations, "step {step}");
+        assert!(kept.iter().all(|backup| has_key(backup, "old")) && !has_key(&dir, "old"));
+        if has_finished {
+            assert!(step > 3);
+            break;
+        }
+    }
+}
