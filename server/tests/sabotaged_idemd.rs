@@ -25,6 +25,7 @@ fn main() -> ExitCode {
         "lost-tombstone" => sabotage.node = idem_engine::Sabotage::LostTombstone,
         "short-hash" => sabotage.has_short_hash = true,
         "deadline-in-second-record" => sabotage.node = idem_engine::Sabotage::DeadlineInSecondRecord,
+        "eternal-result" => sabotage.node = idem_engine::Sabotage::EternalResult,
         _ => {
             eprintln!("IDEM_SABOTAGE: unknown value `{word}`");
             return Exit::Usage.into();

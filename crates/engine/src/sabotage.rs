@@ -13,6 +13,9 @@ pub enum Sabotage {
     /// An IDEM transition logs its value now and its deadline with the next command or tick. A crash between the two
     /// leaves a record that never expires.
     DeadlineInSecondRecord,
+    /// COMPLETE logs its result with the deadline of the kept record, and the real deadline with the next command or tick.
+    /// A crash between the two leaves a result that never expires.
+    EternalResult,
     /// An item leaves the table at its Seal, before its file is indexed.
     ReleaseBeforeIndex,
     /// The edit of an item logs no tombstone.

@@ -338,6 +338,7 @@ impl Node {
         #[cfg(feature = "sabotage")]
         if let Some(end) = self
             .commit_without_deadline(log, time, db, record)
+            .or_else(|| self.commit_eternal_result(log, time, db, record))
             .or_else(|| self.commit_without_tombstone(log, time, record))
         {
             return end;

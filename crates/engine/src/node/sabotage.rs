@@ -51,6 +51,36 @@ impl Node {
         Some(self.commit(log, now, db, &half))
     }
 
+    /// Commits a result with the deadline of its kept record. Returns `None` if the bug does not apply to this record.
+    pub(super) fn commit_eternal_result<L: Log>(
+        &mut self,
+        log: &mut L,
+        now: UnixMs,
+        db: u8,
+        record: &Record<'_>,
+    ) -> Option<Lsn> {
+        if self.sabotage != Sabotage::EternalResult {
+            return None;
+        }
+        let mut eternal = *record;
+        let Record::IdempotencyPut {
+            key,
+            deadline,
+            record,
+            ..
+        } = &mut eternal
+        else {
+            return None;
+        };
+        let is_kept = self.keyspace.get(db, key)?.deadline() == Deadline::KEPT;
+        if !is_kept || record.state != IdemState::Completed || *deadline == Deadline::KEPT {
+            return None;
+        }
+        self.late.push((db, key.to_vec(), *deadline));
+        *deadline = Deadline::KEPT;
+        Some(self.commit(log, now, db, &eternal))
+    }
+
     /// Commits the edit of one item without its tombstone. Returns `None` if the bug does not apply to this record.
     pub(super) fn commit_without_tombstone<L: Log>(
         &mut self,
@@ -75,7 +105,7 @@ impl Node {
         }
     }
 
-    /// Logs the deadlines that `commit_without_deadline` omitted.
+    /// Logs the deadlines that `commit_without_deadline` or `commit_eternal_result` omitted.
     pub(super) fn append_late_deadlines<L: Log>(&mut self, now: UnixMs, log: &mut L) {
         for (db, key, deadline) in std::mem::take(&mut self.late) {
             let record = Record::DeadlinePut { key: &key, deadline };
