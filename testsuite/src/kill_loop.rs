@@ -6,7 +6,7 @@
 //! 2. The oracle checks the keys of every writer and the shared keys.
 //! 3. Three writers and one reader run for a random time.
 //! 4. The server gets SIGKILL, or sometimes SIGTERM.
-//! 5. `walctl verify` checks the directory.
+//! 5. `walctl verify --deep` checks the directory, and each transition in its log.
 //!
 //! With small segments and frequent snapshots, kills also hit rotations, snapshots and retention.
 //!
@@ -120,7 +120,7 @@ impl Testbed<'_> {
         if !self.host_dir().exists() {
             return Ok(());
         }
-        let verdict = walctl::verify(&self.host_dir());
+        let verdict = walctl::verify_deep(&self.host_dir());
         if CRASH_EXIT_CODES.contains(&verdict.code) {
             return Ok(());
         }

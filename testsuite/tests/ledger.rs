@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use idem_protocol::Deadline;
 use idem_protocol::resp::value::Value;
 use idem_testsuite::ledger::{Action, Call, Ledger, Outcome};
 use idem_testsuite::nodes::{Node, options};
@@ -22,6 +23,10 @@ fn each_kind_of_violation_is_reported() {
         "IDEM ledger:1 BEGIN f 7 600000; IDEM ledger:2 BEGIN f 7 700000; IDEM ledger:2 COMPLETE f 7 7-result",
     );
     node.ask("HSET ledger:3 f v");
+    // The even keys are begun with KEEP. Key 4 is right, key 6 expires while pending, and the result of key 8 never does.
+    node.ask("IDEM ledger:4 BEGIN f 7 800000 HOLD 800000 KEEP; IDEM ledger:6 BEGIN f 7 800000");
+    node.ask("IDEM ledger:8 BEGIN f 7 800000; IDEM ledger:8 COMPLETE f 7 7-result");
+    node.ask(&format!("PEXPIREAT ledger:8 {}", Deadline::KEPT));
     let check = |key, calls: &[(u64, Action, Outcome)], expected: &[&str]| {
         let calls = calls.iter().cloned().map(|(owner, action, outcome)| Call {
             node: Some(node.address),
@@ -44,13 +49,11 @@ fn each_kind_of_violation_is_reported() {
     };
     let acquired = |owner| (owner, Begin, words("acquired"));
     let completed = || (7, Complete(8), Outcome::Acknowledged(Value::Int(1)));
-    let inspected = || {
-        (
-            7,
-            Inspect,
-            Outcome::Acknowledged(node.client().ask("IDEM ledger:2 INSPECT")),
-        )
+    let inspection_of = |key: u64| {
+        let reply = node.client().ask(&format!("IDEM ledger:{key} INSPECT"));
+        (7, Inspect, Outcome::Acknowledged(reply))
     };
+    let inspected = || inspection_of(2);
     let refused = |action, error: &str| (7, action, Outcome::Refused(error.to_owned()));
 
     check(
@@ -95,4 +98,10 @@ fn each_kind_of_violation_is_reported() {
     check(1, &[(8, Begin, Outcome::Unknown)], &["owner changed"]);
     check(2, &[(7, Complete(9), Outcome::Unknown)], &["result changed"]);
     check(3, &[acquired(7)], &["invalid record"]);
+    check(4, &[(7, Begin, words("acquired 1 0")), inspection_of(4)], &[]);
+    check(6, &[acquired(7)], &["invalid record"]);
+    check(8, &[completed()], &["invalid record"]);
+    for key in [4, 6, 8] {
+        check(2, &[completed(), inspection_of(key)], &["wrong deadline"]);
+    }
 }

@@ -38,6 +38,11 @@ pub fn verify(dir: &Path) -> Output {
     run("verify", dir, &[])
 }
 
+/// `walctl verify DIR --deep --json`. It also checks that each result of a kept record lives for its TTL from COMPLETE.
+pub fn verify_deep(dir: &Path) -> Output {
+    run("verify", dir, &["--deep"])
+}
+
 /// `walctl dump DIR --json …`.
 pub fn dump(dir: &Path, args: &[&str]) -> Output {
     run("dump", dir, args)

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
-use crate::ledger::{Action, Call, Ledger, Outcome};
+use crate::ledger::{Action, Call, Ledger, Outcome, is_kept};
 use crate::nodes::redirect;
 use crate::process::{Client, IdemdOptions};
 use crate::progress::{Progress, StopOnDrop};
@@ -34,7 +34,7 @@ pub(crate) struct Role {
     pub(crate) pause: Duration,
     /// The writer sends no command that could wait for another node's confirmation as a read.
     pub(crate) only_writes: bool,
-    /// The writer reads each deadline, which then must never change.
+    /// The writer reads each deadline, which only the COMPLETE of a kept record may change.
     pub(crate) inspects: bool,
     /// The share of attempts for a key of any age. The others use keys near the newest one.
     pub(crate) old_keys_percent: u64,
@@ -177,7 +177,7 @@ impl Writer {
         }
         is_answered.then_some(())?;
         self.shared.newest_key.fetch_max(key, Relaxed);
-        if call.replied("[acquired]") {
+        if call.has_acquired() {
             self.pending.push((key, owner));
             if self.role.inspects && !self.succeeds(key, owner, Action::Inspect) {
                 return None;
@@ -195,6 +195,9 @@ impl Writer {
                 .then_some(())?;
             self.pending.swap_remove(index);
             self.shared.completions.add_one();
+            if self.role.inspects && is_kept(key) && !self.succeeds(key, owner, Action::Inspect) {
+                return None;
+            }
         }
         Some(())
     }

@@ -1,25 +1,33 @@
-//! An IDEM record always has its deadline: in the log, after a crash, and in replies.
+//! An IDEM record always has its deadline: in the log, after a crash, and in replies. The eternal deadline of a kept record
+//! does not count as the deadline of a result.
 //!
 //! Durability does not imply this. A build that writes the deadline in a second record loses no acknowledged write. But
 //! a crash between the two records leaves a completion that never expires.
 
+use idem_protocol::Deadline;
 use idem_protocol::resp::value::Value as Reply;
 use serde_json::Value;
 
 use crate::process::Client;
 
+/// Whether a record may have `deadline`.
+pub fn is_valid(is_completed: bool, deadline: Deadline) -> bool {
+    deadline.is_some() && !(is_completed && deadline == Deadline::KEPT)
+}
+
 /// Checks the output of `walctl dump --json`. Every record for a key that satisfies `is_idem_key` must have opcode 53
-/// and a deadline.
+/// and a valid deadline.
 pub fn in_log(lines: &[Value], is_idem_key: impl Fn(&str) -> bool) -> Vec<String> {
     let mut violations = Vec::new();
     for line in lines {
         let Some(key) = line["key"].as_str().filter(|key| is_idem_key(key)) else {
             continue;
         };
-        let (opcode, deadline) = (line["opcode"].as_u64(), line["deadline_ms"].as_u64());
-        if opcode != Some(53) || deadline.unwrap_or(0) == 0 {
+        let (opcode, state) = (line["opcode"].as_u64(), &line["state"]);
+        let deadline = Deadline::at(line["deadline_ms"].as_u64().unwrap_or(0));
+        if opcode != Some(53) || !is_valid(state == "completed", deadline) {
             violations.push(format!(
-                "{key} at lsn {}: opcode {opcode:?}, deadline {deadline:?}",
+                "{key} at lsn {}: opcode {opcode:?}, state {state}, deadline {deadline}",
                 line["lsn"]
             ));
         }
@@ -27,14 +35,16 @@ pub fn in_log(lines: &[Value], is_idem_key: impl Fn(&str) -> bool) -> Vec<String
     violations
 }
 
-/// Checks on a running server that each of these IDEM keys is absent or has a deadline.
+/// Checks on a running server that each of these IDEM keys is absent or has a valid deadline.
 pub fn in_server(client: &mut Client, keys: &[String]) -> Vec<String> {
     let mut violations = Vec::new();
     for key in keys {
         let record = client.ask(&format!("IDEM {key} INSPECT"));
-        let deadline = record.entry(b"deadline_ms").and_then(Reply::as_int).unwrap_or(0);
-        if record != Reply::Null && deadline <= 0 {
-            violations.push(format!("{key} has no deadline: {record:?}"));
+        let is_completed = record.entry(b"state").and_then(Reply::as_bytes) == Some(b"completed");
+        let deadline_ms = record.entry(b"deadline_ms").and_then(Reply::as_int).unwrap_or(0);
+        let deadline = Deadline::at(u64::try_from(deadline_ms).unwrap_or(0));
+        if record != Reply::Null && !is_valid(is_completed, deadline) {
+            violations.push(format!("{key} never expires: {}", crate::nodes::text(&record)));
         }
     }
     violations
@@ -42,6 +52,7 @@ pub fn in_server(client: &mut Client, keys: &[String]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use idem_protocol::Deadline;
     use serde_json::json;
 
     use super::in_log;
@@ -56,5 +67,13 @@ mod tests {
         let of_key = |key: &str| key == "k";
         assert!(in_log(&[valid.clone(), epoch, other], of_key).is_empty());
         assert_eq!(in_log(&[valid, value, deadline], of_key).len(), 2);
+    }
+
+    #[test]
+    fn only_a_pending_record_may_have_the_eternal_deadline() {
+        for (state, violations) in [("pending", 0), ("completed", 1)] {
+            let line = json!({"opcode": 53, "key": "k", "state": state, "deadline_ms": Deadline::KEPT.get()});
+            assert_eq!(in_log(&[line], |_| true).len(), violations);
+        }
     }
 }

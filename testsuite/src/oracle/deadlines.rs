@@ -1,57 +1,91 @@
-//! Checks that the deadline of an IDEM record never changes after a reply has revealed it.
+//! Checks that each time in an IDEM record counts from the right command, and never changes after a reply has revealed it.
+//!
+//! | record | deadline | end of the hold |
+//! |---|---|---|
+//! | without KEEP | BEGIN + TTL | |
+//! | kept | eternal | BEGIN + hold |
+//! | completed after KEEP | COMPLETE + TTL | |
+//!
+//! A client does not learn the time of its command. But each reply to INSPECT shows the server's clock, so the last one
+//! before the command and the first one that shows its record enclose that time. They need no tolerance.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The tolerance for clock differences and delayed replies.
 pub(super) const SLACK_MS: u64 = 20_000;
 
-/// The deadline of each BEGIN, indexed by owner. Every attempt has a unique owner.
+/// A time in a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Field {
+    Deadline,
+    HoldEnd,
+}
+
+/// The times of all records of a run.
 #[derive(Debug, Default)]
-pub struct Deadlines(Mutex<HashMap<Vec<u8>, Deadline>>);
+pub struct Deadlines(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    /// The latest time that a reply has shown on the server's clock.
+    server_ms: u64,
+    /// Every attempt has a unique owner.
+    by_owner: HashMap<(Vec<u8>, Field), Time>,
+}
 
 #[derive(Debug)]
-struct Deadline {
-    /// `now + ttl` on the client's clock when it sent BEGIN.
-    estimate_ms: u64,
-    /// The deadline in the first reply that contained one.
+struct Time {
+    /// The distance from the command that sets it.
+    duration_ms: u64,
+    /// The command ran at this time or later.
+    sent_ms: u64,
+    /// The value in the first reply that contained one.
     observed_ms: Option<u64>,
 }
 
 impl Deadlines {
-    /// Call this before sending BEGIN.
-    pub fn begin(&self, owner: &[u8], ttl_ms: u64) {
-        let known = Deadline {
-            estimate_ms: now_ms() + ttl_ms,
-            observed_ms: None,
-        };
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(owner.to_vec(), known);
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records the deadline that a reply showed for the record of `owner`. Returns the violation, if any.
-    pub fn observe(&self, owner: &[u8], deadline_ms: i64) -> Result<(), String> {
-        let name = String::from_utf8_lossy(owner);
-        let found =
-            u64::try_from(deadline_ms).map_err(|_| format!("{name} has the deadline {deadline_ms}"))?;
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = all
-            .get_mut(owner)
-            .ok_or_else(|| format!("no BEGIN was sent with the owner {name}"))?;
-        match known.observed_ms {
-            Some(first) if first != found => {
-                Err(format!("the deadline of {name} changed from {first} to {found}"))
-            }
+    /// Call this before sending the command that sets `field` to its own time plus `duration_ms`.
+    pub(super) fn announce(&self, owner: &[u8], field: Field, duration_ms: u64) {
+        let mut known = self.lock();
+        let time = Time {
+            duration_ms,
+            sent_ms: known.server_ms.max(now_ms() - SLACK_MS),
+            observed_ms: None,
+        };
+        known.by_owner.insert((owner.to_vec(), field), time);
+    }
+
+    /// Records the value that a reply showed at the server's time `server_ms`. Returns the violation, if any.
+    pub(super) fn observe(
+        &self,
+        owner: &[u8],
+        field: Field,
+        found_ms: u64,
+        server_ms: u64,
+    ) -> Result<(), String> {
+        let name = format!("the {field:?} of {}", String::from_utf8_lossy(owner));
+        if server_ms > now_ms() + SLACK_MS {
+            return Err(format!("the server's time {server_ms} is in the future"));
+        }
+        let mut known = self.lock();
+        known.server_ms = known.server_ms.max(server_ms);
+        let time = known.by_owner.get_mut(&(owner.to_vec(), field));
+        let time = time.ok_or_else(|| format!("no command has set {name}"))?;
+        let expected = time.sent_ms + time.duration_ms..=server_ms + time.duration_ms;
+        match time.observed_ms {
+            Some(first) if first != found_ms => Err(format!("{name} changed from {first} to {found_ms}")),
             Some(_) => Ok(()),
-            None if found.abs_diff(known.estimate_ms) > SLACK_MS => Err(format!(
-                "the deadline of {name} is {found}, expected about {}",
-                known.estimate_ms
-            )),
+            None if !expected.contains(&found_ms) => {
+                Err(format!("{name} is {found_ms}, expected {expected:?}"))
+            }
             None => {
-                known.observed_ms = Some(found);
+                time.observed_ms = Some(found_ms);
                 Ok(())
             }
         }
@@ -68,21 +102,23 @@ pub(super) fn now_ms() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Deadlines, now_ms};
+    use super::{Deadlines, Field, now_ms};
 
     #[test]
-    fn the_first_observed_deadline_must_not_change() {
-        let deadlines = Deadlines::default();
-        deadlines.begin(b"o", 3_600_000);
-        let first = i64::try_from(now_ms()).unwrap() + 3_600_000;
-        assert!(
-            deadlines.observe(b"o", first + 60_000).is_err(),
-            "the deadline is a minute later than requested"
-        );
-        deadlines.observe(b"o", first).unwrap();
-        deadlines.observe(b"o", first).unwrap();
-        assert!(deadlines.observe(b"o", first + 1).is_err());
-        assert!(deadlines.observe(b"o", -1).is_err());
-        assert!(deadlines.observe(b"p", first).is_err());
+    fn a_deadline_counts_from_its_command_and_must_not_change() {
+        let (deadlines, start) = (Deadlines::default(), now_ms());
+        deadlines.announce(b"o", Field::HoldEnd, 100);
+        deadlines
+            .observe(b"o", Field::HoldEnd, start + 100, start + 5)
+            .unwrap();
+        deadlines.announce(b"o", Field::Deadline, 1000);
+        let observe =
+            |owner: &[u8], after_ms| deadlines.observe(owner, Field::Deadline, start + after_ms, start + 7);
+        assert!(observe(b"o", 1004).is_err(), "it counts from before its command");
+        assert!(observe(b"o", 1008).is_err(), "it counts from after the reply");
+        observe(b"o", 1006).unwrap();
+        observe(b"o", 1006).unwrap();
+        assert!(observe(b"o", 1007).is_err());
+        assert!(observe(b"p", 1006).is_err());
     }
 }

@@ -13,9 +13,12 @@
 //! Values, owners, fingerprints, results and IDEM deadlines are compared exactly. The first reply that reveals a
 //! deadline fixes it for the rest of the test.
 //!
+//! Two of three BEGINs have KEEP and the other options of the libraries.
+//!
 //! # Deliberately absent
 //!
 //! Expiry during a run, because an expired key looks like a lost key. The contract cases cover expiry.
+//! Released and forgotten records, which depend on the time too. The simulator covers them.
 
 mod deadlines;
 mod error;

@@ -1,11 +1,13 @@
 //! The reference model: the effect of each operation on a writer's keys, and the expected reply.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
-use idem_protocol::idem::{IdemRecord, IdemState, transition};
+use idem_protocol::Deadline;
+use idem_protocol::idem::{IdemRecord, IdemState, Kept, TTL_MS_MAX, transition};
 use idem_protocol::resp::value::Value;
 
-use super::deadlines::{Deadlines, SLACK_MS, now_ms};
+use super::deadlines::{Deadlines, Field, SLACK_MS, now_ms};
 
 /// The state of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +26,67 @@ pub(super) enum State {
         owner: Vec<u8>,
         /// Empty while pending.
         result: Vec<u8>,
+        /// Only a pending record can be kept.
+        kept: Option<Terms>,
     },
+}
+
+/// The durations that a kept record stores, relative to the time of its BEGIN.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Terms {
+    pub(super) ttl_ms: u64,
+    /// Longer than any run.
+    pub(super) hold_ms: u64,
+    /// Too low for a doubt.
+    pub(super) age_ms: u64,
+}
+
+impl Terms {
+    /// Returns `None` for a record that no writer's BEGIN can leave.
+    fn of(kept: Kept) -> Option<Terms> {
+        let terms = Terms {
+            ttl_ms: kept.ttl_ms,
+            hold_ms: kept.hold_until_ms.checked_sub(kept.origin.begun_ms)?,
+            age_ms: kept.origin.begun_ms.checked_sub(kept.origin.created_ms)?,
+        };
+        (!kept.is_forgotten && !kept.replaces_released).then_some(terms)
+    }
+}
+
+/// The arguments of a BEGIN after its owner.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Lifetime {
+    /// Only the TTL.
+    Plain { ttl_ms: u64 },
+    /// HOLD, KEEP, RETRYABLE and FENCE, as the libraries send them. An age of 0 is sent without AGE.
+    Kept(Terms),
+}
+
+impl Lifetime {
+    fn args(self) -> String {
+        match self {
+            Lifetime::Plain { ttl_ms } => ttl_ms.to_string(),
+            Lifetime::Kept(Terms {
+                ttl_ms,
+                hold_ms,
+                age_ms: 0,
+            }) => format!("{ttl_ms} HOLD {hold_ms} KEEP RETRYABLE FENCE"),
+            Lifetime::Kept(Terms {
+                ttl_ms,
+                hold_ms,
+                age_ms,
+            }) => {
+                format!("{ttl_ms} HOLD {hold_ms} KEEP AGE {age_ms} RETRYABLE FENCE")
+            }
+        }
+    }
+
+    fn terms(self) -> Option<Terms> {
+        match self {
+            Lifetime::Plain { .. } => None,
+            Lifetime::Kept(terms) => Some(terms),
+        }
+    }
 }
 
 /// A writer's keys.
@@ -38,7 +100,7 @@ pub(super) enum Op {
         key: String,
         fingerprint: Vec<u8>,
         owner: Vec<u8>,
-        ttl_ms: u64,
+        lifetime: Lifetime,
     },
     /// IDEM COMPLETE.
     Complete {
@@ -72,12 +134,14 @@ pub(super) enum Op {
 pub(super) enum Expected {
     /// An array of these bulk strings.
     Words(Vec<Vec<u8>>),
+    /// `acquired`, a fencing token, and an age in this range.
+    Granted { age_ms: RangeInclusive<u64> },
     /// An integer.
     Int(i64),
     /// `+OK`
     Ok,
-    /// A bulk string, or null.
-    Bytes(Option<Vec<u8>>),
+    /// The reply to GET for this state.
+    Value(State),
     /// `WRONGTYPE`
     WrongType,
     /// The reply to INSPECT for this state.
@@ -104,19 +168,12 @@ impl Op {
                 key,
                 fingerprint,
                 owner,
-                ttl_ms,
+                lifetime,
             } => {
-                let ttl = ttl_ms.to_string();
-                return [
-                    b"IDEM",
-                    key.as_bytes(),
-                    b"BEGIN",
-                    fingerprint,
-                    owner,
-                    ttl.as_bytes(),
-                ]
-                .map(<[u8]>::to_vec)
-                .into();
+                let lifetime = lifetime.args();
+                let words = [b"IDEM", key.as_bytes(), b"BEGIN", fingerprint, owner];
+                let options = lifetime.split(' ').map(str::as_bytes);
+                return words.into_iter().chain(options).map(<[u8]>::to_vec).collect();
             }
             Op::Complete {
                 key,
@@ -153,6 +210,25 @@ impl Op {
         words.into_iter().map(<[u8]>::to_vec).collect()
     }
 
+    /// Tells `deadlines` about the time that the operation sets in a key with `state`.
+    pub(super) fn announce(&self, state: &State, deadlines: &Deadlines) {
+        match (self, state) {
+            (Op::Begin { owner, lifetime, .. }, State::Absent) => match *lifetime {
+                Lifetime::Plain { ttl_ms } => deadlines.announce(owner, Field::Deadline, ttl_ms),
+                Lifetime::Kept(terms) => deadlines.announce(owner, Field::HoldEnd, terms.hold_ms),
+            },
+            (
+                Op::Complete { owner, .. },
+                State::Idem {
+                    kept: Some(terms), ..
+                },
+            ) => {
+                deadlines.announce(owner, Field::Deadline, terms.ttl_ms);
+            }
+            _ => {}
+        }
+    }
+
     /// Applies the operation to the model and returns the expected reply.
     pub(super) fn apply(&self, model: &mut Model) -> Expected {
         let state = model.entry(self.key().to_owned()).or_insert(State::Absent);
@@ -171,7 +247,7 @@ impl Op {
                 *state = State::Absent;
                 Expected::Int(i64::from(existed))
             }
-            Op::Get { .. } => Expected::Bytes(state.stored_bytes()),
+            Op::Get { .. } => Expected::Value(state.clone()),
             Op::Inspect { .. } => match state {
                 State::Text { .. } => Expected::WrongType,
                 state => Expected::Inspection(state.clone()),
@@ -182,7 +258,10 @@ impl Op {
                 Expected::WrongType
             }
             Op::Begin {
-                fingerprint, owner, ..
+                fingerprint,
+                owner,
+                lifetime,
+                ..
             } => match transition::begin(state.record(), fingerprint) {
                 transition::Begin::Acquire => {
                     *state = State::Idem {
@@ -190,11 +269,25 @@ impl Op {
                         fingerprint: fingerprint.clone(),
                         owner: owner.clone(),
                         result: Vec::new(),
+                        kept: lifetime.terms(),
                     };
-                    Expected::Words(vec![b"acquired".to_vec()])
+                    match lifetime.terms() {
+                        Some(Terms { age_ms, .. }) => Expected::Granted {
+                            age_ms: age_ms..=age_ms,
+                        },
+                        None => Expected::Words(vec![b"acquired".to_vec()]),
+                    }
                 }
                 transition::Begin::Conflict => Expected::Words(vec![b"conflict".to_vec()]),
-                transition::Begin::Pending => Expected::Words(vec![b"pending".to_vec()]),
+                transition::Begin::Pending => match lifetime.terms() {
+                    // RETRYABLE repeats the grant.
+                    Some(terms) if state.record().is_some_and(|record| record.owner == owner) => {
+                        Expected::Granted {
+                            age_ms: terms.age_ms..=terms.age_ms + terms.hold_ms,
+                        }
+                    }
+                    _ => Expected::Words(vec![b"pending".to_vec()]),
+                },
                 transition::Begin::Completed { result } => {
                     Expected::Words(vec![b"completed".to_vec(), result.to_vec()])
                 }
@@ -211,6 +304,7 @@ impl Op {
                         fingerprint: fingerprint.clone(),
                         owner: owner.clone(),
                         result: result.clone(),
+                        kept: None,
                     };
                     Expected::Int(1)
                 }
@@ -231,13 +325,14 @@ impl Op {
 }
 
 impl State {
-    /// The IDEM record, if the key holds one.
+    /// The IDEM record, if the key holds one. A kept record appears as a plain pending one.
     pub(super) fn record(&self) -> Option<IdemRecord<'_>> {
         let State::Idem {
             completed,
             fingerprint,
             owner,
             result,
+            ..
         } = self
         else {
             return None;
@@ -255,17 +350,29 @@ impl State {
         })
     }
 
-    /// The value that GET returns.
-    pub(super) fn stored_bytes(&self) -> Option<Vec<u8>> {
+    /// The terms of a kept record.
+    pub(super) fn kept(&self) -> Option<Terms> {
         match self {
-            State::Absent => None,
-            State::Text { value, .. } => Some(value.clone()),
-            State::Idem { .. } => self.record().map(|record| {
-                let mut bytes = Vec::new();
-                record.encode(&mut bytes);
-                bytes
-            }),
+            State::Idem { kept, .. } => *kept,
+            State::Absent | State::Text { .. } => None,
         }
+    }
+
+    /// Decodes the reply to GET. Returns `None` unless it is an IDEM record that a writer can leave.
+    fn of_record(bytes: &[u8]) -> Option<State> {
+        let record = IdemRecord::decode_stored(bytes).ok()?;
+        let kept = match record.state {
+            IdemState::Pending | IdemState::Held { .. } | IdemState::Completed => None,
+            IdemState::Kept(kept) => Some(Terms::of(kept)?),
+            IdemState::Aborted | IdemState::Released(_) => return None,
+        };
+        Some(State::Idem {
+            completed: record.state == IdemState::Completed,
+            fingerprint: record.fingerprint.to_vec(),
+            owner: record.owner.to_vec(),
+            result: record.result.to_vec(),
+            kept,
+        })
     }
 
     /// Derives the state of a key from the replies to GET and PTTL.
@@ -276,16 +383,16 @@ impl State {
                 other => Err(format!("GET and PTTL answered {other:?}")),
             };
         };
-        if let Ok(record) = IdemRecord::decode_stored(bytes) {
-            if *left_ms < 0 {
-                return Err(format!("an IDEM record without a deadline: {record:?}"));
+        if let Some(state) = State::of_record(bytes) {
+            let has_valid_deadline =
+                u64::try_from(*left_ms).is_ok_and(|left_ms| (left_ms > TTL_MS_MAX) == state.kept().is_some());
+            if !has_valid_deadline {
+                return Err(format!(
+                    "the deadline is {left_ms} ms away: {}",
+                    truncated(&state)
+                ));
             }
-            return Ok(State::Idem {
-                completed: record.state == IdemState::Completed,
-                fingerprint: record.fingerprint.to_vec(),
-                owner: record.owner.to_vec(),
-                result: record.result.to_vec(),
-            });
+            return Ok(state);
         }
         let deadline_ms = u64::try_from(*left_ms).ok().map(|left| now_ms() + left);
         Ok(State::Text {
@@ -327,10 +434,17 @@ impl Expected {
                         .zip(items)
                         .all(|(word, item)| item.as_bytes() == Some(word.as_slice()))
             }
+            (Expected::Granted { age_ms }, Value::Array(items)) => {
+                let number = |item: &Value| str::from_utf8(item.as_bytes()?).ok()?.parse::<u64>().ok();
+                matches!(&items[..], [word, token, age] if word.as_bytes() == Some(b"acquired")
+                    && number(token).is_some()
+                    && number(age).is_some_and(|age| age_ms.contains(&age)))
+            }
             (Expected::Int(expected), Value::Int(found)) => expected == found,
             (Expected::Ok, Value::Simple(text)) => text == "OK",
-            (Expected::Bytes(None), Value::Null) => true,
-            (Expected::Bytes(Some(expected)), Value::Bulk(found)) => expected == found,
+            (Expected::Value(State::Absent), Value::Null) => true,
+            (Expected::Value(State::Text { value, .. }), Value::Bulk(found)) => value == found,
+            (Expected::Value(state), Value::Bulk(found)) => State::of_record(found).as_ref() == Some(state),
             (Expected::WrongType, Value::Error(text)) => text.starts_with("WRONGTYPE"),
             (Expected::Inspection(State::Absent), Value::Null) => true,
             (Expected::Inspection(state), reply) => return check_inspection(state, reply, deadlines),
@@ -362,10 +476,21 @@ fn check_inspection(state: &State, reply: &Value, deadlines: &Deadlines) -> Resu
     if !same {
         return Err(wrong());
     }
-    deadlines.observe(
-        record.owner,
-        field("deadline_ms").and_then(Value::as_int).ok_or_else(wrong)?,
-    )
+    let ms = |name| {
+        let number = field(name).and_then(Value::as_int);
+        number
+            .and_then(|number| u64::try_from(number).ok())
+            .ok_or_else(wrong)
+    };
+    let deadline_ms = ms("deadline_ms")?;
+    let server_ms = deadline_ms.saturating_sub(ms("ttl_ms")?);
+    if state.kept().is_none() {
+        deadlines.observe(record.owner, Field::Deadline, deadline_ms, server_ms)
+    } else if deadline_ms == Deadline::KEPT.get() {
+        deadlines.observe(record.owner, Field::HoldEnd, ms("hold_until_ms")?, server_ms)
+    } else {
+        Err(format!("a kept record has the deadline {deadline_ms}"))
+    }
 }
 
 /// The debug text of a value, truncated because results can be large.

@@ -34,7 +34,7 @@ impl SharedKeys {
         self.abandoned.load(Ordering::SeqCst)
     }
 
-    /// Sends BEGIN with HOLD, and usually COMPLETE after `acquired` or `abandoned`. Some keys stay pending on purpose.
+    /// Sends BEGIN with HOLD and often KEEP, and usually COMPLETE after `acquired` or `abandoned`. Some keys stay pending on purpose.
     pub(super) fn work(&self, client: &mut Client, rng: &mut Rng, writer: usize) -> Result<(), WorkError> {
         let newest = self.newest.load(Ordering::SeqCst);
         let number = if rng.below(4) == 0 {
@@ -55,7 +55,8 @@ impl SharedKeys {
         let key = name(number);
         let owner = format!("s{writer}-{}", self.attempts.fetch_add(1, Ordering::SeqCst));
         let before = self.history.before(&key);
-        let reply = client.call(&[
+        let hold_ms = rng.between(1, HOLD_MS_MAX).to_string();
+        let mut begin = vec![
             b"IDEM",
             key.as_bytes(),
             b"BEGIN",
@@ -63,8 +64,12 @@ impl SharedKeys {
             owner.as_bytes(),
             TTL_MS,
             b"HOLD",
-            rng.between(1, HOLD_MS_MAX).to_string().as_bytes(),
-        ])?;
+            hold_ms.as_bytes(),
+        ];
+        if rng.below(3) > 0 {
+            begin.extend(["KEEP", "RETRYABLE", "FENCE"].map(str::as_bytes));
+        }
+        let reply = client.call(&begin)?;
         if is_disk_error(&reply) {
             return Err(WorkError::Refused);
         }
@@ -173,7 +178,7 @@ fn parse_begin_reply(reply: &Value, owner: &str) -> Option<Observation> {
     let items = reply.as_items()?;
     let text = |index: usize| str::from_utf8(items[index].as_bytes()?).ok();
     match (items.first()?.as_bytes()?, items.len()) {
-        (b"acquired", 1) => Some(Observation::Acquired(owner.to_owned())),
+        (b"acquired", 1 | 3) => Some(Observation::Acquired(owner.to_owned())),
         (b"pending", 1) => Some(Observation::Held),
         (b"abandoned", 3) => Some(Observation::Abandoned(
             text(1)?.to_owned(),

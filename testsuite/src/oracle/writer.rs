@@ -1,7 +1,9 @@
 //! A client that writes private keys and checks every reply against the model.
 
+use idem_protocol::idem::TTL_MS_MAX;
+
 use super::error::{WorkError, is_disk_error};
-use super::model::{Expected, Model, Op, State, truncated};
+use super::model::{Expected, Lifetime, Model, Op, State, Terms, truncated};
 use super::state::Oracle;
 use crate::process::{Client, ClientError};
 use crate::rng::Rng;
@@ -29,6 +31,8 @@ pub struct Writer {
     model: Model,
     /// Sent without a reply so far, in order.
     in_flight: Vec<(u64, Op)>,
+    /// An operation of this age was created after the running server's horizon, so it is not in doubt.
+    age_ms_max: u64,
     /// Operations acknowledged.
     pub acknowledged: u64,
     /// Operations that were in flight when a connection broke.
@@ -47,6 +51,7 @@ impl Writer {
             seq: 0,
             model,
             in_flight: Vec::new(),
+            age_ms_max: 0,
             acknowledged: 0,
             unknown: 0,
         }
@@ -81,11 +86,18 @@ impl Writer {
         let mut ahead = self.model.clone();
         let mut bytes = Vec::new();
         let mut expected = Vec::new();
-        for _ in 0..self.rng.between(1, PIPELINE_MAX) {
+        let (mut count, mut inspection) = (self.rng.between(1, PIPELINE_MAX), None);
+        while count > 0 {
             self.seq += 1;
-            let op = self.choose(&ahead);
-            if let Op::Begin { owner, ttl_ms, .. } = &op {
-                oracle.deadlines.begin(owner, *ttl_ms);
+            let op = inspection.take().unwrap_or_else(|| self.choose(&ahead));
+            let state = &ahead[op.key()];
+            op.announce(state, &oracle.deadlines);
+            match &op {
+                // A prompt INSPECT encloses the time of COMPLETE tightly, and fixes the deadline before the next crash.
+                Op::Complete { key, .. } if state.kept().is_some() => {
+                    inspection = Some(Op::Inspect { key: key.clone() });
+                }
+                _ => count -= 1,
             }
             let args = op.args();
             let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
@@ -124,16 +136,19 @@ impl Writer {
             _ => fresh(),
         };
         match self.rng.below(20) {
-            0..=5 => {
-                let owner = token(self.index, self.seq);
-                let ttl_ms = self.rng.between(TTL_MS_MIN, idem_protocol::idem::TTL_MS_MAX);
-                Op::Begin {
-                    key,
-                    fingerprint,
-                    owner,
-                    ttl_ms,
-                }
-            }
+            // A library repeats its BEGIN after a lost reply.
+            0 if let Some(terms) = state.kept() => Op::Begin {
+                key,
+                fingerprint,
+                owner,
+                lifetime: Lifetime::Kept(terms),
+            },
+            0..=5 => Op::Begin {
+                key,
+                fingerprint,
+                owner: token(self.index, self.seq),
+                lifetime: self.lifetime(),
+            },
             6..=9 => Op::Complete {
                 key,
                 fingerprint,
@@ -159,6 +174,19 @@ impl Writer {
         }
     }
 
+    fn lifetime(&mut self) -> Lifetime {
+        let ttl_ms = self.rng.between(TTL_MS_MIN, TTL_MS_MAX);
+        if self.rng.below(3) == 0 {
+            return Lifetime::Plain { ttl_ms };
+        }
+        let age_ms_max = self.rng.pick(&[0, self.age_ms_max]);
+        Lifetime::Kept(Terms {
+            ttl_ms,
+            hold_ms: self.rng.between(TTL_MS_MIN, ttl_ms),
+            age_ms: self.rng.between(0, age_ms_max),
+        })
+    }
+
     /// A value that identifies its operation to readers.
     fn payload(&mut self) -> Vec<u8> {
         let mut bytes = token(self.index, self.seq);
@@ -181,6 +209,8 @@ impl Writer {
     /// flight that includes every observed one.
     pub fn resume(&mut self, client: &mut Client, oracle: &Oracle) -> Result<(), String> {
         let observed = self.observe(client, oracle)?;
+        let horizon_age_ms = client.ask("HORIZON").as_int().map_or(u64::MAX, i64::unsigned_abs);
+        self.age_ms_max = horizon_age_ms.min(TTL_MS_MIN / 2);
         let observed_seq = oracle.observed(self.index);
         let prefix_min = self
             .in_flight

@@ -8,6 +8,7 @@ use idem_testsuite::process::Strace;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::wait::wait_until;
+use idem_testsuite::walctl;
 
 use crate::cluster::support::{REMOVALS_ONLY, patient};
 
@@ -40,6 +41,9 @@ fn a_power_cut_of_all_nodes_loses_nothing() {
         node.data = disk.host_path().join("data");
     }
     writers.finish(&cluster);
+    // The logs are equal, so one of them is enough.
+    let verdict = walctl::verify_deep(&cluster[0].data);
+    assert_eq!(verdict.code, 0, "{verdict:?}");
 }
 
 #[test]

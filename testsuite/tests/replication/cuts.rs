@@ -13,7 +13,12 @@ fn cut_at_every_byte(header_bytes: usize, prefix: fn(Chunk, usize) -> Vec<u8>) {
     assert_eq!(primary.ask("CONFIG SET result-memory-bytes 0"), "OK");
     for kept in 0.. {
         let idem = |action: &str| format!("IDEM {kept:03} {action}");
-        assert_eq!(primary.ask(&idem("BEGIN f o 3600000")), "[acquired]");
+        // With KEEP, the completion also replaces the deadline.
+        let options = if kept % 3 == 0 { "" } else { " HOLD 30000 KEEP" };
+        assert_eq!(
+            primary.ask(&idem(&format!("BEGIN f o 3600000{options}"))),
+            "[acquired]"
+        );
         proxy.resume();
         // REPLICAOF ends the replica's back-off.
         replica.follow(proxy.address);

@@ -10,6 +10,7 @@ use idem_testsuite::files;
 use idem_testsuite::process::Policy;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::rng::Rng;
+use idem_testsuite::walctl;
 
 use crate::replication::copies::Scenario;
 use crate::replication::fixture::{Load, Node, Proxy, options, quick_or_long, stop_and_compare, text};
@@ -87,6 +88,8 @@ fn a_replica_keeps_what_it_acknowledged_and_needs_no_second_copy() {
         assert_eq!(primary.number("sync_full"), 1);
         assert!(replica.diverged().is_empty());
         stop_and_compare(&primary, &replica);
+        let verdict = walctl::verify_deep(&replica.data);
+        assert_eq!(verdict.code, 0, "{verdict:?}");
     }
 }
 

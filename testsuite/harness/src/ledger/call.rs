@@ -9,7 +9,12 @@ use crate::nodes::text;
 use crate::process::{Client, ClientError};
 
 /// Longer than any test, and shorter than the clock differences that the tests use.
-const TTL_MS: u64 = 1_800_000;
+pub(super) const TTL_MS: u64 = 1_800_000;
+
+/// Every other key is begun as the libraries do it. Its hold equals its TTL, so no operation is abandoned.
+pub(crate) fn is_kept(key: u64) -> bool {
+    key.is_multiple_of(2)
+}
 
 /// An action of IDEM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +23,7 @@ pub enum Action {
     Begin,
     /// Repeats an attempt's BEGIN with RETRYABLE, on any node.
     Retry,
-    /// Reads the deadline after `acquired`.
+    /// Reads the deadline after `acquired`, and after the COMPLETE of a kept record.
     Inspect,
     /// Stores a result that names the owner, repeated or cut to this many bytes.
     Complete(usize),
@@ -27,8 +32,13 @@ pub enum Action {
 impl Action {
     /// The command, with single spaces between its arguments.
     pub(super) fn command(self, key: u64, owner: u64) -> String {
-        let key = key_name(key);
+        let (is_kept, key) = (is_kept(key), key_name(key));
         match self {
+            Action::Begin | Action::Retry if is_kept => {
+                // An operation of age 0 is never in doubt.
+                let age = if owner.is_multiple_of(3) { " AGE 0" } else { "" };
+                format!("IDEM {key} BEGIN f {owner} {TTL_MS} HOLD {TTL_MS} KEEP{age} RETRYABLE FENCE")
+            }
             Action::Begin => format!("IDEM {key} BEGIN f {owner} {TTL_MS}"),
             Action::Retry => format!("IDEM {key} BEGIN f {owner} {TTL_MS} RETRYABLE"),
             Action::Inspect => format!("IDEM {key} INSPECT"),
@@ -110,9 +120,14 @@ impl Call {
         matches!(&self.outcome, Outcome::Acknowledged(reply) if text(reply) == expected)
     }
 
+    /// With FENCE, a token and an age follow the word.
+    pub(crate) fn has_acquired(&self) -> bool {
+        matches!(&self.outcome, Outcome::Acknowledged(reply) if text(reply).starts_with("[acquired"))
+    }
+
     /// Whether the node acknowledged a new record.
     pub fn has_written(&self) -> bool {
-        self.action == Action::Begin && self.replied("[acquired]") || self.replied(":1")
+        self.action == Action::Begin && self.has_acquired() || self.replied(":1")
     }
 
     /// Whether the node replied with an error that begins with `code`.

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use idem_protocol::Deadline;
 use idem_protocol::resp::value::Value;
 
-use super::call::{Action, Call, Outcome, result};
+use super::call::{Action, Call, Outcome, TTL_MS, is_kept, result};
 use crate::nodes::text;
 
 /// One line for each call that contradicts another call or its record. `ask` sends a command to the owner of its key.
@@ -44,13 +45,13 @@ pub(super) fn violations(calls: &[Call], mut ask: impl FnMut(&str) -> Value) -> 
 #[derive(Debug)]
 struct Record {
     owner: String,
-    deadline_ms: i64,
+    deadline_ms: u64,
     /// The reply to a further BEGIN, if the record is completed.
     replay: Option<String>,
 }
 
 impl Record {
-    /// The error is a reply that describes no record.
+    /// The error is a reply that describes no valid record.
     fn read(mut ask: impl FnMut(&str) -> Value, key: u64) -> Result<Option<Record>, Value> {
         let fields = ask(&Action::Inspect.command(key, 0));
         if fields == Value::Null {
@@ -58,10 +59,13 @@ impl Record {
         }
         let field = |name: &str| fields.entry(name.as_bytes()).map(text);
         let (Some(owner), Some(deadline_ms), Some(state)) =
-            (field("owner"), deadline_ms(&fields), field("state"))
+            (field("owner"), number(&fields, "deadline_ms"), field("state"))
         else {
             return Err(fields);
         };
+        if !has_valid_deadline(key, &fields) {
+            return Err(fields);
+        }
         let replay = (state != "pending").then(|| text(&ask(&Action::Begin.command(key, u64::MAX))));
         Ok(Some(Record {
             owner,
@@ -71,15 +75,40 @@ impl Record {
     }
 }
 
-fn deadline_ms(fields: &Value) -> Option<i64> {
-    fields.entry(b"deadline_ms")?.as_int()
+fn number(fields: &Value, name: &str) -> Option<u64> {
+    fields.entry(name.as_bytes())?.as_int()?.try_into().ok()
+}
+
+fn shows_kept_record(key: u64, fields: &Value) -> bool {
+    is_kept(key) && fields.entry(b"state").and_then(Value::as_bytes) == Some(b"pending")
+}
+
+/// A kept record has the eternal deadline. The TTL of any other record counts from a command before the INSPECT.
+fn has_valid_deadline(key: u64, fields: &Value) -> bool {
+    if shows_kept_record(key, fields) {
+        number(fields, "deadline_ms") == Some(Deadline::KEPT.get())
+    } else {
+        number(fields, "ttl_ms").is_some_and(|ttl_ms| ttl_ms <= TTL_MS)
+    }
+}
+
+/// Compares an earlier reply to INSPECT with the final record.
+fn against_inspection(key: u64, fields: &Value, record: &Record) -> Option<&'static str> {
+    if !has_valid_deadline(key, fields) {
+        Some("wrong deadline")
+    } else if shows_kept_record(key, fields) {
+        // The hold ends one TTL after BEGIN, and COMPLETE comes later.
+        (Some(record.deadline_ms) < number(fields, "hold_until_ms")).then_some("wrong deadline")
+    } else {
+        (number(fields, "deadline_ms") != Some(record.deadline_ms)).then_some("deadline changed")
+    }
 }
 
 fn against_calls(call: &Call, same_key: &[&Call]) -> Option<&'static str> {
     let mut others = same_key.iter().filter(|other| other.owner != call.owner);
-    if call.replied("[acquired]") {
+    if call.has_acquired() {
         others
-            .any(|other| other.replied("[acquired]"))
+            .any(|other| other.has_acquired())
             .then_some("acquired twice")
     } else if call.replied("[pending]") {
         others
@@ -142,8 +171,8 @@ fn against_record(call: &Call, same_key: &[&Call], record: Option<&Record>) -> O
         (Outcome::Acknowledged(_), None) => Some("lost"),
         (Outcome::Acknowledged(_), _) if call.has_written() => (!is_applied).then_some("lost"),
         (Outcome::Acknowledged(reply), Some(record)) => match call.action {
-            Action::Inspect => (deadline_ms(reply) != Some(record.deadline_ms)).then_some("deadline changed"),
-            Action::Retry if call.replied("[acquired]") => (!is_applied).then_some("lost"),
+            Action::Inspect => against_inspection(call.key, reply, record),
+            Action::Retry if call.has_acquired() => (!is_applied).then_some("lost"),
             Action::Retry if is_applied && call.replied("[pending]") => Some("pending for its owner"),
             Action::Begin | Action::Retry
                 if call.replied("[pending]")

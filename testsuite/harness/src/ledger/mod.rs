@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
 
+pub(crate) use self::call::is_kept;
 use self::call::key_name;
 pub use self::call::{Action, Call, Outcome};
 use crate::process::Client;
@@ -38,7 +39,8 @@ impl Ledger {
     /// Begins and completes one new key with a result of `result_bytes` bytes.
     pub fn step(&mut self, client: &mut Client, result_bytes: usize) -> Result<(), StepError> {
         let key = self.calls.last().map_or(FIRST_STEP_KEY, |call| call.key + 1);
-        for action in [Action::Begin, Action::Inspect, Action::Complete(result_bytes)] {
+        let actions = [Action::Begin, Action::Inspect, Action::Complete(result_bytes)];
+        for action in actions.into_iter().chain(is_kept(key).then_some(Action::Inspect)) {
             let call = Call::make(client, key, key, action);
             self.calls.push(call.clone());
             match &call.outcome {
