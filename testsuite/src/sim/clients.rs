@@ -1,4 +1,6 @@
 //! Clients that compete for a few recent keys. Each request has a connection of its own.
+//!
+//! Two of three keys are begun with KEEP and the other options of the libraries.
 
 use idem_engine::Session;
 use idem_protocol::Lsn;
@@ -50,13 +52,35 @@ pub(super) struct Command {
     pub(super) key: String,
     pub(super) owner: String,
     pub(super) expires: bool,
+    /// Every BEGIN of the key has KEEP.
+    pub(super) is_kept: bool,
 }
 
 impl Command {
+    /// The TTL in every BEGIN of the key.
+    pub(super) fn ttl_ms(&self) -> u64 {
+        match self.action {
+            Action::Claim
+            | Action::ClaimAgain
+            | Action::Renew
+            | Action::Keep
+            | Action::Release
+            | Action::Resolve => JOB_TTL_MS,
+            _ if self.expires => SHORT_TTL_MS,
+            _ => LONG_TTL_MS,
+        }
+    }
+
     pub(super) fn line(&self) -> String {
         let Command { key, owner, .. } = self;
-        let ttl_ms = if self.expires { SHORT_TTL_MS } else { LONG_TTL_MS };
+        let ttl_ms = self.ttl_ms();
         match self.action {
+            // An operation of age 0 is never in doubt. The simulation in `forgetting` has the other ages.
+            Action::Begin if self.is_kept => {
+                format!(
+                    "IDEM {key} BEGIN fingerprint {owner} {ttl_ms} HOLD {ttl_ms} KEEP AGE 0 RETRYABLE FENCE"
+                )
+            }
             Action::Begin => format!("IDEM {key} BEGIN fingerprint {owner} {ttl_ms}"),
             Action::Complete => format!("IDEM {key} COMPLETE fingerprint {owner} {owner}"),
             Action::CompleteLarge => format!(
@@ -67,7 +91,8 @@ impl Command {
             Action::Prolong => format!("PEXPIRE {key} {EDITED_TTL_MS} GT"),
             Action::Inspect => format!("IDEM {key} INSPECT"),
             Action::Claim | Action::ClaimAgain => {
-                format!("IDEM {key} BEGIN fingerprint {owner} {JOB_TTL_MS} HOLD {HOLD_MS} RETRYABLE FENCE")
+                let keep = if self.is_kept { " KEEP" } else { "" };
+                format!("IDEM {key} BEGIN fingerprint {owner} {ttl_ms} HOLD {HOLD_MS}{keep} RETRYABLE FENCE")
             }
             Action::Renew => format!("IDEM {key} EXTEND fingerprint {owner} HOLD {HOLD_MS}"),
             Action::Keep => format!("IDEM {key} EXTEND fingerprint {owner} TTL {JOB_TTL_MS}"),
@@ -236,6 +261,7 @@ impl Clients {
             key: format!("key-{key}"),
             owner: format!("owner-{}", self.owners),
             expires: self.has_short_keys || key.is_multiple_of(4),
+            is_kept: !key.is_multiple_of(3),
         }
     }
 

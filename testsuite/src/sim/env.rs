@@ -23,7 +23,9 @@ pub struct Coverage {
     pub replies: u64,
     /// Requests that a primary ran after the register had replaced it.
     pub deposed_requests: u64,
-    /// BEGINs that got a fencing token.
+    /// COMPLETEs of a key that was begun with KEEP.
+    pub kept_completions: u64,
+    /// BEGINs of jobs that got a fencing token.
     pub tokens: u64,
     /// EXTENDs that got `1`.
     pub extensions: u64,

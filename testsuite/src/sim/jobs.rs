@@ -36,16 +36,21 @@ impl Jobs {
             return Command { action, ..worker };
         }
         self.owners += 1;
+        let key = rng.below(KEYS);
         Command {
             action: Action::Claim,
-            key: format!("job-{}", rng.below(KEYS)),
+            key: format!("job-{key}"),
             owner: format!("worker-{}", self.owners),
             expires: true,
+            is_kept: key.is_multiple_of(2),
         }
     }
 
     pub(super) fn receive(&mut self, reply: &Reply) {
         let command = reply.request.command.clone();
+        if !matches!(command.action, Action::Claim | Action::ClaimAgain) {
+            return;
+        }
         match &reply.answer {
             Answer::Granted { .. } => {
                 self.workers.retain(|worker| worker.key != command.key);

@@ -59,6 +59,8 @@ pub enum Rule {
     LogTombstone,
     /// A file lives until its last deadline.
     KeepLiveFiles,
+    /// The result of a kept record and its deadline are one log record.
+    CompleteWithDeadline,
 }
 
 impl Rule {
@@ -73,6 +75,7 @@ impl Rule {
             Rule::IndexBeforeRelease => Sabotage::ReleaseBeforeIndex,
             Rule::LogTombstone => Sabotage::LostTombstone,
             Rule::KeepLiveFiles => Sabotage::FileRemovedEarly,
+            Rule::CompleteWithDeadline => Sabotage::EternalResult,
             _ => Sabotage::None,
         }
     }

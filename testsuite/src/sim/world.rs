@@ -9,7 +9,7 @@ use idem_cluster::role::Change;
 use idem_protocol::ClusterId;
 use idem_wal::results::marks;
 
-use super::clients::{Answer, Clients};
+use super::clients::{Action, Answer, Clients};
 use super::disks;
 use super::env::{Actor, Env};
 use super::faults::{Faults, inject_lasting};
@@ -289,6 +289,8 @@ impl<'a> World<'a> {
                 );
                 env.coverage.replies += 1;
                 env.coverage.edits += u64::from(matches!(reply.answer, Answer::Deleted | Answer::Prolonged));
+                env.coverage.kept_completions +=
+                    u64::from(command.is_kept && command.action == Action::Complete);
                 env.coverage.tokens += u64::from(matches!(reply.answer, Answer::Granted { .. }));
                 env.coverage.extensions += u64::from(reply.answer == Answer::Extended);
                 env.coverage.abandoned += u64::from(matches!(reply.answer, Answer::Abandoned { .. }));
@@ -394,7 +396,7 @@ impl<'a> World<'a> {
                 } else {
                     callers.clients.next_command(&mut env.rng)
                 };
-                callers.acquisitions.note_sent(&command);
+                callers.acquisitions.note_sent(&command, env.now);
                 callers.tokens.note_sent(&command);
                 callers.times.note_sent(&command);
                 process

@@ -14,30 +14,40 @@ pub(super) const CLOCK_ERROR_MS: u64 = 1000;
 #[derive(Default)]
 pub(in crate::sim) struct Acquisitions {
     pub(super) lasting: History,
-    /// For each expiring key, the time at which its last successful BEGIN was sent.
+    /// For each expiring key, the earliest end of its last acquisition. With KEEP, the TTL counts from COMPLETE.
     expiring: BTreeMap<String, u64>,
     /// A client has sent DEL for these keys. Only the checks of the log follow them further.
     deleted: BTreeSet<String>,
 }
 
 impl Acquisitions {
-    pub(in crate::sim) fn note_sent(&mut self, command: &Command) {
-        if command.action == Action::Delete {
-            self.deleted.insert(command.key.clone());
+    pub(in crate::sim) fn note_sent(&mut self, command: &Command, now: u64) {
+        match command.action {
+            Action::Delete => {
+                self.deleted.insert(command.key.clone());
+            }
+            Action::Complete | Action::CompleteLarge if command.expires && command.is_kept => {
+                self.expiring.insert(command.key.clone(), now + SHORT_TTL_MS);
+            }
+            _ => {}
         }
     }
 
     pub(in crate::sim) fn check(&mut self, reply: &Reply, now: u64) -> Result<(), String> {
         let (request, command) = (&reply.request, &reply.request.command);
         if command.expires {
+            let ends_at = if command.is_kept {
+                u64::MAX
+            } else {
+                request.sent_at + SHORT_TTL_MS
+            };
             if reply.answer == Answer::Acquired
-                && let Some(previous) = self.expiring.insert(command.key.clone(), request.sent_at)
-                && now - previous + CLOCK_ERROR_MS < SHORT_TTL_MS
+                && let Some(previous) = self.expiring.insert(command.key.clone(), ends_at)
+                && now + CLOCK_ERROR_MS < previous
             {
                 return Err(format!(
-                    "{} was acquired again after {} ms",
-                    command.key,
-                    now - previous
+                    "{} was acquired again at {now}, before {previous}",
+                    command.key
                 ));
             }
             return Ok(());

@@ -1,10 +1,14 @@
-//! A completion is never recovered, replicated or served without its deadline.
+//! A completion is never recovered, replicated or served without its deadline. The eternal deadline of its kept record
+//! does not count.
 //!
 //! A deadline in a second record would pass all comparisons of logs. A failover between the two records would still
 //! leave a key that never expires.
 
+use idem_protocol::Deadline;
+use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{RawRecord, Record};
 
+use crate::invariants::completed_has_deadline::is_valid;
 use crate::sim::clients::{Answer, Reply};
 
 pub(super) fn in_record(raw: &RawRecord<'_>, record: &Record<'_>) -> Result<(), String> {
@@ -14,18 +18,26 @@ pub(super) fn in_record(raw: &RawRecord<'_>, record: &Record<'_>) -> Result<(), 
             Ok(())
         }
         Record::Transaction { records } => records.iter().try_for_each(|(_, part)| in_record(raw, &part)),
-        Record::IdempotencyPut { deadline, .. } | Record::DeadlinePut { deadline, .. }
-            if deadline.is_some() =>
+        Record::IdempotencyPut { deadline, record, .. }
+            if is_valid(record.state == IdemState::Completed, *deadline) =>
         {
             Ok(())
         }
+        // The clients edit only completed records.
+        Record::DeadlinePut { deadline, .. } if is_valid(true, *deadline) => Ok(()),
         _ => Err(format!("lsn {} holds {record:?}", raw.lsn)),
     }
 }
 
 pub(super) fn in_reply(reply: &Reply) -> Result<(), String> {
     match reply.answer {
-        Answer::Found { deadline_ms: 0, .. } => Err(format!("{} has no deadline", reply.request.command.key)),
+        Answer::Found {
+            is_completed,
+            deadline_ms,
+            ..
+        } if !is_valid(is_completed, Deadline::at(deadline_ms)) => {
+            Err(format!("{} never expires", reply.request.command.key))
+        }
         _ => Ok(()),
     }
 }

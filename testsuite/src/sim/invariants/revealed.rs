@@ -18,10 +18,12 @@ pub(super) struct Version {
     pub(super) is_completed: bool,
     pub(super) deadline_ms: u64,
     pub(super) hold_until_ms: Option<u64>,
+    /// The TTL that a kept record stores for its result.
+    pub(super) kept_ttl_ms: Option<u64>,
     pub(super) time_ms: u64,
     /// The record is a copy from another shard.
     pub(super) is_imported: bool,
-    /// A move, a DEL or an ABORT has removed the key.
+    /// A move, a DEL or an ABORT has removed the key, or an ABORT has released it.
     pub(super) is_removed: bool,
 }
 
@@ -104,8 +106,9 @@ impl Revealed {
                     deadline_ms: deadline.get(),
                     is_imported: import.is_some_and(|open| open.slots.contains(slot(key))),
                     hold_until_ms: record.state.hold_until_ms(),
+                    kept_ttl_ms: record.state.kept().map(|kept| kept.ttl_ms),
                     time_ms: raw.time.get(),
-                    is_removed: record.state == IdemState::Aborted,
+                    is_removed: record.state == IdemState::Aborted || record.state.is_released(),
                 };
                 (key, version)
             }

@@ -13,8 +13,11 @@ pub(super) fn in_log(versions: &[Version]) -> Result<(), String> {
     for [old, new] in versions.array_windows() {
         let is_extension =
             !old.is_removed && !new.is_removed && !new.is_imported && new.time_ms < old.deadline_ms;
+        // `owner_and_deadline_preserved` has the rule for this step.
+        let completes_kept = old.kept_ttl_ms.is_some() && new.is_completed;
         let has_ended = old.hold_until_ms.is_some_and(|until_ms| until_ms <= new.time_ms);
         if is_extension
+            && !completes_kept
             && (new.deadline_ms < old.deadline_ms
                 || new.hold_until_ms < old.hold_until_ms
                 || (has_ended && new.hold_until_ms != old.hold_until_ms))
@@ -64,7 +67,12 @@ impl Times {
         match (&reply.answer, command.action) {
             (Answer::Granted { .. }, Action::Claim) => {
                 let attempt = self.attempts.entry(command.owner.clone()).or_default();
-                (attempt.held_until, attempt.kept_until) = (sent_at + HOLD_MS, sent_at + JOB_TTL_MS);
+                attempt.held_until = sent_at + HOLD_MS;
+                attempt.kept_until = if command.is_kept {
+                    u64::MAX
+                } else {
+                    sent_at + JOB_TTL_MS
+                };
                 if let Some((owner, granted_at)) = self
                     .holders
                     .insert(command.key.clone(), (command.owner.clone(), now))
