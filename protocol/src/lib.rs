@@ -1,4 +1,4 @@
-//! Codecs for every wire and disk format of idemd, the command table, and the IDEM and LIMIT rules.
+//! Codecs for every wire and disk format of idemd, the command table, and the rules for IDEM, LIMIT and time.
 //!
 //! # Vocabulary
 //!
@@ -18,11 +18,12 @@
 //!
 //! # Deliberately absent
 //!
-//! Sockets, files, clocks, threads and async. The engine executes commands, and the wal crate diagnoses damaged logs.
+//! Sockets, files, clock readings, threads and async. The engine executes commands, and the wal crate diagnoses damaged logs.
 
 #![forbid(unsafe_code)]
 
 mod address;
+pub mod clock;
 pub mod command;
 pub mod control;
 pub mod cursor;

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use idem_protocol::{Address, ClusterId, Lsn, NodeAddress, NodeId, UnixMs};
+use idem_protocol::{Address, ClusterId, Lsn, NodeAddress, NodeId, UnixMs, clock};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
 /// The data nodes of a cluster without a witness.
@@ -192,12 +192,9 @@ pub struct ClockReport {
 
 impl ClockReport {
     /// The report of a node that has not learned the cluster's time since its start.
-    ///
-    /// The stored offset is outdated if the wall clock was corrected while the node was down. The node cannot tell, so it
-    /// votes for the earlier time, which expires nothing early.
     pub fn after_start(wall: UnixMs, stored_offset_ms: i64) -> ClockReport {
         ClockReport {
-            vote_ms: wall.get().saturating_add_signed(stored_offset_ms.min(0)),
+            vote_ms: clock::after_start(wall, stored_offset_ms).get(),
             is_cluster_time: false,
             wall_ms: wall.get(),
         }

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use idem_engine::Node;
+use idem_protocol::clock::is_long_downtime;
 use idem_protocol::results::{ListedFile, Place};
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
@@ -36,8 +37,7 @@ impl LongDowntime {
     /// `None` if `clock` is within `limit` of `log_time`, or if `limit` is zero.
     pub(crate) fn detect(clock: &Clock, log_time: UnixMs, limit: Duration) -> Option<LongDowntime> {
         let (time, wall) = (clock.now(), wall_time());
-        let downtime = Duration::from_millis(time.get().saturating_sub(log_time.get()));
-        (!limit.is_zero() && downtime > limit).then_some(LongDowntime {
+        is_long_downtime(log_time, time, limit).then_some(LongDowntime {
             log_time,
             time,
             wall,

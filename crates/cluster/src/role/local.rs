@@ -5,15 +5,12 @@ use std::time::Duration;
 
 use idem_protocol::control::Control;
 use idem_protocol::horizon::HorizonCause;
-use idem_protocol::{Epoch, NodeId, UnixMs};
+use idem_protocol::{Epoch, NodeId, UnixMs, clock};
 
 use super::control_change::ControlChange;
 use super::effect::{Effect, Level};
 use super::event::{Inputs, LinkId};
 use crate::register::ClockReport;
-
-/// The node stores the clock offset again when it has changed by this much.
-const OFFSET_STEP_MS: u64 = 1000;
 
 /// Each attempt to store the offset blocks the clients for two syncs.
 const OFFSET_RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -101,7 +98,7 @@ impl Local {
     pub(super) fn store_clock_offset(&mut self, takes_time_from_others: bool) {
         let lead_ms = self.inputs.clock_lead_ms;
         let needs_offset = takes_time_from_others || self.has_clock_offset();
-        let is_outdated = lead_ms.abs_diff(self.clock_offset_ms) >= OFFSET_STEP_MS;
+        let is_outdated = clock::is_offset_outdated(self.clock_offset_ms, lead_ms);
         if needs_offset && is_outdated && !self.doubts_clock && self.inputs.now >= self.offset_retry_at {
             self.emit(Effect::TryStore(ControlChange::ClockOffset(lead_ms)));
         }

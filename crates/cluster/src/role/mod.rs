@@ -25,7 +25,6 @@ mod downstream;
 mod effect;
 mod event;
 mod lag;
-mod lead;
 mod local;
 mod queries;
 mod upstream;

@@ -4,13 +4,13 @@ use std::io;
 use std::time::Duration;
 
 use idem_link::{LinkError, LinkEvent, NodeList, Progress, reconnect_delay};
+use idem_protocol::clock::Lead;
 use idem_protocol::{Address, Epoch, Lsn, UnixMs};
 
 use super::control_change::ControlChange;
 use super::effect::{Effect, Level, Terms};
 use super::event::LinkId;
 use super::lag::Lag;
-use super::lead::Lead;
 use super::local::Local;
 
 /// A cluster node reconnects without a back-off, because replies may wait for it.

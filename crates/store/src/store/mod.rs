@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use idem_engine::{Log, Node, Space};
 use idem_protocol::Lsn;
+use idem_protocol::clock;
 use idem_protocol::results::{FileBuilder, FileId};
 use idem_results::Fault;
 use idem_wal::housekeeping::Task;
@@ -31,8 +32,6 @@ const TICK_EVERY: Duration = Duration::from_millis(90);
 const RETRY_EVERY: Duration = Duration::from_secs(10);
 /// An idle primary appends a Clock record at this interval. A replica's reads and snapshots depend on the log.
 const IDLE_CLOCK_MS: u64 = 60_000;
-/// A start takes an idle time without records for downtime. It stays below this fraction of `max-downtime-seconds`.
-const CLOCKS_PER_MAX_DOWNTIME: u32 = 10;
 /// A full log gets a Clock record for expired files at most this often.
 const EXPIRY_CLOCK_MS: u64 = 1000;
 /// The interval between two Seals for a repair or for another node, and its growth per live file.
@@ -349,7 +348,7 @@ impl Store {
 fn needs_idle_clock<L>(idle_ms: u64, turn: &Turn<'_, L>) -> bool {
     let max_downtime = turn.inputs.settings.max_downtime;
     let is_checked_at_start = !max_downtime.is_zero() && turn.node.keyspace().idem_records() > 0;
-    if is_checked_at_start && Duration::from_millis(idle_ms) >= max_downtime / CLOCKS_PER_MAX_DOWNTIME {
+    if is_checked_at_start && clock::must_log_time(Duration::from_millis(idle_ms), max_downtime) {
         return true;
     }
     idle_ms >= IDLE_CLOCK_MS

@@ -1,8 +1,4 @@
-//! The vote on the cluster's time.
-//!
-//! A running cluster passes its time from primary to primary. After a restart of all members, only the machines' clocks
-//! remain. A new primary whose clock is two days ahead would expire every record on all nodes. It therefore takes the
-//! median of the voters' clocks, which one wrong clock of three cannot move.
+//! Collects the votes on the cluster's time. [`idem_protocol::clock`] has the rules.
 //!
 //! Each status carries its node's vote, so the vote needs no message of its own. A delayed status gives an earlier time,
 //! which only makes records live longer.
@@ -10,14 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use idem_protocol::clock::{agree, median};
 use idem_protocol::{Address, NodeId, UnixMs};
 
 use crate::register::{ClockReport, Topology};
 use crate::role::effect::Level;
 use crate::role::local::Local;
-
-/// Two times within this distance agree. A status can be some hundred milliseconds old when it arrives.
-const TOLERANCE_MS: u64 = 500;
 
 /// The operator learns of a wall clock that differs by more than this.
 const WRONG_ABOVE_MS: u64 = 60_000;
@@ -129,51 +123,4 @@ pub(super) fn follow_as_witness(primary: ClockReport, local: &mut Local) {
     } else {
         UnixMs::new(primary.vote_ms)
     });
-}
-
-fn agree(left_ms: u64, right_ms: u64) -> bool {
-    left_ms.abs_diff(right_ms) <= TOLERANCE_MS
-}
-
-/// The lower median of the votes of a majority. `None` also if a missing vote could change it, until the node `has_waited`.
-fn median(mut votes_ms: Vec<u64>, voters: usize, has_waited: bool) -> Option<u64> {
-    votes_ms.sort_unstable();
-    let is_unanimous = agree(*votes_ms.first()?, *votes_ms.last()?);
-    let has_majority = votes_ms.len() > voters / 2;
-    let is_final = votes_ms.len() == voters || is_unanimous || has_waited;
-    let lower_middle = (votes_ms.len() - 1) / 2;
-    (has_majority && is_final).then(|| votes_ms[lower_middle])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::median;
-
-    const NOW: u64 = 1_800_000_000_000;
-    const DAY: u64 = 86_400_000;
-
-    #[test]
-    fn one_wrong_clock_of_three_does_not_move_the_median() {
-        for wrong in [0, NOW - DAY, NOW + DAY, u64::MAX] {
-            assert_eq!(median(vec![wrong, NOW, NOW], 3, false), Some(NOW));
-        }
-    }
-
-    #[test]
-    fn two_votes_that_differ_wait_for_the_third_and_then_give_the_earlier_time() {
-        assert_eq!(median(vec![NOW + DAY, NOW], 3, false), None);
-        assert_eq!(median(vec![NOW + DAY, NOW], 3, true), Some(NOW));
-        assert_eq!(median(vec![NOW - DAY, NOW], 3, true), Some(NOW - DAY));
-    }
-
-    #[test]
-    fn a_majority_that_agrees_does_not_wait() {
-        assert_eq!(median(vec![NOW + 100, NOW], 3, false), Some(NOW));
-    }
-
-    #[test]
-    fn a_minority_never_decides() {
-        assert_eq!(median(vec![NOW], 3, true), None);
-        assert_eq!(median(vec![NOW, NOW], 4, true), None);
-    }
 }

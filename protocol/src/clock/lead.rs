@@ -8,8 +8,9 @@ use std::time::Duration;
 /// The heartbeats within this time belong to one burst.
 const GAP_MIN: Duration = Duration::from_millis(50);
 
+/// The leads that the heartbeats of one link have shown.
 #[derive(Debug, Default)]
-pub(super) struct Lead {
+pub struct Lead {
     /// The start of the last burst, and the lowest lead in milliseconds that it has left.
     last: Option<(Duration, u64)>,
 }
@@ -17,7 +18,7 @@ pub(super) struct Lead {
 impl Lead {
     /// The replica's new time, after a heartbeat with `primary_ms` has arrived at `own_ms`. A link's first heartbeat
     /// `is_fresh`, because no data precedes it.
-    pub(super) fn correct(&mut self, primary_ms: u64, own_ms: u64, is_fresh: bool, now: Duration) -> u64 {
+    pub fn correct(&mut self, primary_ms: u64, own_ms: u64, is_fresh: bool, now: Duration) -> u64 {
         let lead_ms = own_ms.saturating_sub(primary_ms);
         let (at, lowest_ms) = self
             .last
