@@ -2,8 +2,16 @@
 //!
 //! After a restore, a missing key may belong to an operation that has run. A BEGIN that states the age of its operation
 //! is therefore in doubt if the operation was created before the horizon ([`crate::idem::keep`]).
+//!
+//! An outage sets the horizon at its end, although no operation can have run after its start. Only the operator knows that
+//! start, and the likely mistake is to name the backup's time instead. Such a horizon therefore stores when its last
+//! surviving record was written, and [`Horizon::lowered`] refuses an earlier start. That time is never before an earlier
+//! horizon of the same log, so lowering one horizon cannot uncover the loss that another has marked.
 
 use crate::{Lsn, UnixMs};
+
+/// A lowered horizon is this long after the start of the outage. It allows for late commands and wrong ages.
+pub const OUTAGE_MARGIN_MS: u64 = 60_000;
 
 /// The time before which the log may be incomplete, and the event that has set it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -12,6 +20,95 @@ pub struct Horizon {
     pub time: UnixMs,
     /// The event.
     pub cause: HorizonCause,
+    /// The time of the last record that has survived the outage. `None` if operations can have run until `time`, or if
+    /// version 0.3.0 has set the horizon.
+    pub survived: Option<UnixMs>,
+}
+
+/// The reason why the start of an outage cannot lower a horizon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotLowered {
+    /// The horizon is not known to mark an outage.
+    NoOutage,
+    /// The server still wrote a record at this later time.
+    StillServed(UnixMs),
+}
+
+impl Horizon {
+    /// The horizon of an event until which the server has served, such as a flush.
+    pub const fn fixed(time: UnixMs, cause: HorizonCause) -> Horizon {
+        Horizon {
+            time,
+            cause,
+            survived: None,
+        }
+    }
+
+    /// The horizon of a shard that adopts slots at `time`. The shard's last record says nothing about the outage of the
+    /// replaced shard, so it keeps the bound of its `own` horizon.
+    pub fn of_adoption(time: UnixMs, own: Option<Horizon>) -> Horizon {
+        Horizon {
+            time,
+            cause: HorizonCause::Adoption,
+            survived: Some(own.map_or(UnixMs::ZERO, |own| own.survived.unwrap_or(own.time))),
+        }
+    }
+
+    /// The later of two horizons, which can never be [lowered](Horizon::lowered) below the earlier one.
+    #[must_use]
+    pub fn join(self, other: Horizon) -> Horizon {
+        let (later, earlier) = if other.time > self.time {
+            (other, self)
+        } else {
+            (self, other)
+        };
+        Horizon {
+            survived: later.survived.map(|survived| survived.max(earlier.time)),
+            ..later
+        }
+    }
+
+    /// The horizon if no server has served from `down_since` until this horizon. It is never later than this one.
+    ///
+    /// # Errors
+    /// The log contradicts `down_since`, or the horizon is later and does not mark an outage.
+    pub fn lowered(self, down_since: UnixMs) -> Result<Horizon, NotLowered> {
+        let time = UnixMs::new(down_since.get() + OUTAGE_MARGIN_MS).min(self.time);
+        match self.survived {
+            Some(survived) if down_since < survived => Err(NotLowered::StillServed(survived)),
+            None if time < self.time => Err(NotLowered::NoOutage),
+            _ => Ok(Horizon { time, ..self }),
+        }
+    }
+}
+
+/// The part of an EpochStart which says that the log may have lost records. The record's time becomes the horizon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Loss {
+    /// The event.
+    pub cause: HorizonCause,
+    /// The time of the preceding record. `None` for a new deployment, and in the logs of version 0.3.0.
+    pub survived: Option<UnixMs>,
+}
+
+impl Loss {
+    /// The loss that an EpochStart at `lsn` carries. Its node knows of the cause `due`, and the log ends at `log_time`.
+    pub fn of_epoch(due: Option<HorizonCause>, lsn: Lsn, log_time: UnixMs) -> Option<Loss> {
+        let cause = due.or((lsn == Lsn::ZERO).then_some(HorizonCause::NewDeployment))?;
+        let survived = (cause != HorizonCause::NewDeployment).then_some(log_time);
+        Some(Loss { cause, survived })
+    }
+
+    /// The horizon that an EpochStart at `time` sets.
+    pub fn horizon(self, time: UnixMs) -> Horizon {
+        // A new log has no record that could contradict the start of an outage.
+        let is_new = self.cause == HorizonCause::NewDeployment;
+        Horizon {
+            time,
+            cause: self.cause,
+            survived: self.survived.or(is_new.then_some(UnixMs::ZERO)),
+        }
+    }
 }
 
 /// An event that sets the horizon. The numbers are the bytes on disk, and 0 stands for no horizon.
@@ -33,11 +130,15 @@ pub enum HorizonCause {
     UncleanStop = 7,
     /// An operator has sent `HORIZON SET`.
     Operator = 8,
+    /// `walctl merge` has sent `HORIZON RAISE`, because it has found records that the log lacks.
+    Merge = 9,
+    /// A cluster has resumed more than `max-downtime-seconds` after its log's time. Its clocks may have jumped.
+    LongStop = 10,
 }
 
 impl HorizonCause {
     /// All causes in ascending order.
-    pub const ALL: [HorizonCause; 8] = [
+    pub const ALL: [HorizonCause; 10] = [
         HorizonCause::NewDeployment,
         HorizonCause::Restore,
         HorizonCause::Adoption,
@@ -46,12 +147,9 @@ impl HorizonCause {
         HorizonCause::Flush,
         HorizonCause::UncleanStop,
         HorizonCause::Operator,
+        HorizonCause::Merge,
+        HorizonCause::LongStop,
     ];
-
-    /// The cause that an EpochStart at `lsn` carries, if `due` is the one that its node knows of.
-    pub fn of_epoch(due: Option<HorizonCause>, lsn: Lsn) -> Option<HorizonCause> {
-        due.or((lsn == Lsn::ZERO).then_some(HorizonCause::NewDeployment))
-    }
 
     /// The word that INFO and the tools print.
     pub const fn word(self) -> &'static str {
@@ -64,6 +162,8 @@ impl HorizonCause {
             HorizonCause::Flush => "flush",
             HorizonCause::UncleanStop => "unclean_stop",
             HorizonCause::Operator => "operator",
+            HorizonCause::Merge => "merge",
+            HorizonCause::LongStop => "long_stop",
         }
     }
 }

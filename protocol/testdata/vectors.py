@@ -180,6 +180,7 @@ FORGOTTEN = idem(4, FINGERPRINT, OWNER, fields=KEPT_TIMES + u8(2, "flags: forgot
 RELEASED = idem(5, FINGERPRINT, OWNER, fields=ORIGIN)
 
 NONCE = u64(0x1122334455667788, "id of the Seal")
+SURVIVED = u64(TIME - 9000, "last surviving record, Unix ms")
 FILE_ID = u64(4968, "lsn of the Seal") + NONCE + u8(26, "class")
 PLACE = u64(4000, "position") + u8(26, "class")
 
@@ -232,6 +233,8 @@ RECORDS = [
     ("horizon-set", 54, "Horizon", 0, u8(8, "cause: operator") + u64(TIME - 5000, "horizon, Unix ms")),
     ("horizon-clear", 54, "Horizon", 0, u8(0, "cause: no horizon")),
     ("epoch-forced", 48, "EpochStart", 0, epoch_start(EPOCH, NODE_B, BEFORE, 0x41, "promotion; horizon: forced failover")),
+    ("horizon-outage", 54, "Horizon", 0, u8(2, "cause: restore") + u64(TIME - 5000, "horizon, Unix ms") + SURVIVED),
+    ("epoch-long-stop", 48, "EpochStart", 0, epoch_start(EPOCH, NODE_B, BEFORE, 0xA1, "promotion; horizon: long stop") + SURVIVED),
 ]
 
 

@@ -169,10 +169,10 @@ impl<'a> Line<'a> {
             (Record::Horizon(horizon), _) => Some(horizon),
             (
                 Record::EpochStart {
-                    horizon: Some(cause), ..
+                    horizon: Some(loss), ..
                 },
                 Some((_, time)),
-            ) => Some(Some(Horizon { time, cause })),
+            ) => Some(Some(loss.horizon(time))),
             _ => None,
         }
     }
@@ -236,10 +236,19 @@ pub(crate) fn deadline_text(deadline: Deadline) -> String {
 }
 
 fn horizon_text(horizon: Option<Horizon>) -> String {
-    match horizon {
-        Some(horizon) => format!("horizon {} ({})", Time::from(horizon.time), horizon.cause.word()),
-        None => "no horizon".to_owned(),
+    let Some(horizon) = horizon else {
+        return "no horizon".to_owned();
+    };
+    let text = format!("horizon {} ({})", Time::from(horizon.time), horizon.cause.word());
+    match survived_ms(horizon) {
+        Some(ms) => format!("{text}  survived {}", Time::from(UnixMs::new(ms))),
+        None => text,
     }
+}
+
+/// The time 0 means that no record has survived, so there is no time to show.
+fn survived_ms(horizon: Horizon) -> Option<u64> {
+    horizon.survived.map(UnixMs::get).filter(|ms| *ms > 0)
 }
 
 pub(crate) fn hold_text(until_ms: u64) -> String {
@@ -315,6 +324,7 @@ impl Serialize for Line<'_> {
         if let Some(horizon) = self.horizon() {
             map.serialize_entry("horizon_ms", &horizon.map(|horizon| horizon.time.get()))?;
             map.serialize_entry("horizon_cause", &horizon.map(|horizon| horizon.cause.word()))?;
+            put(map, "horizon_survived_ms", horizon.and_then(survived_ms))?;
         }
         put(map, "value_bytes", self.value_bytes())?;
         put(map, "fields", self.field_count())?;

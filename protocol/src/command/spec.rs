@@ -108,7 +108,9 @@ pub enum CommandId {
 #[expect(missing_docs, reason = "the table documents each subcommand")]
 pub enum SubcommandId {
     HorizonClear,
+    HorizonDownSince,
     HorizonHelp,
+    HorizonRaise,
     HorizonSet,
     IdemBegin,
     IdemComplete,

@@ -15,7 +15,7 @@
 //! deadline.
 
 use crate::cursor::{Cursor, put_epoch, put_string};
-use crate::horizon::{Horizon, HorizonCause};
+use crate::horizon::{Horizon, HorizonCause, Loss};
 use crate::idem::IdemRecord;
 use crate::place::{FileId, Place};
 use crate::shard::Ownership;
@@ -110,7 +110,7 @@ pub enum Record<'a> {
         reason: EpochReason,
         /// The log may have lost records, so the record's time becomes the horizon. One record carries both, because a
         /// crash between two records would leave an epoch without its horizon.
-        horizon: Option<HorizonCause>,
+        horizon: Option<Loss>,
     },
     /// Stores a shard's slots, its open move and the other shards.
     Ownership {
@@ -217,7 +217,7 @@ impl<'a> Record<'a> {
             Record::Seal { .. } => 8,
             Record::DropFile { .. } => 8 + 8 + 1,
             Record::Transaction { records } => records.body_len(),
-            Record::EpochStart { .. } => 16 + 16 + 16 + 1,
+            Record::EpochStart { horizon, .. } => 16 + 16 + 16 + 1 + Loss::encoded_len(*horizon),
             Record::Ownership { body } => body.len() as u64,
             Record::IdempotencyPut { key, record, .. } => string(key) + 8 + record.encoded_len() as u64,
             Record::Horizon(horizon) => Horizon::encoded_len(*horizon),
@@ -295,7 +295,9 @@ impl<'a> Record<'a> {
                 put_epoch(out, *epoch);
                 out.extend_from_slice(&node.0);
                 put_epoch(out, *previous);
-                out.push(reason.to_byte() | HorizonCause::encode(*horizon) << HORIZON_CAUSE_SHIFT);
+                let cause = HorizonCause::encode(horizon.map(|loss| loss.cause));
+                out.push(reason.to_byte() | cause << HORIZON_CAUSE_SHIFT);
+                Loss::put(*horizon, out);
             }
             Record::Horizon(horizon) => Horizon::put(*horizon, out),
             Record::IdempotencyPut {
@@ -370,7 +372,7 @@ impl<'a> Record<'a> {
                     node,
                     previous,
                     reason: EpochReason::from_byte(reason).ok_or(BodyError::Reason(causes))?,
-                    horizon: HorizonCause::decode(causes >> HORIZON_CAUSE_SHIFT)?,
+                    horizon: Loss::read(causes >> HORIZON_CAUSE_SHIFT, &mut cursor)?,
                 }
             }
             Opcode::Horizon => Record::Horizon(Horizon::read(&mut cursor)?),

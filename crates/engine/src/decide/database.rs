@@ -51,8 +51,8 @@ fn flush<'c: 'k, 'k>(
 ) -> Decision<'c, 'k> {
     let mut records = vec![(call.db, record)];
     if databases.any(|db| view.has_idem_records(db)) {
-        let (time, cause) = (view.now(), HorizonCause::Flush);
-        records.push((0, Record::Horizon(Some(Horizon { time, cause }))));
+        let horizon = Horizon::fixed(view.now(), HorizonCause::Flush);
+        records.push((0, Record::Horizon(Some(horizon))));
     }
     Decision::records(call.db, records, call.scratch, Reply::Ok)
 }

@@ -56,7 +56,12 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
             Some(begin) => put_kept(
                 call,
                 args,
-                keep::begin(begin, live, view.horizon(), view.now()),
+                keep::begin(
+                    begin,
+                    live,
+                    view.horizon().map(|horizon| horizon.time),
+                    view.now(),
+                ),
                 view,
             )?,
             None => {

@@ -101,8 +101,8 @@ impl Keyspace {
             }
             Record::Horizon(horizon) => self.horizon = horizon,
             Record::EpochStart {
-                horizon: Some(cause), ..
-            } => self.set_horizon(Horizon { time, cause }),
+                horizon: Some(loss), ..
+            } => self.set_horizon(loss.horizon(time)),
             Record::EpochStart { horizon: None, .. } | Record::Clock => {}
         }
     }

@@ -1,6 +1,6 @@
 //! The node's role in replication. A replica appends only the records of its primary.
 
-use idem_protocol::horizon::HorizonCause;
+use idem_protocol::horizon::{HorizonCause, Loss};
 use idem_protocol::wal::{BodyError, EpochReason, RawRecord, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
@@ -68,7 +68,7 @@ impl Node {
             node,
             previous: self.epoch,
             reason: EpochReason::Promotion,
-            horizon: HorizonCause::of_epoch(horizon_due, self.appended()),
+            horizon: Loss::of_epoch(horizon_due, self.appended(), self.log_time()),
         };
         if !log.close_group() || log.reserve(Write::Essential, record.encoded_len()) != Reservation::Granted {
             return false;

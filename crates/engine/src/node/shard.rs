@@ -1,6 +1,6 @@
 //! The node's part in sharding: it appends ownership records, and exports, imports and removes the keys of a move.
 
-use idem_protocol::horizon::{Horizon, HorizonCause};
+use idem_protocol::horizon::Horizon;
 use idem_protocol::shard::{Change, MoveStep, Ownership, SlotSet};
 use idem_protocol::slot::slot;
 use idem_protocol::wal::{DeleteReason, RECORD_BYTES_MAX, RawRecord, Record, SubRecords, scan};
@@ -41,10 +41,8 @@ impl Node {
     ) -> Option<Lsn> {
         let now = now.max(self.log_time());
         // The replaced shard may have served these slots after its backup, or after it had taken them from this shard.
-        let horizon = matches!(ownership.change, Change::Adopted | Change::Reclaimed).then(|| {
-            let cause = HorizonCause::Adoption;
-            Record::Horizon(Some(Horizon { time: now, cause }))
-        });
+        let horizon = matches!(ownership.change, Change::Adopted | Change::Reclaimed)
+            .then(|| Record::Horizon(Some(Horizon::of_adoption(now, self.keyspace.horizon()))));
         // The horizon comes first, so that no log has the slots without it.
         let horizon_bytes = horizon.as_ref().map_or(0, Record::encoded_len);
         ownership.lsn = self.appended().plus(horizon_bytes);

@@ -43,7 +43,9 @@ pub(crate) fn shifted<'a>(
     let deadline = match &mut record {
         Record::Delete { .. } | Record::Horizon(None) => return Some(record),
         Record::Horizon(Some(horizon)) => {
-            horizon.time = UnixMs::new(shift(horizon.time.get())).min(now);
+            let shift_past = |time: UnixMs| UnixMs::new(shift(time.get())).min(now);
+            horizon.time = shift_past(horizon.time);
+            horizon.survived = horizon.survived.map(shift_past);
             return Some(record);
         }
         Record::HashPut { deadline, .. } => deadline,
@@ -80,8 +82,5 @@ pub(crate) fn merged_horizon(
     has_slots: bool,
 ) -> Option<Horizon> {
     let target = target.filter(|_| has_slots);
-    source
-        .into_iter()
-        .chain(target)
-        .max_by_key(|horizon| horizon.time)
+    target.into_iter().chain(source).reduce(Horizon::join)
 }

@@ -10,6 +10,7 @@ mod found;
 mod scan;
 
 use idem_protocol::command::errors::{self, Text};
+use idem_protocol::horizon::Horizon;
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::results::Read;
 use idem_protocol::slot::slot;
@@ -270,9 +271,9 @@ impl<'k> View<'k> {
     }
 
     /// The time before which the log may be incomplete.
-    pub(crate) fn horizon(&mut self) -> Option<UnixMs> {
+    pub(crate) fn horizon(&mut self) -> Option<Horizon> {
         self.depend_on_everything();
-        self.state.keyspace.horizon().map(|horizon| horizon.time)
+        self.state.keyspace.horizon()
     }
 
     pub(crate) fn is_shard(&self) -> bool {

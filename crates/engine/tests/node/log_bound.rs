@@ -27,6 +27,8 @@ const WRITES: &[&str] = &[
     "FLUSHALL",
     "FLUSHDB",
     "HORIZON CLEAR",
+    "HORIZON DOWNSINCE 0",
+    "HORIZON RAISE 1",
     "HORIZON SET 0",
     "IDEM $k BEGIN f o 9 HOLD 1 KEEP",
     "IDEM $k BEGIN f o 9 HOLD 1 KEEP AGE 9",

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use idem_engine::{Log, Node, Reservation, Space, Write};
 use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
-use idem_wal::recovery::epoch_start_bytes;
+use idem_wal::recovery::epoch_start_bytes_max;
 
 use super::Store;
 use crate::budget::IoBudget;
@@ -36,7 +36,7 @@ impl Store {
         if !log.has_disk_error() {
             return false;
         }
-        let bytes = record_bytes.unwrap_or(0).max(epoch_start_bytes());
+        let bytes = record_bytes.unwrap_or(0).max(epoch_start_bytes_max());
         log.reserve(Write::Essential, bytes) != Reservation::Granted
     }
 

@@ -7,7 +7,7 @@
 //! next start adds the missing entry from the log.
 
 use idem_protocol::control::Control;
-use idem_protocol::horizon::{Horizon, HorizonCause};
+use idem_protocol::horizon::{Horizon, HorizonCause, Loss};
 use idem_protocol::wal::{EpochReason, Record, Salt};
 use idem_protocol::{Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
@@ -60,14 +60,27 @@ fn eight_bytes(entropy: &mut dyn FnMut() -> [u8; 16]) -> [u8; 8] {
     *entropy().first_chunk().expect("eight of sixteen bytes")
 }
 
-/// The encoded length of an EpochStart record.
+/// The encoded length of an EpochStart record that marks no loss.
 pub fn epoch_start_bytes() -> u64 {
+    epoch_start_len(None)
+}
+
+/// The encoded length of an EpochStart record that marks a loss.
+pub fn epoch_start_bytes_max() -> u64 {
+    epoch_start_len(Loss::of_epoch(
+        Some(HorizonCause::Restore),
+        Lsn::ZERO,
+        UnixMs::ZERO,
+    ))
+}
+
+fn epoch_start_len(horizon: Option<Loss>) -> u64 {
     let record = Record::EpochStart {
         epoch: Epoch::default(),
         node: NodeId::default(),
         previous: Epoch::default(),
         reason: EpochReason::Start,
-        horizon: None,
+        horizon,
     };
     record.encoded_len()
 }
@@ -81,12 +94,12 @@ pub(super) fn reserve_epoch_start<S: Storage>(
 ) -> Result<Option<Spare>, OpenError> {
     let mut trial = Batch::new(position, GROUP_BYTES_MAX);
     trial.set_segment_bytes(segment_bytes);
-    match trial.reserve(epoch_start_bytes()) {
+    match trial.reserve(epoch_start_bytes_max()) {
         Ok(()) => Ok(None),
         Err(NotReserved::NeedsSpare { bytes }) => {
             if let Some(spare) = spares.last() {
                 trial.spare_ready(*spare);
-                if trial.reserve(epoch_start_bytes()).is_ok() {
+                if trial.reserve(epoch_start_bytes_max()).is_ok() {
                     return Ok(spares.pop());
                 }
             }
@@ -153,7 +166,7 @@ pub(super) fn resume_log<S: Storage>(
     let mut entropy = params.entropy;
     let salts: SaltSource = Box::new(move || salt(&mut entropy));
     let mut writer = LogWriter::resume(storage.clone(), control.clone(), resume.writer, salts)?;
-    let cause = HorizonCause::of_epoch(known.horizon_due, batch.appended())
+    let loss = Loss::of_epoch(known.horizon_due, batch.appended(), batch.log_time())
         .filter(|_| resume.epoch_number.is_some() && !resume.omits_horizon);
     if let Some(number) = resume.epoch_number {
         let record = Record::EpochStart {
@@ -161,7 +174,7 @@ pub(super) fn resume_log<S: Storage>(
             node: known.node,
             previous: writer.epoch(),
             reason,
-            horizon: cause,
+            horizon: loss,
         };
         begin_epoch(&mut batch, &mut writer, &record, params.now)?;
     }
@@ -170,10 +183,7 @@ pub(super) fn resume_log<S: Storage>(
         epoch: writer.epoch(),
         end_lsn: batch.appended(),
         log_time: batch.log_time(),
-        new_horizon: cause.map(|cause| Horizon {
-            time: batch.log_time(),
-            cause,
-        }),
+        new_horizon: loss.map(|loss| loss.horizon(batch.log_time())),
         writer,
         batch,
         control,

@@ -55,7 +55,7 @@ mod verify;
 
 pub use cases::Row;
 pub use dead_files::remove_dead_files;
-pub use epoch::{Opened, epoch_start_bytes};
+pub use epoch::{Opened, epoch_start_bytes, epoch_start_bytes_max};
 pub use error::OpenError;
 pub use open::{begin_copy, create_cluster_log, create_development_log, open};
 pub use params::{OpenParams, VerifyOptions};

@@ -13,7 +13,13 @@ pub(super) const HORIZON: CommandSpec = CommandSpec {
     summary: "Returns the age of the horizon in milliseconds, or null. The log may be incomplete before that time.",
     family: "idempotency",
     subcommand_at: 1,
-    subcommands: &[HORIZON_CLEAR, HORIZON_HELP, HORIZON_SET],
+    subcommands: &[
+        HORIZON_CLEAR,
+        HORIZON_DOWN_SINCE,
+        HORIZON_HELP,
+        HORIZON_RAISE,
+        HORIZON_SET,
+    ],
     ..BASE
 };
 
@@ -26,11 +32,29 @@ const HORIZON_CLEAR: SubcommandSpec = SubcommandSpec {
     ..ADMIN_SUBCOMMAND
 };
 
+const HORIZON_DOWN_SINCE: SubcommandSpec = SubcommandSpec {
+    id: SubcommandId::HorizonDownSince,
+    full_name: "horizon|downsince",
+    arity: 3,
+    summary: "Lowers the horizon of an outage that began this many milliseconds ago to a minute after that start.",
+    syntax: "age-ms",
+    ..HORIZON_CLEAR
+};
+
 const HORIZON_HELP: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::HorizonHelp,
     full_name: "horizon|help",
     summary: "Prints this help.",
     ..SUBCOMMAND
+};
+
+const HORIZON_RAISE: SubcommandSpec = SubcommandSpec {
+    id: SubcommandId::HorizonRaise,
+    full_name: "horizon|raise",
+    arity: 3,
+    summary: "Raises the horizon to this time of the server's clock, unless it is later already. walctl merge sends it.",
+    syntax: "unix-ms",
+    ..HORIZON_CLEAR
 };
 
 const HORIZON_SET: SubcommandSpec = SubcommandSpec {

@@ -1,6 +1,6 @@
 //! Owned counterparts of the borrowed types, for generating and comparing values.
 
-use idem_protocol::horizon::{Horizon, HorizonCause};
+use idem_protocol::horizon::{Horizon, Loss};
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::results::{FileId, Place};
 use idem_protocol::shard::Ownership;
@@ -81,7 +81,7 @@ pub(crate) enum Owned {
         node: NodeId,
         previous: Epoch,
         reason: EpochReason,
-        horizon: Option<HorizonCause>,
+        horizon: Option<Loss>,
     },
     Horizon(Option<Horizon>),
     Ownership(Vec<u8>),

@@ -2,7 +2,7 @@
 
 use super::owned::{Owned, OwnedIdem};
 use super::values::{BEFORE, DEADLINE, EPOCH, FILE, HELD, NO_EPOCH, TIME, idem, node_a, node_b};
-use idem_protocol::horizon::{Horizon, HorizonCause};
+use idem_protocol::horizon::{Horizon, HorizonCause, Loss};
 use idem_protocol::idem::{IdemState, Kept, Origin};
 use idem_protocol::results::Place;
 use idem_protocol::wal::{DeleteReason, EpochReason};
@@ -208,6 +208,7 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
             Owned::Horizon(Some(Horizon {
                 time: UnixMs::new(TIME - 5000),
                 cause: HorizonCause::Operator,
+                survived: None,
             })),
         ),
         ("horizon-clear", 0, Owned::Horizon(None)),
@@ -219,7 +220,33 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
                 node: node_b(),
                 previous: BEFORE,
                 reason: EpochReason::Promotion,
-                horizon: Some(HorizonCause::ForcedFailover),
+                horizon: Some(Loss {
+                    cause: HorizonCause::ForcedFailover,
+                    survived: None,
+                }),
+            },
+        ),
+        (
+            "horizon-outage",
+            0,
+            Owned::Horizon(Some(Horizon {
+                time: UnixMs::new(TIME - 5000),
+                cause: HorizonCause::Restore,
+                survived: Some(UnixMs::new(TIME - 9000)),
+            })),
+        ),
+        (
+            "epoch-long-stop",
+            0,
+            Owned::EpochStart {
+                epoch: EPOCH,
+                node: node_b(),
+                previous: BEFORE,
+                reason: EpochReason::Promotion,
+                horizon: Some(Loss {
+                    cause: HorizonCause::LongStop,
+                    survived: Some(UnixMs::new(TIME - 9000)),
+                }),
             },
         ),
     ]

@@ -2,7 +2,7 @@
 
 use super::owned::{Owned, OwnedIdem};
 use idem_protocol::control::{Control, Role};
-use idem_protocol::horizon::{Horizon, HorizonCause};
+use idem_protocol::horizon::{HorizonCause, Loss};
 use idem_protocol::idem::{IdemState, Kept, Origin, TOKEN_BYTES_MAX};
 use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::snapshot::SnapshotTrailer;
@@ -57,6 +57,11 @@ pub(crate) fn entry() -> impl Strategy<Value = HistoryEntry> {
 
 fn cause() -> impl Strategy<Value = Option<HorizonCause>> {
     prop::option::of(prop::sample::select(&HorizonCause::ALL[..]))
+}
+
+fn loss() -> impl Strategy<Value = Option<Loss>> {
+    (cause(), prop::option::of(time()))
+        .prop_map(|(cause, survived)| cause.map(|cause| Loss { cause, survived }))
 }
 
 fn origin() -> impl Strategy<Value = Origin> {
@@ -125,8 +130,7 @@ pub(crate) fn change() -> impl Strategy<Value = Owned> {
             .prop_map(|(key, fields)| Owned::HashDelete { key, fields }),
         Just(Owned::FlushDb),
         Just(Owned::FlushAll),
-        (cause(), time())
-            .prop_map(|(cause, time)| Owned::Horizon(cause.map(|cause| Horizon { time, cause }))),
+        (loss(), time()).prop_map(|(loss, time)| Owned::Horizon(loss.map(|loss| loss.horizon(time)))),
         (bytes(), 1..=u64::MAX, idem()).prop_map(|(key, deadline, record)| Owned::IdempotencyPut {
             key,
             deadline,
@@ -144,7 +148,7 @@ pub(crate) fn record() -> impl Strategy<Value = Owned> {
     prop_oneof![
         8 => change(),
         2 => prop::collection::vec((any::<u8>(), change()), 1..6).prop_map(Owned::Transaction),
-        1 => (epoch(), node(), epoch(), reason, cause())
+        1 => (epoch(), node(), epoch(), reason, loss())
             .prop_map(|(epoch, node, previous, reason, horizon)| Owned::EpochStart { epoch, node, previous, reason, horizon }),
         1 => Just(Owned::Clock),
     ]

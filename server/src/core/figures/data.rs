@@ -182,6 +182,11 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
         "idem_horizon_cause",
         horizon.map_or("none", |horizon| horizon.cause.word()),
     );
+    let survived = horizon.and_then(|horizon| horizon.survived);
+    page.field(
+        "idem_horizon_survived_ms",
+        survived.map_or(-1, |time| time.get().cast_signed()),
+    );
     if let Some(horizon) = horizon {
         let age = Duration::from_millis(state.clock.now().get().saturating_sub(horizon.time.get()));
         let metric = Metric::gauge(
