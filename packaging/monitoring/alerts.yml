@@ -45,8 +45,9 @@ groups:
           description: Stop the old primary, then follow "After a failure" in docs/guides/replication.md.
 
       # With key-prefixes, the label `prefix` lets Alertmanager route this alert and the next two to a team.
+      # Forgotten operations are left to IdemOperationsInDoubt.
       - alert: IdemAbandonedOperations
-        expr: max by (job, prefix) (idem_prefix_abandoned_records or on (job, instance) idem_abandoned_records) > 0
+        expr: max by (job, prefix) ((idem_prefix_abandoned_records - idem_prefix_forgotten_records) or on (job, instance) (idem_abandoned_records - idem_forgotten_records) or on (job, instance) idem_abandoned_records) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} has {{ $value }} operations{{ with $labels.prefix }} with the prefix {{ . }}{{ end }} whose workers died or outlived their hold."
@@ -75,7 +76,7 @@ groups:
 
       # A restart resets the counter, and a restore is a restart. `increase` can miss the doubts before the first scrape.
       - alert: IdemOperationsInDoubt
-        expr: max by (job) (increase(idem_begins_in_doubt_total[10m]) > 0 or (idem_begins_in_doubt_total > 0 and idem_uptime_seconds < 600))
+        expr: max by (job) (increase(idem_begins_in_doubt_total[10m]) > 0 or (idem_begins_in_doubt_total > 0 and idem_uptime_seconds < 600) or idem_forgotten_records > 0)
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} gets operations whose records may have expired or been lost."

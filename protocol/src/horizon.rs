@@ -167,3 +167,41 @@ impl HorizonCause {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Horizon, HorizonCause, Loss, NotLowered, OUTAGE_MARGIN_MS, UnixMs};
+
+    fn minute(number: u64) -> UnixMs {
+        UnixMs::new(number * OUTAGE_MARGIN_MS)
+    }
+
+    fn restore(survived: Option<UnixMs>) -> Horizon {
+        let cause = HorizonCause::Restore;
+        Loss { cause, survived }.horizon(minute(30))
+    }
+
+    #[test]
+    fn only_an_outage_with_a_known_last_record_is_lowered() {
+        let lowered = |horizon: Horizon, since| horizon.lowered(minute(since)).map(|horizon| horizon.time);
+        let known = restore(Some(minute(10)));
+        assert_eq!(lowered(known, 9), Err(NotLowered::StillServed(minute(10))));
+        assert_eq!(lowered(known, 10), Ok(minute(11)));
+        assert_eq!(lowered(known, 40), Ok(minute(30)));
+        assert_eq!(lowered(restore(None), 10), Err(NotLowered::NoOutage));
+        assert_eq!(lowered(restore(None), 40), Ok(minute(30)));
+    }
+
+    #[test]
+    fn a_later_horizon_keeps_the_loss_of_an_earlier_one() {
+        let (known, merge) = (
+            restore(Some(minute(10))),
+            Horizon::fixed(minute(20), HorizonCause::Merge),
+        );
+        let adopted = Horizon::of_adoption(minute(30), Some(merge));
+        for joined in [known.join(merge), merge.join(known), adopted] {
+            assert_eq!((joined.time, joined.survived), (minute(30), Some(minute(20))));
+            assert_eq!(joined.join(merge), joined);
+        }
+    }
+}

@@ -462,3 +462,38 @@ fn the_transitions_of_kept_records_are_checked_against_their_ttl() {
         assert_eq!(kinds, Vec::from_iter(kind), "{history:?}");
     }
 }
+
+#[test]
+fn a_begin_may_replace_a_forgotten_record_within_its_hold() {
+    let forgotten = Kept {
+        hold_until_ms: START_MS + 100,
+        ttl_ms: 9_000,
+        origin: Origin {
+            begun_ms: START_MS + 1,
+            created_ms: START_MS,
+        },
+        replaces_released: false,
+        is_forgotten: true,
+    };
+    for (created_ms, exit_code) in [(START_MS, 0), (START_MS + 1, 8)] {
+        let granted = Kept {
+            origin: Origin {
+                begun_ms: START_MS + 5,
+                created_ms,
+            },
+            replaces_released: true,
+            is_forgotten: false,
+            ..forgotten
+        };
+        let mut log = TestLog::new(0);
+        log.group(&[
+            (1, 0, put(b"k", IdemState::Kept(forgotten), 9_001)),
+            (
+                5,
+                0,
+                put(b"k", IdemState::Kept(granted), Deadline::KEPT.get() - START_MS),
+            ),
+        ]);
+        deep(&log, exit_code);
+    }
+}

@@ -32,6 +32,24 @@ pub struct Abandoned {
     pub nearest_deadline_ms: Option<u64>,
 }
 
+impl Abandoned {
+    fn add(&mut self, pending: &PendingRef<'_>) {
+        let state = pending.record.state;
+        self.count += 1;
+        self.forgotten += u64::from(state.is_forgotten());
+        if state.kept().is_none() {
+            let nearest_ms = self.nearest_deadline_ms.unwrap_or(u64::MAX);
+            self.nearest_deadline_ms = Some(nearest_ms.min(pending.deadline.get()));
+        }
+    }
+
+    fn remove(&mut self, resolved: Resolved) {
+        self.count = self.count.saturating_sub(1);
+        self.forgotten = self.forgotten.saturating_sub(resolved.is_forgotten.into());
+        self.nearest_deadline_ms.take_if(|_| self.count == 0);
+    }
+}
+
 /// An abandoned record that COMPLETE or ABORT has ended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Resolved {
@@ -55,31 +73,23 @@ impl Resolved {
 struct Tally {
     began_ms: u64,
     found: Abandoned,
-    /// The number of records, by the index of their key prefix.
-    by_prefix: BTreeMap<usize, u64>,
+    /// The records, by the index of their key prefix.
+    by_prefix: BTreeMap<usize, Abandoned>,
 }
 
 impl Tally {
     fn add(&mut self, pending: PendingRef<'_>, prefix: Option<usize>) {
+        self.found.add(&pending);
         if let Some(prefix) = prefix {
-            *self.by_prefix.entry(prefix).or_default() += 1;
-        }
-        let state = pending.record.state;
-        self.found.count += 1;
-        self.found.forgotten += u64::from(state.is_forgotten());
-        if state.kept().is_none() {
-            let nearest_ms = self.found.nearest_deadline_ms.unwrap_or(u64::MAX);
-            self.found.nearest_deadline_ms = Some(nearest_ms.min(pending.deadline.get()));
+            self.by_prefix.entry(prefix).or_default().add(&pending);
         }
     }
 
     fn remove(&mut self, resolved: Resolved, prefix: Option<usize>) {
         if resolved.hold_until_ms <= self.began_ms {
-            self.found.count = self.found.count.saturating_sub(1);
-            self.found.forgotten = self.found.forgotten.saturating_sub(resolved.is_forgotten.into());
-            self.found.nearest_deadline_ms.take_if(|_| self.found.count == 0);
-            if let Some(count) = prefix.and_then(|prefix| self.by_prefix.get_mut(&prefix)) {
-                *count = count.saturating_sub(1);
+            self.found.remove(resolved);
+            if let Some(found) = prefix.and_then(|prefix| self.by_prefix.get_mut(&prefix)) {
+                found.remove(resolved);
             }
         }
     }
@@ -106,8 +116,8 @@ impl Census {
         self.finished.found
     }
 
-    pub(crate) fn abandoned_of_prefix(&self, prefix: usize) -> u64 {
-        self.finished.by_prefix.get(&prefix).copied().unwrap_or(0)
+    pub(crate) fn abandoned_of_prefix(&self, prefix: usize) -> Abandoned {
+        self.finished.by_prefix.get(&prefix).copied().unwrap_or_default()
     }
 
     /// Does a bounded amount of work. Returns true if the pass is behind its pace.

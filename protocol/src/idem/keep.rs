@@ -8,6 +8,9 @@
 //! * ABORT of an abandoned kept record leaves a *released* record. It is the proof that a resolver has allowed another
 //!   run, so it lifts the doubt. It also carries the creation time to the next attempt.
 //!
+//! A forgotten record stands for a doubt, and not for an attempt. If the operator lowers the horizon, the next BEGIN
+//! therefore [judges it again](judge_again).
+//!
 //! ```text
 //!                  BEGIN ──▶ kept ───────┬─ COMPLETE ────────────▶ completed ── TTL ──▶ missing
 //! missing or ───┤                        ├─ ABORT after the hold ▶ released ─── TTL ──▶ missing
@@ -76,6 +79,26 @@ pub fn repeat(begin: KeptBegin<'_>, repeat_ms: u64, abandoned: IdemState, now: U
         replaces_released: true,
         ..granted
     })
+}
+
+/// The record with which `begin` replaces one with its fingerprint and `state`, if that is forgotten and its doubt has ended.
+///
+/// The stored age counts as well as the command's. A redelivery that looks younger must not end a doubt.
+pub fn judge_again(
+    begin: KeptBegin<'_>,
+    state: IdemState,
+    horizon: Option<UnixMs>,
+    now: UnixMs,
+) -> Option<Kept> {
+    let forgotten = state.kept().filter(|kept| kept.is_forgotten)?;
+    let stored = KeptBegin {
+        ttl_ms: forgotten.ttl_ms.min(begin.ttl_ms),
+        age_ms: Some(now.get().saturating_sub(forgotten.origin.created_ms)),
+        ..begin
+    };
+    let has_ended =
+        begin.age_ms.is_some() && !is_in_doubt(begin, horizon, now) && !is_in_doubt(stored, horizon, now);
+    has_ended.then(|| grant(begin, Some(forgotten.origin), now))
 }
 
 /// `earlier` has the times of the operation's previous attempt.

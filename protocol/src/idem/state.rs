@@ -57,7 +57,7 @@ pub struct Kept {
     pub ttl_ms: u64,
     /// The times of BEGIN and of the operation's creation.
     pub origin: Origin,
-    /// The record has replaced a released one, or with REPEAT an abandoned one. ABORT must then leave a released record.
+    /// The record has replaced a released or forgotten one, or with REPEAT an abandoned one. ABORT must then leave a released record.
     pub replaces_released: bool,
     /// No client has acquired this record. It stands for an attempt that the server may have forgotten.
     pub is_forgotten: bool,

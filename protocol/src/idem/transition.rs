@@ -3,7 +3,7 @@
 //! The server, the in-memory test doubles and the log checker share these functions. The caller handles time: it passes
 //! the *live* record, or `None` for a missing or expired key. [`keep`](super::keep) has the rules of KEEP and AGE.
 //!
-//! There is no overwrite, and only REPEAT takes a record over. A second BEGIN gets `pending` even with the same owner, because the first
+//! There is no overwrite, and only REPEAT takes a granted record over. A second BEGIN gets `pending` even with the same owner, because the first
 //! one may already have started the work. Only RETRYABLE says that it has not.
 
 use super::{IdemRecord, IdemState};

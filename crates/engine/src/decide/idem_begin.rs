@@ -42,29 +42,21 @@ struct Arguments<'c> {
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let args = Arguments::parse(call, view)?;
     let live = view.idem(call.db, args.key)?.map(|(record, _)| record);
-    // Only a new operation meets the limit of its prefix. A duplicate and a takeover find a record, and a step belongs to an
-    // operation that has begun. A transaction with DEL and BEGIN replaces a record, which a refusal would leave deleted.
-    let is_new_record = live.is_none() && !view.follows_deletion;
-    if is_new_record
-        && let Some(prefix) = view.prefix_at_limit(args.key)
-        && !is_step(args.key)
-    {
-        return Ok(Decision::error(limit_error(prefix)).counted(IdemMetric::Limited));
-    }
+    // A transaction with DEL and BEGIN replaces a record, which a refusal would leave deleted.
+    let is_new = live.is_none() && !view.follows_deletion;
     Ok(match transition::begin(live, args.fingerprint) {
         Begin::Acquire => match args.kept() {
-            Some(begin) => put_kept(
-                call,
-                args,
-                keep::begin(
-                    begin,
-                    live,
-                    view.horizon().map(|horizon| horizon.time),
-                    view.now(),
-                ),
-                view,
-            )?,
+            Some(begin) => {
+                let (kept, deadline) = keep::begin(begin, live, horizon(view), view.now());
+                if is_new && let Some(refusal) = refuse_at_limit(args.key, kept.is_forgotten, view) {
+                    return Ok(refusal);
+                }
+                put_kept(call, args, (kept, deadline), view)?
+            }
             None => {
+                if is_new && let Some(refusal) = refuse_at_limit(args.key, false, view) {
+                    return Ok(refusal);
+                }
                 let now = view.now();
                 let state = IdemState::pending(args.options.hold_ms.map(|hold_ms| now.get() + hold_ms));
                 let record = args.put(state, args.owner, Deadline::at(now.get() + args.ttl_ms));
@@ -80,11 +72,29 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     })
 }
 
+fn horizon(view: &mut View<'_>) -> Option<UnixMs> {
+    view.horizon().map(|horizon| horizon.time)
+}
+
+/// The error for a new operation whose prefix is at its limit. A step belongs to an operation that has begun, so it has none.
+///
+/// Forgotten records have their own count, because a backlog in doubt must not keep new operations out.
+#[inline]
+fn refuse_at_limit<'c, 'k>(key: &[u8], is_forgotten: bool, view: &mut View<'k>) -> Option<Decision<'c, 'k>> {
+    let (prefix, pending) = view.limited_prefix(key)?;
+    let (count, kind) = match is_forgotten {
+        true => (pending.forgotten, "forgotten"),
+        false => (pending.operations, "pending"),
+    };
+    let is_refused = count >= prefix.pending_max? && !is_step(key);
+    is_refused.then(|| Decision::error(limit_error(prefix, kind)).counted(IdemMetric::Limited))
+}
+
 /// The name has no quotes, because clients cut an error at its first quote to keep keys out of their logs.
 #[cold]
-fn limit_error(prefix: &KeyPrefix) -> String {
+fn limit_error(prefix: &KeyPrefix, kind: &str) -> String {
     format!(
-        "OOM the key prefix {} has reached its limit of {} pending operations; retry later, resolve them, or raise the limit \
+        "OOM the key prefix {} has reached its limit of {} {kind} operations; retry later, resolve them, or raise the limit \
          in key-prefixes",
         prefix.name,
         prefix.pending_max.unwrap_or_default()
@@ -123,6 +133,15 @@ fn answer_pending<'c: 'k, 'k>(
     record: IdemRecord<'k>,
     view: &mut View<'k>,
 ) -> Decided<'c, 'k> {
+    if record.state.is_forgotten()
+        && let Some(begin) = args.kept()
+        && let Some(kept) = keep::judge_again(begin, record.state, horizon(view), view.now())
+    {
+        return match refuse_at_limit(args.key, false, view) {
+            Some(refusal) => Ok(refusal),
+            None => put_kept(call, args, (kept, Deadline::KEPT), view),
+        };
+    }
     let flags = BeginFlags {
         has_hold: args.options.hold_ms.is_some(),
         is_retryable: args.options.is_retryable,

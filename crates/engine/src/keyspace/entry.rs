@@ -300,6 +300,11 @@ impl<'a> EntryRef<'a> {
             && self.idem_state().is_some_and(IdemState::is_released)
     }
 
+    /// Whether a BEGIN in doubt has written the value.
+    pub(super) fn is_forgotten(&self) -> bool {
+        self.idem_state().is_some_and(IdemState::is_forgotten)
+    }
+
     /// Whether the value is a pending record that was begun without KEEP. Once it is gone, its operation can run again.
     pub(crate) fn is_pending_without_keep(&self) -> bool {
         self.is_pending() && self.idem_state().is_some_and(|state| state.kept().is_none())

@@ -84,6 +84,7 @@ impl Keyspace {
         for database in self.databases.iter().flatten() {
             let pending = database.pending_of_prefix(prefix);
             sum.operations += pending.operations;
+            sum.forgotten += pending.forgotten;
             sum.steps += pending.steps;
         }
         sum

@@ -1,6 +1,7 @@
 //! The configuration and the figures of the [key prefixes](crate::prefixes).
 
 use super::Node;
+use crate::abandoned::Abandoned;
 use crate::decide::call::Call;
 use crate::decision::Effects;
 use crate::prefixes::{Activities, Activity, KeyPrefix, KeyPrefixes, PendingCounts};
@@ -13,7 +14,7 @@ pub struct PrefixFigures<'n> {
     /// Its pending records.
     pub pending: PendingCounts,
     /// Its part of [`Node::abandoned`].
-    pub abandoned: u64,
+    pub abandoned: Abandoned,
     /// Its replies and writes.
     pub activity: Activity,
 }

@@ -7,6 +7,8 @@ use super::list::KeyPrefixes;
 pub struct PendingCounts {
     /// The records that count against the limit.
     pub operations: u64,
+    /// The forgotten operations, which count against the same limit on their own.
+    pub forgotten: u64,
     /// The records with `#` in their key.
     pub steps: u64,
 }
@@ -35,23 +37,26 @@ impl PendingByPrefix {
         self.counts[prefix]
     }
 
-    pub(crate) fn add(&mut self, key: &[u8]) {
-        if let Some(count) = self.count_of(key) {
+    /// `is_forgotten` decodes the record, so it runs only if the key has a prefix.
+    pub(crate) fn add(&mut self, key: &[u8], is_forgotten: impl FnOnce() -> bool) {
+        if let Some(count) = self.count_of(key, is_forgotten) {
             *count += 1;
         }
     }
 
-    pub(crate) fn remove(&mut self, key: &[u8]) {
-        if let Some(count) = self.count_of(key) {
+    pub(crate) fn remove(&mut self, key: &[u8], is_forgotten: impl FnOnce() -> bool) {
+        if let Some(count) = self.count_of(key, is_forgotten) {
             *count -= 1;
         }
     }
 
     #[inline]
-    fn count_of(&mut self, key: &[u8]) -> Option<&mut u64> {
+    fn count_of(&mut self, key: &[u8], is_forgotten: impl FnOnce() -> bool) -> Option<&mut u64> {
         let pending = &mut self.counts[self.prefixes.index_of(key)?];
         Some(if is_step(key) {
             &mut pending.steps
+        } else if is_forgotten() {
+            &mut pending.forgotten
         } else {
             &mut pending.operations
         })

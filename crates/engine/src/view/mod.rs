@@ -21,7 +21,7 @@ pub(crate) use self::found::{Content, Found};
 use crate::barrier::Barrier;
 use crate::counters::Lookups;
 use crate::keyspace::{HashValue, Keyspace, PendingPart};
-use crate::prefixes::KeyPrefix;
+use crate::prefixes::{KeyPrefix, PendingCounts};
 use crate::results::Lookup;
 use crate::session::Session;
 use crate::transaction::watch::{Watch, WatchedKey};
@@ -247,15 +247,15 @@ impl<'k> View<'k> {
         self.state.keyspace.pending_part(db, from)
     }
 
-    /// The key's prefix, if its pending operations have reached its limit.
+    /// The key's prefix and its counts, if it has a limit.
     #[inline]
-    pub(crate) fn prefix_at_limit(&mut self, key: &[u8]) -> Option<&'k KeyPrefix> {
+    pub(crate) fn limited_prefix(&mut self, key: &[u8]) -> Option<(&'k KeyPrefix, PendingCounts)> {
         let keyspace = self.state.keyspace;
         let index = keyspace.prefixes().index_of(key)?;
         let prefix = &keyspace.prefixes().list()[index];
-        let limit = prefix.pending_max?;
+        prefix.pending_max?;
         self.depend_on_everything();
-        (keyspace.pending_of_prefix(index).operations >= limit).then_some(prefix)
+        Some((prefix, keyspace.pending_of_prefix(index)))
     }
 
     /// The number of entries in a database. As in Redis, it includes expired entries that are still in memory or in a live file.

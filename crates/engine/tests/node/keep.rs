@@ -55,6 +55,44 @@ fn a_forgotten_record_is_held_until_one_hold_after_the_horizon() {
 }
 
 #[test]
+fn a_doubt_ends_only_if_neither_the_stored_age_nor_the_new_one_raises_it() {
+    check(
+        r#"
+        @10000
+        HORIZON SET 0 => OK
+        IDEM lost BEGIN f a 5000 HOLD 50 KEEP AGE 501 => ["pending"]
+        IDEM k BEGIN f a 5000 HOLD 50 KEEP AGE 500 => ["pending"]
+        IDEM aging BEGIN f a 1000 HOLD 50 KEEP AGE 500 => ["pending"]
+        HORIZON SET 500 => OK
+        IDEM lost BEGIN f b 5000 HOLD 50 KEEP AGE 0 => ["pending"] ~ nothing
+        IDEM k BEGIN f b 5000 HOLD 50 KEEP AGE 501 => ["pending"] ~ nothing
+        IDEM k BEGIN f b 5000 HOLD 50 KEEP => ["pending"] ~ nothing
+        IDEM k BEGIN f b 555 HOLD 50 KEEP AGE 0 => ["pending"] ~ nothing
+        IDEM k BEGIN g b 5000 HOLD 50 KEEP AGE 500 => ["conflict"] ~ nothing
+        IDEM k BEGIN f b 5000 HOLD 50 KEEP AGE 0 FENCE => ["acquired" "10000" "500"]
+        IDEM k BEGIN f c 5000 HOLD 50 KEEP AGE 500 => ["pending"] ~ nothing
+        IDEM k ABORT f a-forgotten => 0
+        @10401
+        IDEM aging BEGIN f b 5000 HOLD 50 KEEP AGE 0 => ["abandoned" "a-forgotten" "10050"]
+        "#,
+    );
+}
+
+#[test]
+fn a_repeated_raise_writes_nothing() {
+    check(
+        r#"
+        @10000
+        HORIZON RAISE 9000 => OK
+        HORIZON RAISE 9000 => OK ~ nothing
+        HORIZON RAISE 8000 => OK ~ nothing
+        HORIZON DOWNSINCE 0 => OK ~ nothing
+        HORIZON => 1000
+        "#,
+    );
+}
+
+#[test]
 fn the_age_counts_from_the_first_attempt_across_a_release() {
     check(
         r#"

@@ -31,6 +31,28 @@ fn expect(world: &mut World, line: &str, part: &str) {
 }
 
 #[test]
+fn a_backlog_in_doubt_has_its_own_limit_and_keeps_no_new_operation_out() {
+    let world = &mut world("shop:=2");
+    let begin =
+        |key: &str, age_ms: u64| format!("IDEM shop:{key} BEGIN f o 600000 HOLD 1000 KEEP AGE {age_ms}");
+    expect(world, "HORIZON SET 0", "OK");
+    expect(world, &begin("old-1", 5000), r#"["pending"]"#);
+    expect(world, &begin("old-2", 5000), r#"["pending"]"#);
+    expect(world, &begin("old-3", 5000), "limit of 2 forgotten operations");
+    expect(world, &begin("new-1", 0), "acquired");
+    expect(world, &begin("new-2", 0), "acquired");
+    expect(world, &begin("new-3", 0), "limit of 2 pending operations");
+
+    // An operation whose doubt has ended is a new one.
+    expect(world, "HORIZON CLEAR", "OK");
+    expect(world, &begin("old-1", 5000), "limit of 2 pending operations");
+    expect(world, "IDEM shop:new-1 COMPLETE f o r", "1");
+    expect(world, &begin("old-1", 5000), "acquired");
+    let pending = figures(world, "shop:").pending;
+    assert_eq!((pending.operations, pending.forgotten), (2, 1));
+}
+
+#[test]
 fn a_list_has_one_spelling_and_bad_entries_are_named() {
     for (text, shown) in [("", ""), ("b:=7,\n a:,", "*,a:,b:=7"), ("a,*=1", "*=1,a")] {
         let list: KeyPrefixes = text.parse().unwrap();
@@ -149,7 +171,7 @@ fn written_bytes_and_abandoned_records_belong_to_their_prefix() {
     run_for(world, 2000);
     world.line("IDEM a:1 COMPLETE f o done");
     assert_eq!(
-        ["a:", "b:", "*"].map(|name| figures(world, name).abandoned),
+        ["a:", "b:", "*"].map(|name| figures(world, name).abandoned.count),
         [0, 1, 0]
     );
 

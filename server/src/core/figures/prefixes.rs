@@ -47,11 +47,11 @@ fn info_line(figures: PrefixFigures<'_>) -> String {
 }
 
 /// The name in INFO, the value and the metric of each figure except the outcomes.
-fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 5] {
+fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 7] {
     [
         (
             "pending_records",
-            figures.pending.operations + figures.pending.steps,
+            figures.pending.operations + figures.pending.forgotten + figures.pending.steps,
             Metric::gauge("idem_prefix_pending_records", "Pending operations and steps."),
         ),
         (
@@ -63,16 +63,32 @@ fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 5] {
             ),
         ),
         (
+            "forgotten_operations",
+            figures.pending.forgotten,
+            Metric::gauge(
+                "idem_prefix_forgotten_operations",
+                "Operations in doubt, which count against the limit on their own.",
+            ),
+        ),
+        (
             "pending_limit",
             figures.prefix.pending_max.unwrap_or(0),
             Metric::gauge("idem_prefix_pending_limit", "The limit in key-prefixes, or 0."),
         ),
         (
             "abandoned_records",
-            figures.abandoned,
+            figures.abandoned.count,
             Metric::gauge(
                 "idem_prefix_abandoned_records",
                 "Pending records whose hold has ended.",
+            ),
+        ),
+        (
+            "forgotten_records",
+            figures.abandoned.forgotten,
+            Metric::gauge(
+                "idem_prefix_forgotten_records",
+                "Abandoned records that may be forgotten.",
             ),
         ),
         (

@@ -16,6 +16,7 @@
 //! The engine is real, with its export and import of keys. The log is a byte vector, and a move is atomic.
 //! `testsuite/tests/horizon.rs` checks with real processes that each kind of loss sets the horizon.
 
+mod lowering;
 mod operation;
 mod reached;
 mod safeguard;
@@ -76,7 +77,7 @@ impl World {
                 self.shards.now += HOLD_MS;
             }
         }
-        Ok(())
+        lowering::outage(&mut self.shards, reached)
     }
 
     fn step(&mut self, reached: &mut Reached) -> Result<(), Violation> {

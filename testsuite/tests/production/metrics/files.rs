@@ -195,7 +195,18 @@ fn the_alerts_about_stuck_operations_fire() {
     let dir = TestDir::new("alert-rules", 1);
     fs::write(dir.path().join("alerts.yml"), ALERTS).unwrap();
     let (expired, uptime) = ("idem_expired_pending_records_total", "idem_uptime_seconds");
-    let cases: [(&[(&str, &str)], &str); 5] = [
+    let cases: [(&[(&str, &str)], &str); 7] = [
+        (
+            &[("idem_forgotten_records", "0x119 50x79 0x40")],
+            "IdemOperationsInDoubt",
+        ),
+        (
+            &[
+                ("idem_abandoned_records", "9x119 50x79 9x40"),
+                ("idem_forgotten_records", "9x240"),
+            ],
+            "IdemAbandonedOperations",
+        ),
         (
             &[
                 ("idem_begins_in_doubt_total", "0x119 3x120"),
@@ -241,7 +252,9 @@ fn a_prefix_at_its_limit_alerts_only_its_own_team() {
     let node = Node::primary(options().option("key-prefixes", "mail:=1,payments:=1"));
     let before = parse(&Probe::of(&node).text());
     node.ask("IDEM mail:1 BEGIN f o 600000 HOLD 1 KEEP; IDEM mail:2 BEGIN f o 600000");
-    node.wait_for("idem_abandoned_records", "1");
+    // A forgotten operation is neither pending nor abandoned for the alerts of its team.
+    node.ask("IDEM payments:late BEGIN f o 600000 HOLD 1 KEEP AGE 600000");
+    node.wait_for("idem_abandoned_records", "2");
     let after = parse(&Probe::of(&node).text());
 
     assert_eq!(node.ask("CONFIG SET maxmemory 1"), "OK");

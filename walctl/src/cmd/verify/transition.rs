@@ -73,17 +73,18 @@ fn check_put(
     let pending = before
         .zip(entry)
         .map(|(before, entry)| (before.state, entry.deadline()));
-    let abandoned = before.filter(|before| {
+    // The log does not say whether a BEGIN had REPEAT, or which AGE it had.
+    let replaceable = before.filter(|before| {
         let has_hold_ended = before
             .state
             .hold_until_ms()
             .is_some_and(|until_ms| until_ms <= state.time.get());
-        has_hold_ended && before.fingerprint == record.fingerprint
+        (has_hold_ended || before.state.is_forgotten()) && before.fingerprint == record.fingerprint
     });
     match record.state {
-        // A BEGIN with REPEAT.
-        IdemState::Kept(kept) if abandoned.is_some() && kept.replaces_released && !kept.is_forgotten => {
-            check_kept_begin(kept, deadline, abandoned, state.time)
+        // A BEGIN with REPEAT, or one that has judged a doubt again.
+        IdemState::Kept(kept) if replaceable.is_some() && kept.replaces_released && !kept.is_forgotten => {
+            check_kept_begin(kept, deadline, replaceable, state.time)
         }
         IdemState::Pending | IdemState::Held { .. } | IdemState::Kept(_) if is_taken => invalid(
             "begun_while_live",

@@ -38,7 +38,7 @@ impl IdemCounts {
         self.all += u64::from(entry.is_idem());
         if entry.is_pending() {
             self.pending += 1;
-            self.pending_by_prefix.add(entry.key());
+            self.pending_by_prefix.add(entry.key(), || entry.is_forgotten());
         }
         self.released += u64::from(entry.is_released());
     }
@@ -48,7 +48,8 @@ impl IdemCounts {
         self.all -= u64::from(entry.is_idem());
         if entry.is_pending() {
             self.pending -= 1;
-            self.pending_by_prefix.remove(entry.key());
+            self.pending_by_prefix
+                .remove(entry.key(), || entry.is_forgotten());
         }
         self.released -= u64::from(entry.is_released());
     }
