@@ -69,7 +69,7 @@ pub struct Control {
     pub primary_address: String,
     /// The newest epoch that this node knows of.
     pub newest_epoch: Epoch,
-    /// How far the cluster's time was ahead of this machine's clock at the last promotion.
+    /// The server's clock minus this machine's wall clock ([`crate::clock`]).
     pub clock_offset_ms: i64,
     /// The epochs whose EpochStart is durable on this node, oldest first.
     pub history: Vec<HistoryEntry>,

@@ -254,6 +254,19 @@ impl LocalLog {
         self.opened.batch.log_time()
     }
 
+    /// The primary's clock minus this machine's wall clock, as the control file has it.
+    pub fn clock_offset_ms(&self) -> i64 {
+        self.opened.control.read().clock_offset_ms
+    }
+
+    /// Replaces [`LocalLog::clock_offset_ms`].
+    pub fn store_clock_offset(&mut self, offset_ms: i64) -> Result<(), LinkError> {
+        Ok(self
+            .opened
+            .control
+            .try_update(|control| control.clock_offset_ms = offset_ms)?)
+    }
+
     /// The hello with which an observer resumes this log. The log must be synced.
     pub fn observer_hello(&self) -> Hello {
         let control = self.opened.control.read();

@@ -1,8 +1,12 @@
 //! Outside a cluster, a clock that is far ahead of the log expires no IDEM record until the operator confirms the date.
 
+use std::fs;
+use std::process::Command;
+
+use idem_protocol::control::Control;
 use idem_testsuite::cluster::Cluster;
-use idem_testsuite::nodes::{Node, options, with_shifted_clock};
-use idem_testsuite::process::{Idemd, IdemdOptions};
+use idem_testsuite::nodes::{Node, options, seconds_ahead, with_shifted_clock};
+use idem_testsuite::process::{Daemon, Idemd, IdemdOptions, binaries};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 use jiff::civil::Date;
@@ -83,6 +87,11 @@ fn a_start_two_days_ahead_is_refused_wherever_the_record_is() {
         (PENDING.to_owned(), "[pending]"),
         (format!("{PENDING}; SAVE"), "[pending]"),
         (format!("{COMPLETED}; SAVE"), "[completed receipt]"),
+        // The jump would not expire this result at once.
+        (
+            "IDEM op BEGIN f o 604800000; IDEM op COMPLETE f o r; SAVE".to_owned(),
+            "[completed r]",
+        ),
         // The first pass of a start applies no record after one that writes to a result file.
         (
             format!(
@@ -94,7 +103,12 @@ fn a_start_two_days_ahead_is_refused_wherever_the_record_is() {
     ] {
         let mut node = calendar.killed_after(&commands);
         let message = refusal(&node, &calendar.clock(2, &node.options));
-        for words in [&calendar.date(0), &calendar.date(2), "--confirm-date YYYY-MM-DD"] {
+        for words in [
+            &calendar.date(0),
+            &calendar.date(2),
+            "--confirm-date YYYY-MM-DD",
+            "confirm-date = ",
+        ] {
             assert!(message.contains(words), "{message}");
         }
         node.start();
@@ -104,12 +118,11 @@ fn a_start_two_days_ahead_is_refused_wherever_the_record_is() {
 
 #[test]
 #[ignore = "needs faketime"]
-fn a_start_that_expires_no_idem_record_needs_no_confirmation() {
+fn a_start_without_an_idem_record_needs_no_confirmation() {
     let calendar = Calendar::new();
     for commands in [
         "SET key value PX 60000",
         "IDEM op BEGIN f o 60000; IDEM op ABORT f o",
-        "IDEM op BEGIN f o 604800000; IDEM op COMPLETE f o r; SAVE",
         &format!("{COMPLETED}; SAVE; DEL op"),
     ] {
         calendar.start_on(2, &mut calendar.killed_after(commands));
@@ -144,6 +157,68 @@ fn only_the_date_of_the_clock_or_a_higher_limit_confirms_a_long_downtime() {
         calendar.start_on(2, &mut node);
         assert_eq!(node.ask(RETRY), "[acquired]");
     }
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn the_configuration_file_confirms_with_a_toml_date() {
+    let calendar = Calendar::new();
+    let mut node = calendar.killed_after(COMPLETED);
+    let file = node.dir.path().join("idemd.toml");
+    fs::write(&file, format!("confirm-date = {}", calendar.date(2))).unwrap();
+    node.options = node.options.clone().option("config", file);
+    calendar.start_on(2, &mut node);
+}
+
+/// The kill follows the reply at once, so the server must have stored its offset before that reply.
+#[test]
+#[ignore = "needs faketime"]
+fn a_clock_that_is_corrected_while_the_server_runs_does_not_jump_at_its_restart() {
+    let mut node = Node::new("slow", with_shifted_clock(options(), "+0"));
+    let clock = node.dir.path().join("clock");
+    let set_clock = |offset: &str| {
+        let next = clock.with_extension("next");
+        fs::write(&next, offset).unwrap();
+        fs::rename(&next, &clock).unwrap();
+    };
+    set_clock("-7200");
+    node.options = (node.options.clone())
+        .through(["env", "-u", "FAKETIME"].map(Into::into).to_vec())
+        .env("FAKETIME_TIMESTAMP_FILE", clock.to_str().unwrap())
+        .env("FAKETIME_NO_CACHE", "1");
+    node.start();
+    assert!(seconds_ahead(&node) < -7000, "faketime has no effect");
+    set_clock("+0");
+    node.ask("IDEM op BEGIN f o 3600000 HOLD 60000 KEEP AGE 0; IDEM op COMPLETE f o receipt");
+    for _ in 0..2 {
+        node.kill_and_start();
+        let retry = "IDEM op BEGIN f other 3600000 HOLD 60000 KEEP AGE 5000";
+        assert_eq!(node.ask(retry), "[completed receipt]");
+    }
+}
+
+/// The primary's clock is two hours behind at the first copy, and right afterwards.
+#[test]
+#[ignore = "needs faketime"]
+fn a_backup_and_a_replica_keep_their_offsets_current() {
+    let mut primary = Node::primary(with_shifted_clock(options(), "-7200"));
+    let replica = Node::replica(primary.address, options());
+    let backup = primary.dir.path().join("backup");
+    let mut fetch = Command::new(binaries::walctl());
+    fetch.args(["fetch", &primary.address.to_string(), "--follow", "--into"]);
+    let _fetch = Daemon::start(fetch.arg(&backup));
+    let wait_for_offsets = |seconds: i64| {
+        for dir in [&backup, &replica.data] {
+            wait_until("the control file has the offset", || {
+                let control = Control::decode(&fs::read(dir.join("control")).unwrap_or_default());
+                control.is_ok_and(|control| (control.clock_offset_ms / 1000 - seconds).abs() < 60)
+            });
+        }
+    };
+    wait_for_offsets(-7200);
+    primary.options = with_shifted_clock(primary.options.clone(), "+0");
+    primary.kill_and_start();
+    wait_for_offsets(0);
 }
 
 /// The server appends an EpochStart with its own clock before the cluster can vote on the time.
@@ -185,7 +260,7 @@ fn a_replica_that_has_heard_no_primary_refuses_a_promotion_with_a_clock_that_is_
 /// The replica has run two days behind, and its clock is corrected while it is down.
 #[test]
 #[ignore = "needs faketime"]
-fn the_date_of_the_system_clock_drops_an_outdated_offset() {
+fn an_offset_that_would_move_the_clock_ahead_is_dropped() {
     let calendar = Calendar::new();
     for is_promoted_before in [true, false] {
         let primary = Node::primary(calendar.clock(0, &options()));
@@ -197,15 +272,9 @@ fn the_date_of_the_system_clock_drops_an_outdated_offset() {
             node.promote();
         }
         node.kill();
-        let corrected = calendar.clock(0, &node.options);
-        if is_promoted_before {
-            assert!(refusal(&node, &corrected).contains("plus an offset"));
-        }
-        node.options = corrected.clone().option("confirm-date", calendar.date(0));
-        node.start();
+        calendar.start_on(0, &mut node);
         node.promote();
         assert_eq!(node.ask(RETRY), "[completed receipt]");
-        node.options = corrected;
         node.kill_and_start();
         assert_eq!(node.ask(RETRY), "[completed receipt]");
     }

@@ -11,13 +11,13 @@ pub struct Entry {
     pub name: String,
     /// Counted from 1.
     pub line: usize,
-    /// `None` for a table, a float, a date, or a list with one of them.
+    /// `None` for a table, a float, or a list with one of them.
     pub value: Option<Words>,
 }
 
 /// A value as on the command line. A boolean is `yes` or `no`.
 pub enum Words {
-    /// A string, an integer or a boolean.
+    /// A string, an integer, a boolean or a date.
     One(String),
     /// A list of them.
     List(Vec<String>),
@@ -62,6 +62,7 @@ fn word(value: &Value) -> Option<String> {
         Value::String(text) => Some(text.value().clone()),
         Value::Integer(number) => Some(number.value().to_string()),
         Value::Boolean(yes) => Some(if *yes.value() { "yes" } else { "no" }.to_owned()),
-        Value::Float(_) | Value::Datetime(_) | Value::Array(_) | Value::InlineTable(_) => None,
+        Value::Datetime(date) => Some(date.value().to_string()),
+        Value::Float(_) | Value::Array(_) | Value::InlineTable(_) => None,
     }
 }

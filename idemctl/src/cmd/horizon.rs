@@ -3,7 +3,7 @@
 use idem_cli::parse;
 use idem_cli::text::now_ms;
 use idem_client::redis::{self, Cmd, RedisResult};
-use idem_protocol::horizon::HorizonCause;
+use idem_protocol::horizon::{HorizonCause, NotLowered};
 use serde::Serialize;
 
 use crate::confirm::confirm;
@@ -20,13 +20,16 @@ The horizon is the time before which the log may be incomplete. The server sets 
 that can lose writes. If an operation has no record, and its BEGIN says that it was created before the horizon, the server \
 reports it as forgotten instead of granting it.
 
+After an outage, --down-since frees the operations that were created during it. Give the time at which the old primary \
+had certainly stopped, and never the end of its backup.
+
 A later horizon is always safe. An earlier one lets lost operations run again, so idemctl asks first. idemctl converts \
 TIME to an age with the clock of this machine. JSON fields: primary, horizon_ms, age_ms, cause, and shard with shards.
 
 Examples:
   idemctl horizon 10.0.0.1:6379
   idemctl horizon 10.0.0.1:6379 --set now
-  idemctl horizon 10.0.0.1:6379 --set 2026-01-31T14:05:00Z
+  idemctl horizon 10.0.0.1:6379 --down-since 2026-01-31T14:00:00Z
   idemctl horizon 10.0.0.1:6379 --clear --yes";
 
 /// September 2001. A time in seconds would be in 1970, and would let every lost operation run again.
@@ -35,6 +38,9 @@ const TIME_MS_MIN: u64 = 1_000_000_000_000;
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
+    /// Lower the horizon of an outage to one minute after this time, since which no server has served. It never raises one.
+    #[arg(long, value_name = "TIME", value_parser = past_time, conflicts_with_all = ["set", "clear"])]
+    down_since: Option<u64>,
     /// Set the horizon to `now`, or to a past time in RFC 3339 with an offset or in Unix milliseconds.
     #[arg(long, value_name = "TIME", value_parser = change_to)]
     set: Option<Change>,
@@ -53,6 +59,8 @@ enum Change {
     SetToNow,
     /// Unix milliseconds, by the clock of this machine.
     SetTo(u64),
+    /// The start of an outage, by the same clock.
+    DownSince(u64),
     Clear,
 }
 
@@ -67,7 +75,8 @@ struct Shard {
 struct Reading {
     address: String,
     horizon: Option<Horizon>,
-    /// The time of the reply, by the clock of this machine.
+    /// The times of the request and of the reply, by the clock of this machine.
+    asked_at_ms: u64,
     read_at_ms: u64,
 }
 
@@ -85,7 +94,14 @@ fn change_to(text: &str) -> std::result::Result<Change, String> {
     if text == "now" {
         return Ok(Change::SetToNow);
     }
+    past_time(text).map(Change::SetTo)
+}
+
+fn past_time(text: &str) -> std::result::Result<u64, String> {
     let now_ms = now_ms();
+    if text == "now" {
+        return Ok(now_ms);
+    }
     let range = format!(
         "expected `now`, or a time from {} to {}",
         time(TIME_MS_MIN),
@@ -95,7 +111,7 @@ fn change_to(text: &str) -> std::result::Result<Change, String> {
         Ok(wanted) if wanted.get() < TIME_MS_MIN => {
             Err(format!("a number counts milliseconds, not seconds; {range}"))
         }
-        Ok(wanted) if wanted.get() <= now_ms => Ok(Change::SetTo(wanted.get())),
+        Ok(wanted) if wanted.get() <= now_ms => Ok(wanted.get()),
         Ok(_) => Err(format!("the time is in the future; {range}")),
         Err(reason) => Err(format!("{reason}; {range}")),
     }
@@ -103,12 +119,16 @@ fn change_to(text: &str) -> std::result::Result<Change, String> {
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let (mut shards, completeness) = find_shards(Deployment::new(&args.target)?).await?;
-    let Some(change) = args.set.or(args.clear.then_some(Change::Clear)) else {
+    let change = args.set.or(args.down_since.map(Change::DownSince));
+    let Some(change) = change.or(args.clear.then_some(Change::Clear)) else {
         print(&shards, out)?;
         completeness.map_err(|error| error.and("The list is incomplete"))?;
         return Ok(Exit::Fine);
     };
     completeness.map_err(|error| error.and("Nothing was changed"))?;
+    if let Change::DownSince(time_ms) = change {
+        preview_outage(&shards, time_ms).map_err(|error| error.and("Nothing was changed"))?;
+    }
     if !args.yes {
         confirm_lowering(&shards, change)?;
     }
@@ -142,6 +162,55 @@ async fn find_shards(deployment: Deployment) -> Result<(Vec<Shard>, Result<()>)>
     Ok((shards, completeness))
 }
 
+/// Shows what an outage since `time_ms` means for each shard, and fails if one refuses it.
+///
+/// Each server checks again, because it may set a new horizon meanwhile. This check keeps a wrong time from all shards.
+fn preview_outage(shards: &[Shard], time_ms: u64) -> Result<()> {
+    let horizons = shards
+        .iter()
+        .filter_map(|shard| Some((&shard.reading, shard.reading.horizon.as_ref()?)));
+    let has_outage = horizons.clone().any(|(_, horizon)| horizon.survived_ms.is_some());
+    let (since, mut lowers_any) = (time(time_ms), false);
+    for (reading, horizon) in horizons {
+        let (address, cause) = (&reading.address, &horizon.cause);
+        match horizon.is_lowered_by(reading.asked_at_ms.saturating_sub(time_ms)) {
+            Ok(true) => {
+                lowers_any = true;
+                note(match horizon.survived_ms.filter(|ms| *ms > 0) {
+                    Some(ms) => format!(
+                        "{address} has records until {}; you say that it was down since {since}",
+                        time(ms)
+                    ),
+                    None => format!(
+                        "{address} has no record from before its horizon; you say that it was down since {since}"
+                    ),
+                });
+            }
+            Ok(false) if has_outage => note(format!("{address} keeps its horizon, which is early enough")),
+            Err(NotLowered::StillServed(survived)) => {
+                return Err(Error::new(format!(
+                    "--down-since: {address} still served at {}, which is after {since}. Give the time at which the old \
+                     primary had certainly stopped",
+                    time(survived.get())
+                )));
+            }
+            Ok(false) | Err(NotLowered::NoOutage) => {
+                return Err(Error::new(format!(
+                    "--down-since: the horizon of {address} ({cause}) does not mark an outage, or version 0.3.0 has set it. \
+                     Operations may have run until {}, so only --set can lower it",
+                    time(horizon.horizon_ms)
+                )));
+            }
+        }
+    }
+    if lowers_any {
+        note(
+            "the end of a backup is not the start of the outage: the lost operations ran after that end, and would run again",
+        );
+    }
+    Ok(())
+}
+
 fn confirm_lowering(shards: &[Shard], change: Change) -> Result<()> {
     let readings = shards.iter().map(|shard| &shard.reading);
     let lowered = Vec::from_iter(readings.filter_map(|old| Some((&old.address, change.lowers(old)?))));
@@ -157,6 +226,7 @@ fn confirm_lowering(shards: &[Shard], change: Change) -> Result<()> {
     }
     confirm(&match change {
         Change::SetTo(time_ms) => format!("lower the horizon to {}", time(time_ms)),
+        Change::DownSince(time_ms) => format!("lower the horizon to one minute after {}", time(time_ms)),
         _ => "clear the horizon".to_owned(),
     })
 }
@@ -167,6 +237,9 @@ impl Change {
         reading.horizon.as_ref().filter(|horizon| match self {
             Change::SetToNow => false,
             Change::SetTo(time_ms) => reading.read_at_ms.saturating_sub(time_ms) > horizon.age_ms,
+            Change::DownSince(time_ms) => {
+                horizon.is_lowered_by(reading.asked_at_ms.saturating_sub(time_ms)) == Ok(true)
+            }
             Change::Clear => true,
         })
     }
@@ -177,6 +250,7 @@ impl Change {
         match self {
             Change::SetToNow => command.arg(("SET", 0)),
             Change::SetTo(time_ms) => command.arg(("SET", now_ms().saturating_sub(time_ms))),
+            Change::DownSince(time_ms) => command.arg(("DOWNSINCE", now_ms().saturating_sub(time_ms))),
             Change::Clear => command.arg("CLEAR"),
         };
         command
@@ -185,10 +259,12 @@ impl Change {
 
 impl Reading {
     async fn take(session: &mut Session) -> RedisResult<Reading> {
+        let asked_at_ms = now_ms();
         let text: String = session.query(0, &redis::cmd("INFO")).await?;
         Ok(Reading {
             address: session.source.address.clone(),
             horizon: Horizon::of(&Info::parse(&text)),
+            asked_at_ms,
             read_at_ms: now_ms(),
         })
     }

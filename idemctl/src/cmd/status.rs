@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display};
 
+use idem_protocol::horizon::HorizonCause;
 use tokio::time::sleep;
 
 use crate::deployment::{Deployment, POLL_INTERVAL, Target};
@@ -135,6 +136,13 @@ impl Display for Status {
                 duration(horizon.age_ms),
                 horizon.cause
             )?;
+            if horizon.cause == HorizonCause::LongStop.word() {
+                f.write_str(
+                    "\nThe cluster resumed more than max-downtime-seconds after its last record, so a clock may have jumped and \
+                     expired records. Once the clocks are right, lower the horizon with `idemctl horizon ADDR --down-since TIME`, \
+                     where TIME is when the last node stopped.",
+                )?;
+            }
         }
         self.problems
             .iter()

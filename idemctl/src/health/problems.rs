@@ -2,6 +2,9 @@
 //!
 //! The thresholds are those of `packaging/monitoring/alerts.yml`.
 
+use idem_cli::text::now_ms;
+use idem_protocol::clock;
+
 use super::Severity::{Critical, Notice, Warning};
 use super::differences::after_restart;
 use super::problem::{Kind, Problem, problem};
@@ -280,21 +283,34 @@ fn listed_by_primary<'a>(field: &str, node: &Node, survey: &'a Survey) -> Option
     entries.find_map(|entry| entry.strip_prefix(address)?.strip_prefix('='))
 }
 
-/// A voter whose system clock differs from the cluster's time by over a minute.
+/// A voter whose system clock differs from those of the majority. Without a majority, the clock of this machine decides.
 fn of_clock(node: &Node, survey: &Survey) -> Option<Problem> {
-    let lead_ms: i64 = listed_by_primary("cluster_wrong_clocks", node, survey)?
-        .parse()
-        .ok()?;
+    let listed_ms = |field: &str| listed_by_primary(field, node, survey)?.parse::<i64>().ok();
+    let (lead_ms, reference) = match listed_ms("cluster_wrong_clocks") {
+        Some(lead_ms) => (lead_ms, "those of the other voters"),
+        None => {
+            let cluster_ms = survey.primaries().first()?.1.now_ms();
+            let (wall_ms, own_ms) = (
+                cluster_ms.saturating_add_signed(listed_ms("cluster_disputed_clocks")?),
+                now_ms(),
+            );
+            if !clock::differ(wall_ms, own_ms) {
+                return None;
+            }
+            let reference = "that of the machine which runs idemctl, and the voters' clocks have no majority";
+            (wall_ms.cast_signed() - own_ms.cast_signed(), reference)
+        }
+    };
     let direction = if lead_ms > 0 { "ahead of" } else { "behind" };
     let cause = format!(
-        "The machine's clock is {} {direction} the cluster's time.",
+        "The machine's clock is {} {direction} {reference}.",
         duration(lead_ms.unsigned_abs())
     );
     Some(problem(
         Warning,
         Kind::Clock,
         cause,
-        "Check the clocks of all voters, because the cluster's time can be the wrong one. Correct a clock while its node runs. With a second wrong clock, a restart of all nodes can expire records early.",
+        "Compare the clocks of all voters with another source, and correct a wrong one while its node runs. With a second wrong clock, a restart of all nodes can expire records early.",
     ))
 }
 

@@ -236,3 +236,43 @@ fn status_names_the_voter_with_a_wrong_clock() {
             .contains(',')
     );
 }
+
+/// The slow clock wins the vote of two. The third node never learns the cluster's time, so the next vote jumps ahead.
+#[test]
+#[ignore = "needs faketime"]
+fn a_slow_clock_that_wins_a_vote_is_blamed_and_its_correction_repeats_no_operation() {
+    let two_days_behind = with_shifted_clock(options(), "-172800");
+    let mut cluster = Cluster::three(&two_days_behind);
+    cluster.wait_until_whole();
+    cluster.kill_together(0..3);
+    let correct =
+        |node: &mut idem_harness::nodes::Node| node.options = with_shifted_clock(node.options.clone(), "+0");
+    cluster.nodes[1..].iter_mut().for_each(correct);
+    cluster[0].start();
+    cluster[1].start();
+    cluster.wait_for_members(2);
+    let [slow, right] = [0, 1].map(|index| format!("clock on {}", cluster[index].address));
+    wait_until("status names the slow clock", || {
+        let status = idemctl(&cluster[0], "status ADDR").stdout;
+        assert!(!status.contains(&right), "{status}");
+        status.contains(&slow) && status.contains("behind")
+    });
+    let primary = &cluster[cluster.primary()];
+    assert_eq!(primary.info("idem_horizon_cause"), "new_deployment");
+    let began = std::time::Instant::now();
+    primary.ask("IDEM paid BEGIN f o 86400000 HOLD 600000 KEEP AGE 0; IDEM paid COMPLETE f o receipt");
+
+    cluster.kill_together(0..2);
+    correct(&mut cluster[0]);
+    let cluster = cluster.start();
+    let primary = &cluster[cluster.wait_until_whole()];
+    let retry = format!(
+        "IDEM paid BEGIN f p 86400000 HOLD 600000 KEEP AGE {}",
+        began.elapsed().as_millis()
+    );
+    assert_eq!(primary.ask(&retry), "[pending]");
+    let status = idemctl(primary, "status ADDR").stdout;
+    for text in ["(long_stop)", "max-downtime-seconds", "--down-since"] {
+        assert!(status.contains(text), "{status}");
+    }
+}

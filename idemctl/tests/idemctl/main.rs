@@ -11,6 +11,7 @@ mod horizon;
 mod identity;
 mod incident;
 mod many;
+mod outage;
 mod pending;
 mod resolve;
 mod steps;

@@ -3,6 +3,23 @@
 /// Two times within this distance agree. A status can be some hundred milliseconds old when it arrives.
 const TOLERANCE_MS: u64 = 500;
 
+/// The operator learns of wall clocks that differ by more than this.
+const WRONG_ABOVE_MS: u64 = 60_000;
+
+/// Whether one of two wall clocks must be wrong.
+pub fn differ(left_ms: u64, right_ms: u64) -> bool {
+    left_ms.abs_diff(right_ms) > WRONG_ABOVE_MS
+}
+
+/// A wall clock from which most of `walls_ms` do not [`differ`].
+pub fn majority_clock(walls_ms: &[u64]) -> Option<u64> {
+    let support = |wall_ms: u64| walls_ms.iter().filter(|other| !differ(wall_ms, **other)).count();
+    walls_ms
+        .iter()
+        .copied()
+        .find(|wall_ms| support(*wall_ms) > walls_ms.len() / 2)
+}
+
 /// Whether two votes show the same time.
 pub fn agree(left_ms: u64, right_ms: u64) -> bool {
     left_ms.abs_diff(right_ms) <= TOLERANCE_MS
@@ -20,7 +37,7 @@ pub fn median(mut votes_ms: Vec<u64>, voters: usize, has_waited: bool) -> Option
 
 #[cfg(test)]
 mod tests {
-    use super::median;
+    use super::{majority_clock, median};
 
     const NOW: u64 = 1_800_000_000_000;
     const DAY: u64 = 86_400_000;
@@ -42,6 +59,12 @@ mod tests {
     #[test]
     fn a_majority_that_agrees_does_not_wait() {
         assert_eq!(median(vec![NOW + 100, NOW], 3, false), Some(NOW));
+    }
+
+    #[test]
+    fn only_a_majority_of_wall_clocks_shows_the_wrong_one() {
+        assert_eq!(majority_clock(&[NOW - DAY, NOW, NOW + 100]), Some(NOW));
+        assert_eq!(majority_clock(&[NOW - DAY, NOW]), None);
     }
 
     #[test]

@@ -65,17 +65,16 @@ pub(super) fn replicaof<'a>(
 }
 
 /// Refuses a promotion if the clock is implausible, and no primary has set it since the start.
-fn check_clock(state: &mut State, node: &Node) -> Result<(), String> {
+fn check_clock(state: &State, node: &Node) -> Result<(), String> {
     let options = state.config.options();
     let downtime = LongDowntime::detect(&state.clock, node.log_time(), options.max_downtime);
     let Some(downtime) = downtime.filter(|_| state.role.doubts_clock()) else {
         return Ok(());
     };
-    let storage = state.index.as_ref().expect("the log is open").storage();
     let is_confirmed = options
         .confirm_date
-        .is_some_and(|date| downtime.confirm(date, &mut state.clock));
-    if is_confirmed || !downtime.expires_record(node, storage) {
+        .is_some_and(|date| downtime.is_confirmed_by(date));
+    if is_confirmed || !downtime.affects_record(node) {
         return Ok(());
     }
     Err(format!(

@@ -288,8 +288,8 @@ options! {
     "strict-recovery" "YES|NO", default "no", IMMUTABLE
         => strict_recovery: bool as Switch;
 
-    /// Outside a cluster, refuse to start or to promote a replica if the clock is more than this many seconds after the
-    /// log's time and would expire an IDEM record. 0 turns the check off, for development
+    /// If the clock is more than this many seconds after the log's time, a cluster sets the horizon. Any other server
+    /// with IDEM records refuses its start or its promotion. 0 turns the check off, for development
     "max-downtime-seconds" "SECONDS", default "43200", MUTABLE
         => max_downtime: Duration as Seconds;
 

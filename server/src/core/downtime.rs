@@ -1,8 +1,4 @@
-//! The check of the clock outside a cluster, where no other node can confirm it.
-//!
-//! A clock that is days ahead looks like a long downtime. The first record with that time would expire the IDEM records for
-//! good, and their operations could run again. The server therefore becomes a primary with such a clock only after the
-//! operator has confirmed the date.
+//! The check of the clock outside a cluster, where no other node can confirm it. [`idem_protocol::clock`] has the reasons.
 
 use std::fmt;
 use std::io;
@@ -11,23 +7,21 @@ use std::time::Duration;
 
 use idem_engine::Node;
 use idem_protocol::clock::is_long_downtime;
-use idem_protocol::results::{ListedFile, Place};
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
-use idem_results::ResultFile;
 use idem_wal::reader::{LogReader, LogStep, frame_records};
 use idem_wal::storage::DiskStorage;
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use crate::os::clock::{Clock, boot_time, wall_time};
+use crate::os::clock::{Clock, wall_time};
 
 /// The time between the log's newest record and the server's clock, if it exceeds `max-downtime-seconds`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LongDowntime {
     log_time: UnixMs,
-    /// The server's clock: the wall clock plus the stored offset.
+    /// The server's clock: the wall clock plus its offset.
     time: UnixMs,
     wall: UnixMs,
     limit: Duration,
@@ -46,48 +40,21 @@ impl LongDowntime {
     }
 
     /// Whether the server's clock or the wall clock shows the date `today`.
-    ///
-    /// If only the wall clock does, a stored offset that puts `clock` ahead of it is outdated. This function drops it.
-    pub(crate) fn confirm(&self, today: Date, clock: &mut Clock) -> bool {
-        if utc_date(self.time) == today {
-            return true;
-        }
-        let is_wall_right = utc_date(self.wall) == today;
-        if is_wall_right && self.wall < self.time {
-            *clock = Clock::start(wall_time(), self.log_time, boot_time());
-        }
-        is_wall_right
+    pub(crate) fn is_confirmed_by(&self, today: Date) -> bool {
+        utc_date(self.time) == today || utc_date(self.wall) == today
     }
 
-    /// Whether the clock would expire an IDEM record of `node`. This can read the keys of all result files.
-    pub(crate) fn expires_record(&self, node: &Node, storage: &DiskStorage) -> bool {
-        let mut entries = node.keyspace().iter();
-        let mut files = node.catalog().listed();
-        entries.any(|(_, entry)| entry.is_idem() && self.contains(entry.deadline()))
-            || files.any(|file| self.expires_item(&file, node, storage))
+    /// Whether `node` had a live IDEM record at the log's time.
+    pub(crate) fn affects_record(&self, node: &Node) -> bool {
+        let (mut entries, mut files) = (node.keyspace().iter(), node.catalog().listed());
+        let has_live_file = files.any(|file| self.was_live(file.last_deadline));
+        node.keyspace().idem_records() > 0
+            && (has_live_file || entries.any(|(_, entry)| entry.is_idem() && self.was_live(entry.deadline())))
     }
 
-    /// An unreadable file counts as a hit.
-    fn expires_item(&self, file: &ListedFile, node: &Node, storage: &DiskStorage) -> bool {
-        if file.last_deadline.has_expired(self.log_time) {
-            return false;
-        }
-        let mut is_hit = false;
-        let read = ResultFile::open(storage, file).and_then(|mut opened| {
-            opened.each_key(|item| {
-                let place = Place {
-                    position: item.position,
-                    class: file.id.class,
-                };
-                is_hit |= self.contains(item.deadline) && node.catalog().is_visible(item.db, item.key, place);
-            })
-        });
-        is_hit || read.is_err()
-    }
-
-    /// Like [`LongDowntime::expires_record`], for the records that a start has not applied before its first write.
-    /// A record counts even if a later one removes or extends it.
-    pub(crate) fn expires_logged_record(
+    /// Like [`LongDowntime::affects_record`], for the records that a start has not applied before its first write.
+    /// A record counts even if a later one removes it.
+    pub(crate) fn affects_logged_record(
         &self,
         storage: &DiskStorage,
         unapplied: Range<Lsn>,
@@ -104,7 +71,7 @@ impl LongDowntime {
             };
             let records = frame_records(file, frame).map(|record| record.raw);
             for raw in records.filter(|raw| unapplied.contains(&raw.lsn)) {
-                if raw.decode().is_ok_and(|record| self.expires_put(&record)) {
+                if raw.decode().is_ok_and(|record| self.is_live_put(&record)) {
                     return Ok(true);
                 }
                 at = raw.end();
@@ -113,16 +80,22 @@ impl LongDowntime {
         Ok(false)
     }
 
-    fn expires_put(&self, record: &Record<'_>) -> bool {
+    fn is_live_put(&self, record: &Record<'_>) -> bool {
         match record {
-            Record::IdempotencyPut { deadline, .. } => self.contains(*deadline),
-            Record::Transaction { records } => records.iter().any(|(_, record)| self.expires_put(&record)),
+            // The deadline of a kept record would count for ever, although its result may have expired long ago.
+            Record::IdempotencyPut { deadline, record, .. } => self.was_live(
+                record
+                    .state
+                    .kept()
+                    .map_or(*deadline, |kept| Deadline::at(kept.origin.begun_ms + kept.ttl_ms)),
+            ),
+            Record::Transaction { records } => records.iter().any(|(_, record)| self.is_live_put(&record)),
             _ => false,
         }
     }
 
-    fn contains(&self, deadline: Deadline) -> bool {
-        deadline.has_expired(self.time) && !deadline.has_expired(self.log_time)
+    fn was_live(&self, deadline: Deadline) -> bool {
+        !deadline.has_expired(self.log_time)
     }
 }
 
@@ -139,7 +112,7 @@ impl fmt::Display for LongDowntime {
         }
         write!(
             f,
-            ", but the log ends at {:.0}. That is more than max-downtime-seconds ({}), and would expire IDEM records",
+            ", but the log ends at {:.0}. That is more than max-downtime-seconds ({}), and would shorten the life of IDEM records",
             timestamp(self.log_time),
             self.limit.as_secs()
         )

@@ -91,6 +91,7 @@ impl Serving<'_> {
             barrier: node.barrier(time),
             inbox_bytes: self.backend.links.inbox().map_or(0, Inbox::bytes),
             timeouts: options.cluster_timeouts(),
+            max_downtime: options.max_downtime,
         }
     }
 

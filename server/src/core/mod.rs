@@ -139,7 +139,6 @@ impl Core {
             let state = &mut self.state;
             state.clients.sweep(now, state.config.options().timeout);
             state.client_log.report(now);
-            state.clock.warn_about_step();
         }
     }
 

@@ -205,7 +205,9 @@ impl Serving<'_> {
 
     /// Starts the work that any event can make due: replication, moves, the store and proof frames.
     fn start_due_work(&mut self, now: Instant) {
-        if self.state.role.needs_ticks() {
+        // A reply that follows a step of the wall clock must not leave before the new offset is stored.
+        self.state.clock.warn_about_step();
+        if self.state.role.needs_ticks(self.state.clock.lead_ms()) {
             self.read_links();
             self.tick_role();
         }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 /// The interval between node ticks.
 const TICK_EVERY: Duration = Duration::from_millis(100);
 
-/// The interval between checks of client timeouts and the wall clock.
+/// The interval between checks of client timeouts.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct Timers {

@@ -20,7 +20,7 @@ pub(super) fn start(
     report: &LogReport,
     options: &Options,
 ) -> Result<Clock, StartError> {
-    let mut clock = resume(report);
+    let clock = resume(report);
     let Some(control) = report
         .control
         .as_ref()
@@ -34,15 +34,15 @@ pub(super) fn start(
     let restored_on = control.pending_detail.parse().ok();
     let restored_on = restored_on.filter(|_| control.pending_change == PENDING_RESTORE);
     let mut dates = options.confirm_date.into_iter().chain(restored_on);
-    if dates.any(|date| downtime.confirm(date, &mut clock)) {
+    if dates.any(|date| downtime.is_confirmed_by(date)) {
         return Ok(clock);
     }
     let dir = options.dir.display();
-    let expires_record = downtime.expires_record(&rebuild.node, storage)
+    let affects_record = downtime.affects_record(&rebuild.node)
         || downtime
-            .expires_logged_record(storage, rebuild.unapplied(report))
+            .affects_logged_record(storage, rebuild.unapplied(report))
             .map_err(|error| StartError::failure(format!("cannot read the log in {dir}: {error}")))?;
-    if !expires_record {
+    if !affects_record {
         return Ok(clock);
     }
     let mismatch = options
@@ -53,8 +53,9 @@ pub(super) fn start(
         message: format!(
             "refused: {downtime}{}\n\
              nothing was changed in {dir}. Correct the system clock, and start again.\n\
-             If the server was really down for that long, start it once with --confirm-date YYYY-MM-DD, \
-             and take today's UTC date from another source",
+             If the server was really down for that long, take today's UTC date from another source. \
+             Start once with --confirm-date YYYY-MM-DD, or with this line in the configuration file:\n  \
+             confirm-date = YYYY-MM-DD",
             mismatch.unwrap_or_default()
         ),
     })

@@ -1,15 +1,11 @@
-//! The server clock: monotonic Unix milliseconds. All deadlines refer to this clock.
+//! The server's clock: monotonic Unix milliseconds. [`idem_protocol::clock`] has the rules for time.
 //!
-//! The clock starts at the later of the wall clock and the log's time. It then advances with [`boot_time`], which
-//! includes suspend and ignores wall clock steps. A step therefore never expires a key early. [`Clock::observe_wall`]
-//! detects steps so that the server can warn.
-//!
-//! A replica sets the clock to its primary's time and stores the offset to the wall clock. Later starts add that offset.
-//!
+//! The clock advances with [`boot_time`], which includes suspend and ignores steps of the wall clock.
 //! [`Clock`] takes clock readings as arguments so that tests can control time.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use idem_protocol::clock::after_start;
 use idem_protocol::time::UnixMs;
 
 use super::platform::BOOT_CLOCK;
@@ -58,13 +54,9 @@ impl Clock {
         }
     }
 
-    /// Like [`Clock::start`], but adds the stored offset to the wall clock.
+    /// Like [`Clock::start`], for a node with a stored offset.
     pub fn resume(wall: UnixMs, offset_ms: i64, log_time: UnixMs, boot: Duration) -> Clock {
-        let mut clock = Clock::start(
-            clamped(wall.get().saturating_add_signed(offset_ms)),
-            log_time,
-            boot,
-        );
+        let mut clock = Clock::start(after_start(wall, offset_ms), log_time, boot);
         // The stored offset is not a step of the wall clock.
         clock.observe_wall(wall, boot);
         clock

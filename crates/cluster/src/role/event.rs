@@ -94,4 +94,6 @@ pub struct Inputs {
     pub inbox_bytes: u64,
     /// The current options.
     pub timeouts: Timeouts,
+    /// `max-downtime-seconds`.
+    pub max_downtime: Duration,
 }

@@ -89,17 +89,14 @@ impl Local {
         }
     }
 
-    pub(super) fn has_clock_offset(&self) -> bool {
-        self.clock_offset_ms != 0
+    pub(super) fn is_offset_outdated(&self, lead_ms: i64) -> bool {
+        clock::is_offset_outdated(self.clock_offset_ms, lead_ms)
     }
 
-    /// Keeps the stored offset current. This continues after a promotion: if the operator then corrects the wall clock,
-    /// a stale offset would move every deadline at the next start.
-    pub(super) fn store_clock_offset(&mut self, takes_time_from_others: bool) {
+    /// Keeps the stored offset current.
+    pub(super) fn store_clock_offset(&mut self) {
         let lead_ms = self.inputs.clock_lead_ms;
-        let needs_offset = takes_time_from_others || self.has_clock_offset();
-        let is_outdated = clock::is_offset_outdated(self.clock_offset_ms, lead_ms);
-        if needs_offset && is_outdated && !self.doubts_clock && self.inputs.now >= self.offset_retry_at {
+        if self.is_offset_outdated(lead_ms) && !self.doubts_clock && self.inputs.now >= self.offset_retry_at {
             self.emit(Effect::TryStore(ControlChange::ClockOffset(lead_ms)));
         }
     }

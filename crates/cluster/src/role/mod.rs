@@ -37,6 +37,7 @@ use idem_protocol::horizon::HorizonCause;
 use idem_protocol::{Address, NodeId};
 
 use self::cluster_node::ClusterNode;
+pub use self::cluster_node::WrongClocks;
 pub use self::cluster_node::{
     Access, Admission, ClusterSettings, ClusterState, NodeRow, NodeState, Overview,
 };
@@ -165,8 +166,10 @@ impl RoleMachine {
 
     /// Whether [`Event::Tick`] can have an effect. A single server skips it after each commit group.
     #[inline]
-    pub fn needs_ticks(&self) -> bool {
-        !matches!(self.role, Role::Primary) || !self.downstream.is_empty() || self.local.has_clock_offset()
+    pub fn needs_ticks(&self, clock_lead_ms: i64) -> bool {
+        !matches!(self.role, Role::Primary)
+            || !self.downstream.is_empty()
+            || self.local.is_offset_outdated(clock_lead_ms)
     }
 
     /// An id for [`Event::Incoming`].
@@ -196,7 +199,7 @@ impl RoleMachine {
     fn tick(&mut self) {
         let local = &mut self.local;
         // A promotion must store the offset before its first record, or a restart could move that record's deadline.
-        local.store_clock_offset(!matches!(self.role, Role::Primary));
+        local.store_clock_offset();
         match &mut self.role {
             Role::Primary => {
                 let lsn = local.inputs.barrier.min(local.inputs.log.written);

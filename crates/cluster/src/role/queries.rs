@@ -3,6 +3,7 @@
 use idem_link::NodeList;
 use idem_protocol::{Address, Lsn, NodeId, UnixMs};
 
+use super::cluster_node::WrongClocks;
 use super::cluster_node::{Access, Admission, ClusterNode, Overview};
 use super::control_change::ControlChange;
 use super::downstream::ConnectedReplica;
@@ -44,10 +45,10 @@ impl RoleMachine {
         if self.doubts_clock() { log_time } else { time }
     }
 
-    /// The voters whose wall clock differs from the cluster's time by over a minute, each with its lead in milliseconds.
-    pub fn wrong_clocks(&self) -> Vec<(Address, i64)> {
+    /// The voters whose wall clocks differ by over a minute.
+    pub fn wrong_clocks(&self) -> WrongClocks {
         self.cluster_node()
-            .map_or_else(Vec::new, |node| node.wrong_clocks(&self.local))
+            .map_or_else(WrongClocks::default, |node| node.wrong_clocks(&self.local))
     }
 
     /// Decides whether a command may run. `appended` is the end of the log.

@@ -90,10 +90,20 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
         state.stats.write_elections(page);
         page.field("cluster_name", state.config.options().cluster_name());
         cluster_node(page, overview);
-        page.lazy("cluster_wrong_clocks", || {
-            let clocks = machine.wrong_clocks().into_iter();
-            Vec::from_iter(clocks.map(|(address, lead_ms)| format!("{address}={lead_ms}"))).join(",")
-        });
+        let clocks = machine.wrong_clocks();
+        for (name, leads) in [
+            ("cluster_wrong_clocks", clocks.outvoted),
+            ("cluster_disputed_clocks", clocks.disputed),
+        ] {
+            page.lazy(name, || {
+                Vec::from_iter(
+                    leads
+                        .iter()
+                        .map(|(address, lead_ms)| format!("{address}={lead_ms}")),
+                )
+                .join(",")
+            });
+        }
     }
 }
 

@@ -62,6 +62,7 @@ impl Process {
                 .as_ref()
                 .map_or(0, |receiver| receiver.inbox_bytes()),
             timeouts,
+            max_downtime: std::time::Duration::ZERO,
         }
     }
 

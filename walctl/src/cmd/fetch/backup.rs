@@ -16,6 +16,7 @@ use idem_wal::recovery::{self, NullSink, OpenParams, Verdict, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
 use super::nodes::Link;
+use super::offset::OffsetWatch;
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::note;
 use crate::source::Source;
@@ -98,6 +99,7 @@ impl Backup {
     ) -> Result<()> {
         let (dir, mut is_idle) = (self.dir.display(), false);
         note!("following {} from lsn {} into {dir}", link.primary, self.end());
+        let mut offset = OffsetWatch::new(&self.log);
         while self.end() < until {
             match link.receiver.next_step() {
                 Ok(FollowerStep::Records(records)) => {
@@ -106,6 +108,7 @@ impl Backup {
                     is_idle = false;
                 }
                 Ok(FollowerStep::Time(time)) => {
+                    offset.heartbeat(time, &mut self.log).context(&dir)?;
                     self.log.write_proof().context(&dir)?;
                     // A primary that has records sends some between two heartbeats. Its clock may differ from the local one.
                     let age_ms = if is_idle && !link.receiver.follower().has_partial_record() {

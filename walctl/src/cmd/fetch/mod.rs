@@ -6,6 +6,7 @@ mod backup;
 mod late_check;
 mod new_log;
 mod nodes;
+mod offset;
 mod renewal;
 
 use std::path::{Path, PathBuf};

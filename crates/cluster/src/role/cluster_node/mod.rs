@@ -17,6 +17,7 @@ use idem_protocol::{Address, Epoch, NodeId};
 pub use self::admission::{Access, Admission};
 use self::floor::Floor;
 pub use self::overview::{ClusterState, NodeRow, NodeState, Overview};
+pub use self::time_vote::WrongClocks;
 use self::time_vote::{TimeVote, follow_as_witness};
 use super::announcer::Announcer;
 use super::changes::PendingChanges;
@@ -319,7 +320,7 @@ impl ClusterNode {
         self.coordinator.is_data_node(node)
     }
 
-    pub(super) fn wrong_clocks(&self, local: &Local) -> Vec<(Address, i64)> {
+    pub(super) fn wrong_clocks(&self, local: &Local) -> WrongClocks {
         self.time_vote.wrong_clocks(&self.topology, local)
     }
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use idem_protocol::{Lsn, NodeId};
+use idem_protocol::horizon::HorizonCause;
+use idem_protocol::{Lsn, NodeId, clock};
 
 use super::{ClusterNode, ClusterRole};
 use crate::failover::{Service, TICK_EVERY};
@@ -78,7 +79,7 @@ impl ClusterNode {
             ClusterRole::Elected if can_act => local.emit(Effect::AppendEpochStart {
                 number: self.coordinator.rules().epoch(),
                 awaits_members: true,
-                horizon_due: local.horizon_due,
+                horizon_due: local.horizon_due.or(self.long_stop(local)),
             }),
             _ => {}
         }
@@ -86,6 +87,12 @@ impl ClusterNode {
         let primary = self.overview(local).living_primary().map(|voter| voter.id);
         self.changes.check(&self.topology, primary, local);
         self.announce(primary, local);
+    }
+
+    fn long_stop(&self, local: &Local) -> Option<HorizonCause> {
+        let (inputs, uptime) = (&local.inputs, local.since(self.started));
+        clock::is_long_stop(inputs.log_time, inputs.time, uptime, inputs.max_downtime)
+            .then_some(HorizonCause::LongStop)
     }
 
     fn announce(&mut self, living_primary: Option<NodeId>, local: &mut Local) {

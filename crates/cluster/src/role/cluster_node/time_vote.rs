@@ -6,15 +6,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use idem_protocol::clock::{agree, median};
+use idem_protocol::clock::{agree, differ, majority_clock, median};
 use idem_protocol::{Address, NodeId, UnixMs};
 
 use crate::register::{ClockReport, Topology};
 use crate::role::effect::Level;
 use crate::role::local::Local;
 
-/// The operator learns of a wall clock that differs by more than this.
-const WRONG_ABOVE_MS: u64 = 60_000;
+/// The voters whose wall clocks need an operator, each with a lead in milliseconds.
+#[derive(Debug, Default)]
+pub struct WrongClocks {
+    /// The clocks that differ from a majority, with their lead over it.
+    pub outvoted: Vec<(Address, i64)>,
+    /// All clocks, if they have no majority, with their lead over the cluster's time. That time may be the wrong one.
+    pub disputed: Vec<(Address, i64)>,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct TimeVote {
@@ -69,23 +75,24 @@ impl TimeVote {
         local.adopt_time(time);
     }
 
-    /// The voters whose wall clock differs from the cluster's time by over a minute, each with its lead in milliseconds.
-    ///
-    /// The cluster's time can stay behind after a vote. The list is therefore empty if the wall clocks agree with each
-    /// other, because the operator has no clock to correct.
-    pub(super) fn wrong_clocks(&self, topology: &Topology, local: &Local) -> Vec<(Address, i64)> {
-        let own_wall_ms = local.clock_report().wall_ms;
-        let differs = |clock: &ClockReport, time_ms: u64| clock.wall_ms.abs_diff(time_ms) > WRONG_ABOVE_MS;
-        let clocks = || self.clocks(topology, local);
-        if local.doubts_clock || !clocks().any(|(_, clock)| differs(&clock, own_wall_ms)) {
-            return Vec::new();
+    /// Compares the voters' wall clocks with each other.
+    pub(super) fn wrong_clocks(&self, topology: &Topology, local: &Local) -> WrongClocks {
+        let walls_ms = Vec::from_iter(self.clocks(topology, local).map(|(_, clock)| clock.wall_ms));
+        let majority_ms = majority_clock(&walls_ms);
+        let reference_ms = majority_ms.unwrap_or(local.inputs.time.get());
+        let mut wrong = WrongClocks::default();
+        for (address, clock) in self.clocks(topology, local) {
+            let lead_ms = clock
+                .wall_ms
+                .cast_signed()
+                .saturating_sub(reference_ms.cast_signed());
+            if majority_ms.is_none() {
+                wrong.disputed.push((address.clone(), lead_ms));
+            } else if differ(clock.wall_ms, reference_ms) {
+                wrong.outvoted.push((address.clone(), lead_ms));
+            }
         }
-        let time_ms = local.inputs.time.get();
-        let lead_ms = |clock: ClockReport| clock.wall_ms.cast_signed().saturating_sub(time_ms.cast_signed());
-        clocks()
-            .filter(|(_, clock)| differs(clock, time_ms))
-            .map(|(address, clock)| (address.clone(), lead_ms(clock)))
-            .collect()
+        wrong
     }
 
     /// The present readings of the voters that have reported, including this node.
