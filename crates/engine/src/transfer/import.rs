@@ -22,6 +22,7 @@ pub(crate) fn shifted<'a>(
         true => shift(ms).min(now.get()),
         false => shift(ms),
     };
+    let shift_past = |time: UnixMs| UnixMs::new(shift(time.get())).min(now);
     let shift_origin = |origin: Origin| Origin {
         begun_ms: shift(origin.begun_ms).min(now.get()),
         created_ms: shift(origin.created_ms).min(now.get()),
@@ -43,7 +44,6 @@ pub(crate) fn shifted<'a>(
     let deadline = match &mut record {
         Record::Delete { .. } | Record::Horizon(None) => return Some(record),
         Record::Horizon(Some(horizon)) => {
-            let shift_past = |time: UnixMs| UnixMs::new(shift(time.get())).min(now);
             horizon.time = shift_past(horizon.time);
             horizon.survived = horizon.survived.map(shift_past);
             return Some(record);
