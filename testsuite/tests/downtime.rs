@@ -205,7 +205,7 @@ fn a_backup_and_a_replica_keep_their_offsets_current() {
     let replica = Node::replica(primary.address, options());
     let backup = primary.dir.path().join("backup");
     let mut fetch = Command::new(binaries::walctl());
-    fetch.args(["fetch", &primary.address.to_string(), "--follow", "--into"]);
+    fetch.args(["fetch", &primary.address.to_string(), "--into"]);
     let _fetch = Daemon::start(fetch.arg(&backup));
     let wait_for_offsets = |seconds: i64| {
         for dir in [&backup, &replica.data] {

@@ -71,10 +71,11 @@ fn check_clock(state: &State, node: &Node) -> Result<(), String> {
     let Some(downtime) = downtime.filter(|_| state.role.doubts_clock()) else {
         return Ok(());
     };
+    let storage = state.index.as_ref().expect("the log is open").storage();
     let is_confirmed = options
         .confirm_date
         .is_some_and(|date| downtime.is_confirmed_by(date));
-    if is_confirmed || !downtime.affects_record(node) {
+    if is_confirmed || !downtime.affects_record(node, storage) {
         return Ok(());
     }
     Err(format!(

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use idem_engine::Node;
 use idem_protocol::clock::is_long_downtime;
+use idem_protocol::results::{ListedFile, Place};
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
+use idem_results::ResultFile;
 use idem_wal::reader::{LogReader, LogStep, frame_records};
 use idem_wal::storage::DiskStorage;
 use jiff::Timestamp;
@@ -44,12 +46,30 @@ impl LongDowntime {
         utc_date(self.time) == today || utc_date(self.wall) == today
     }
 
-    /// Whether `node` had a live IDEM record at the log's time.
-    pub(crate) fn affects_record(&self, node: &Node) -> bool {
-        let (mut entries, mut files) = (node.keyspace().iter(), node.catalog().listed());
-        let has_live_file = files.any(|file| self.was_live(file.last_deadline));
-        node.keyspace().idem_records() > 0
-            && (has_live_file || entries.any(|(_, entry)| entry.is_idem() && self.was_live(entry.deadline())))
+    /// Whether `node` had a live IDEM record at the log's time. This reads the keys of result files until it finds one.
+    pub(crate) fn affects_record(&self, node: &Node, storage: &DiskStorage) -> bool {
+        let mut entries = node.keyspace().iter();
+        let mut files = node.catalog().listed();
+        entries.any(|(_, entry)| entry.is_idem() && self.was_live(entry.deadline()))
+            || files.any(|file| self.affects_item(&file, node, storage))
+    }
+
+    /// An unreadable file counts as a hit.
+    fn affects_item(&self, file: &ListedFile, node: &Node, storage: &DiskStorage) -> bool {
+        if !self.was_live(file.last_deadline) {
+            return false;
+        }
+        let mut is_hit = false;
+        let read = ResultFile::open(storage, file).and_then(|mut opened| {
+            opened.each_key(|item| {
+                let place = Place {
+                    position: item.position,
+                    class: file.id.class,
+                };
+                is_hit |= self.was_live(item.deadline) && node.catalog().is_visible(item.db, item.key, place);
+            })
+        });
+        is_hit || read.is_err()
     }
 
     /// Like [`LongDowntime::affects_record`], for the records that a start has not applied before its first write.

@@ -38,7 +38,7 @@ pub(super) fn start(
         return Ok(clock);
     }
     let dir = options.dir.display();
-    let affects_record = downtime.affects_record(&rebuild.node)
+    let affects_record = downtime.affects_record(&rebuild.node, storage)
         || downtime
             .affects_logged_record(storage, rebuild.unapplied(report))
             .map_err(|error| StartError::failure(format!("cannot read the log in {dir}: {error}")))?;

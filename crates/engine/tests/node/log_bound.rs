@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 
 use idem_engine::digest::digest;
 use idem_engine::{Durability, EvictionPolicy};
+use idem_protocol::UnixMs;
 use idem_protocol::command::{self, Flags};
+use idem_protocol::horizon::Horizon;
 use idem_protocol::resp::Args;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -131,6 +133,10 @@ fn the_bound_covers_each_command() {
         for setup in SETUPS {
             for (stored_bytes, value_bytes) in [(2000, 1), (1, 2000)] {
                 let mut world = World::new(Durability::Always);
+                // DOWNSINCE lowers only the horizon of an outage.
+                world
+                    .node
+                    .recover_horizon(Horizon::of_adoption(UnixMs::MAX, None));
                 world.line(&expand(setup, false, stored_bytes));
                 world.store();
                 wrote |= exec(&mut world, &[expand(example, false, value_bytes)]);

@@ -91,7 +91,7 @@ fn running_operations_finish_above_the_limit() {
     }
     world.node.set_prefixes("a:=1".parse().unwrap());
     expect(world, "IDEM a:5 BEGIN f o 9000", "OOM");
-    expect(world, "IDEM a:5 BEGIN f o 9000 HOLD 10 KEEP AGE 9000", "OOM");
+    expect(world, "IDEM a:5 BEGIN f o 9000 HOLD 10 KEEP AGE 0", "OOM");
     expect(
         world,
         "IDEM a:1 BEGIN f o 9000 HOLD 10 KEEP RETRYABLE",
@@ -210,7 +210,8 @@ proptest! {
         for (command, key) in commands {
             let (name, limit) = limit_of(&key);
             let is_new = world.line(&format!("EXISTS {key}")).text() == "0";
-            let is_at_limit = figures(world, name).pending.operations >= limit;
+            let pending = figures(world, name).pending;
+            let is_at_limit = limit <= if command.contains("AGE") { pending.forgotten } else { pending.operations };
             let must_refuse = command.contains("BEGIN") && is_new && is_at_limit && !key.contains('#');
             let reply = world.line(&command.replace("KEY", &key)).text();
             prop_assert_eq!(reply.contains("OOM"), must_refuse, "{} {}: {}", command, key, reply);
@@ -221,8 +222,13 @@ proptest! {
             for (name, _) in LIMITS {
                 let mut expected = PendingCounts::default();
                 for key in keys.iter().filter(|key| limit_of(key).0 == name) {
-                    expected.steps += u64::from(key.contains('#'));
-                    expected.operations += u64::from(!key.contains('#'));
+                    if key.contains('#') {
+                        expected.steps += 1;
+                    } else if world.line(&format!("IDEM {key} INSPECT")).text().contains("o-forgotten") {
+                        expected.forgotten += 1;
+                    } else {
+                        expected.operations += 1;
+                    }
                 }
                 prop_assert_eq!(figures(world, name).pending, expected, "{}", name);
             }
