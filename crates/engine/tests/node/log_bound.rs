@@ -134,9 +134,11 @@ fn the_bound_covers_each_command() {
             for (stored_bytes, value_bytes) in [(2000, 1), (1, 2000)] {
                 let mut world = World::new(Durability::Always);
                 // DOWNSINCE lowers only the horizon of an outage.
-                world
-                    .node
-                    .recover_horizon(Horizon::of_adoption(UnixMs::MAX, None));
+                if example.contains("DOWNSINCE") {
+                    world
+                        .node
+                        .recover_horizon(Horizon::of_adoption(UnixMs::MAX, None));
+                }
                 world.line(&expand(setup, false, stored_bytes));
                 world.store();
                 wrote |= exec(&mut world, &[expand(example, false, value_bytes)]);
