@@ -213,7 +213,8 @@ fn check_archive(archive: &Path) {
         let verdict = walctl::run("verify", dir.path().join(name), &["--deep"]);
         assert_eq!(verdict.code, 0, "{} {name}: {verdict:?}", archive.display());
     }
-    let mut server = Node::new("server", options());
+    // The archive is as old as its release.
+    let mut server = Node::new("server", options().option("max-downtime-seconds", "0"));
     server.data = dir.path().join("server");
     server.start();
     check_replies(dir.path().join("server.txt"), &server);
