@@ -14,7 +14,7 @@ import zlib
 
 HERE = pathlib.Path(__file__).parent
 NONE = 2**64 - 1
-FORMAT = 4
+FORMAT = 5
 
 NODE_A = bytes(range(0x10, 0x20))
 NODE_B = bytes(range(0x20, 0x30))
@@ -230,6 +230,7 @@ RECORDS = [
     ("idempotency-kept", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", 2**48 - 1, KEPT)),
     ("idempotency-forgotten", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, FORGOTTEN)),
     ("idempotency-released", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, RELEASED)),
+    ("idempotency-merged", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, COMPLETED + u8(1, "mark of a merge"))),
     ("horizon-set", 54, "Horizon", 0, u8(8, "cause: operator") + u64(TIME - 5000, "horizon, Unix ms")),
     ("horizon-clear", 54, "Horizon", 0, u8(0, "cause: no horizon")),
     ("epoch-forced", 48, "EpochStart", 0, epoch_start(EPOCH, NODE_B, BEFORE, 0x41, "promotion; horizon: forced failover")),
@@ -415,13 +416,13 @@ def controls():
     ]
 
 
-def format_3():
-    """The headers that release 0.2.0 wrote."""
+def older_headers(version):
+    """The headers that an earlier release wrote: 3 is 0.2.0, and 4 is 0.3.0."""
     global FORMAT
-    FORMAT = 3
+    current, FORMAT = FORMAT, version
     vectors = [("segment-header", segment_copy(0, (0, 0), None)), ("snapshot", dict(snapshots())["empty"])]
     vectors += [(name, rows) for name, rows in controls() if name in ("replica", "committed-floor")]
-    FORMAT = 4
+    FORMAT = current
     return vectors
 
 
@@ -532,7 +533,8 @@ def main():
     write("snapshot", "Whole snapshot files", snapshots())
     write("results", "A result file, and a snapshot that lists it", results())
     write("control", "Whole control files", controls())
-    write("format-3", "Headers of format 3, which later versions only read", format_3())
+    for version in (3, 4):
+        write(f"format-{version}", f"Headers of format {version}, which later versions only read", older_headers(version))
     write("link", "Messages of the link, each type once", links())
     write("shard-link", "Messages between shards", shard_links())
 

@@ -26,10 +26,11 @@ const FIELDS: [&str; 10] = [
 ];
 
 /// Commands that Redis does not have outside Sentinel mode.
-const IDEMD_ONLY: [&str; 12] = [
+const IDEMD_ONLY: [&str; 13] = [
     "deployment",
     "horizon",
     "idem",
+    "idemmerge",
     "idemrepl",
     "idemscan",
     "compact",

@@ -60,6 +60,7 @@ impl<'a> Line<'a> {
                         key,
                         deadline,
                         record,
+                        is_merged: false,
                     },
                 ),
                 Err(_) => ("string", Record::StringPut { key, deadline, value }),
@@ -114,6 +115,10 @@ impl<'a> Line<'a> {
             Record::StringPut { value, .. } => IdemRecord::decode_stored(value).ok(),
             _ => None,
         }
+    }
+
+    fn is_merged(&self) -> bool {
+        matches!(self.part.record, Record::IdempotencyPut { is_merged: true, .. })
     }
 
     fn hold_until_ms(&self) -> Option<u64> {
@@ -202,6 +207,7 @@ impl<'a> Line<'a> {
             self.field_count().map(|count| format!("fields {count}")),
             self.value_bytes().map(|bytes| format!("value {bytes} B")),
             self.result().map(|result| format!("result {} B", result.len())),
+            (self.is_merged() && self.event.is_none()).then(|| "merged".to_owned()),
             epoch.map(|(number, _)| format!("epoch {number}")),
             self.reason().filter(|_| self.event.is_none()).map(str::to_owned),
             epoch.map(|(_, node)| format!("node {node}")),
@@ -311,6 +317,7 @@ impl Serialize for Line<'_> {
         put(map, "fingerprint", idem.map(|idem| Escaped(idem.fingerprint)))?;
         put(map, "owner", idem.map(|idem| Escaped(idem.owner)))?;
         put(map, "result_bytes", idem.map(|idem| idem.result.len()))?;
+        put(map, "merged", self.is_merged().then_some(true))?;
         put(map, "hold_until_ms", self.hold_until_ms())?;
         if let Some(origin) = idem.and_then(|idem| idem.state.origin()) {
             map.serialize_entry("begun_ms", &origin.begun_ms)?;

@@ -39,7 +39,7 @@ fn wrong_names_formats_and_file_types_have_their_exit_codes() {
         sandbox.run(&format!("snapshot {name}"), exit);
     }
     sandbox.edit("monday.snap", |bytes| {
-        bytes[8] = 5;
+        bytes[8] = 200;
         let crc = crc32fast::hash(&bytes[..40]);
         bytes[40..44].copy_from_slice(&crc.to_le_bytes());
     });

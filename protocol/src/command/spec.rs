@@ -10,6 +10,7 @@ use crate::resp::Args;
 pub enum CommandId {
     Horizon,
     Idem,
+    Idemmerge,
     Idemscan,
     Limit,
     Once,

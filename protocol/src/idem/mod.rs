@@ -2,6 +2,7 @@
 
 mod fence;
 pub mod keep;
+pub mod merge;
 mod record;
 mod state;
 pub mod transition;

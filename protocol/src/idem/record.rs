@@ -158,8 +158,20 @@ impl<'a> IdemRecord<'a> {
         });
     }
 
-    /// Decodes a record in any state, as found in opcode 53.
+    /// Decodes a record in any state.
+    #[inline]
     pub fn decode(bytes: &'a [u8]) -> Result<Self, IdemError> {
+        match Self::decode_prefix(bytes)? {
+            (record, []) => Ok(record),
+            (record, _) => Err(IdemError::Size {
+                expected: record.encoded_len(),
+                found: bytes.len(),
+            }),
+        }
+    }
+
+    /// Decodes the record with which `bytes` begin, and returns the bytes after it.
+    pub(crate) fn decode_prefix(bytes: &'a [u8]) -> Result<(Self, &'a [u8]), IdemError> {
         if bytes.len() < HEADER_BYTES || bytes[..3] != MAGIC {
             return Err(IdemError::NotARecord);
         }
@@ -196,21 +208,22 @@ impl<'a> IdemRecord<'a> {
             return Err(bad_length);
         }
         let expected = HEADER_BYTES + fingerprint_len + owner_len + result_len;
-        if expected != bytes.len() {
+        let Some((bytes, after)) = bytes.split_at_checked(expected) else {
             return Err(IdemError::Size {
                 expected,
                 found: bytes.len(),
             });
-        }
+        };
         let (fingerprint, rest) = bytes[HEADER_BYTES..].split_at(fingerprint_len);
         let (owner, tail) = rest.split_at(owner_len);
         let (fields, result) = tail.split_at(field_bytes);
-        Ok(IdemRecord {
+        let record = IdemRecord {
             state: IdemState::decode(bytes[4], fields).ok_or(bad_state)?,
             fingerprint,
             owner,
             result,
-        })
+        };
+        Ok((record, after))
     }
 
     /// Decodes a key's value. Rejects the aborted state.

@@ -29,6 +29,8 @@ pub const RECORD_HEADER_BYTES: usize = 24;
 pub const RECORD_BYTES_MAX: u64 = 512 << 20;
 /// The last byte of EpochStart has the epoch's reason in its low four bits, and the cause of a horizon above them.
 const HORIZON_CAUSE_SHIFT: u32 = 4;
+/// This byte follows the IDEM record in an opcode 53 of IDEMMERGE.
+const MERGED_MARK: u8 = 1;
 
 /// A record body, for both encoding and decoding. It borrows all its data.
 #[derive(Clone, Copy, Debug)]
@@ -127,6 +129,8 @@ pub enum Record<'a> {
         deadline: Deadline,
         /// The resulting state. An aborted record removes the key.
         record: IdemRecord<'a>,
+        /// IDEMMERGE has written the record. It is the state of another log, so no BEGIN need precede it in this one.
+        is_merged: bool,
     },
     /// Sets or clears the horizon.
     Horizon(Option<Horizon>),
@@ -154,6 +158,7 @@ impl<'a> Record<'a> {
                 key,
                 deadline,
                 record,
+                is_merged: false,
             },
             _ => Record::StringPut { key, deadline, value },
         }
@@ -219,7 +224,12 @@ impl<'a> Record<'a> {
             Record::Transaction { records } => records.body_len(),
             Record::EpochStart { horizon, .. } => 16 + 16 + 16 + 1 + Loss::encoded_len(*horizon),
             Record::Ownership { body } => body.len() as u64,
-            Record::IdempotencyPut { key, record, .. } => string(key) + 8 + record.encoded_len() as u64,
+            Record::IdempotencyPut {
+                key,
+                record,
+                is_merged,
+                ..
+            } => string(key) + 8 + record.encoded_len() as u64 + u64::from(*is_merged),
             Record::Horizon(horizon) => Horizon::encoded_len(*horizon),
         }
     }
@@ -304,11 +314,13 @@ impl<'a> Record<'a> {
                 key,
                 deadline,
                 record,
+                is_merged,
             } => {
                 assert!(deadline.is_some(), "an IDEM record always has a deadline");
                 put_string(out, key);
                 out.extend_from_slice(&deadline.get().to_le_bytes());
                 record.encode(out);
+                out.extend(is_merged.then_some(MERGED_MARK));
             }
         }
     }
@@ -382,10 +394,16 @@ impl<'a> Record<'a> {
                 if deadline.is_none() {
                     return Err(BodyError::NoDeadline);
                 }
+                let (record, is_merged) = match IdemRecord::decode_prefix(cursor.rest())? {
+                    (record, []) => (record, false),
+                    (record, [MERGED_MARK]) => (record, true),
+                    _ => return Err(BodyError::TrailingBytes),
+                };
                 Record::IdempotencyPut {
                     key,
                     deadline,
-                    record: IdemRecord::decode(cursor.rest())?,
+                    record,
+                    is_merged,
                 }
             }
         };

@@ -12,7 +12,7 @@ use crate::wal::Salt;
 use crate::{ClusterId, Epoch, Lsn, NodeId};
 
 /// The version of the disk formats that this build writes.
-pub const FORMAT_VERSION: u32 = 4;
+pub const FORMAT_VERSION: u32 = 5;
 /// The oldest version that this build reads: that of release 0.2.0.
 pub(crate) const OLDEST_FORMAT: u32 = 3;
 /// Bytes before the first frame.

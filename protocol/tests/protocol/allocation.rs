@@ -171,6 +171,7 @@ fn encoding_into_a_buffer_with_capacity_does_not_allocate() {
         key: b"order:1",
         deadline: Deadline::at(9),
         record,
+        is_merged: false,
     };
     let pairs: [Pair<'_>; 2] = [(b"a", b"1"), (b"b", b"2")];
     let hash = Record::HashPut {

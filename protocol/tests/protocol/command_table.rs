@@ -211,8 +211,9 @@ fn check_sets(name: &str, flags: Flags, categories: Categories) {
         !flags.contains(Flags::DENYOOM) || flags.contains(Flags::WRITE),
         "{name}"
     );
+    // A worker's rule `+@write` must not allow an operator's write.
     assert_eq!(
-        flags.contains(Flags::WRITE),
+        flags.contains(Flags::WRITE) && !categories.contains(Categories::ADMIN),
         categories.contains(Categories::WRITE),
         "{name}"
     );
@@ -244,6 +245,7 @@ fn commands_that_join_the_open_group() {
         .collect();
     let reviewed = [
         "idem",
+        "idemmerge",
         "limit",
         "once",
         "decr",

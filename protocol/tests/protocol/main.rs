@@ -7,6 +7,7 @@ mod command_table;
 mod escape;
 mod golden;
 mod limit_rule;
+mod merge;
 mod never_panics;
 mod refusals;
 mod resp_decode;

@@ -96,7 +96,13 @@ fn rejects_a_completion_without_deadline_or_with_a_malformed_record() {
         );
     }
     let size = |found| Err(BodyError::Idem(IdemError::Size { expected: 115, found }));
-    assert_eq!(transition(|bytes| bytes.push(0)), size(116));
+    // Only the mark of a merge may follow the record.
+    for after in [&[0][..], &[2], &[1, 1]] {
+        assert_eq!(
+            transition(|bytes| bytes.extend(after)),
+            Err(BodyError::TrailingBytes)
+        );
+    }
     assert_eq!(transition(|bytes| bytes.truncate(bytes.len() - 1)), size(114));
     assert_eq!(
         transition(|bytes| bytes.truncate(record)),
@@ -204,7 +210,7 @@ fn reports_other_formats_and_treats_version_0_as_damage() {
             "snapshot" => idem_protocol::snapshot::SnapshotHeader::decode(bytes).map(|_| ()),
             _ => idem_protocol::control::Control::decode(bytes).map(|_| ()),
         };
-        let newer = 5;
+        let newer = idem_protocol::wal::FORMAT_VERSION + 1;
         for (version, expected) in [
             (0, HeaderError::Damaged),
             (1, HeaderError::OtherFormat(1)),

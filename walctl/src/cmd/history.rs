@@ -27,6 +27,7 @@ Columns: lsn, time (UTC), event, database, details.
 Events:
   acquired, completed, aborted  a successful IDEM BEGIN, COMPLETE or ABORT
   extended                      IDEM EXTEND moved the hold or the deadline; without the log before it: acquired
+  merged                        walctl merge stored the record from another copy
   expired                       the log's time passed the deadline (there is no record)
   set, overwritten              a string was stored; overwritten: over an IDEM record
   fields_set, fields_removed    a hash changed
@@ -222,6 +223,7 @@ impl KeyTimeline<'_> {
             });
         }
         Some(match record {
+            Record::IdempotencyPut { is_merged: true, .. } => "merged",
             Record::IdempotencyPut { record, deadline, .. }
                 if before.is_some_and(|before| is_extension(before, *record, *deadline, time)) =>
             {

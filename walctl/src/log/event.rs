@@ -85,6 +85,7 @@ impl<'a> Part<'a> {
                 key,
                 deadline,
                 record,
+                ..
             } => (key, deadline, record),
             Record::StringPut { key, deadline, value } => {
                 (key, deadline, IdemRecord::decode_stored(value).ok()?)

@@ -287,7 +287,7 @@ fn newer_format() -> Files {
     let mut files = clean();
     let segment = newest(&mut files);
     for at in [0, SECOND_COPY_OFFSET] {
-        segment[at + 8] = 5;
+        segment[at + 8] = 200;
         let crc = crc32fast::hash(&segment[at..at + 100]);
         segment[at + 100..at + 104].copy_from_slice(&crc.to_le_bytes());
     }

@@ -169,6 +169,7 @@ pub fn idem<'a>(
             owner,
             result,
         },
+        is_merged: false,
     }
 }
 

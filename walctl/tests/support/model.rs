@@ -167,6 +167,7 @@ impl Model {
                 key,
                 deadline,
                 record,
+                ..
             } => {
                 if record.state == IdemState::Aborted {
                     self.keys.remove(&at(key));
@@ -360,6 +361,7 @@ fn random_record(rng: &mut Rng, ms: u64, long: &[u8], take: &mut dyn FnMut(&Reco
         key,
         deadline: ends,
         record: idem,
+        is_merged: false,
     };
     let string = Record::StringPut {
         key,

@@ -64,6 +64,7 @@ pub fn apply_line(keyspace: &mut Keyspace, line: &Json) {
                 owner: &owner,
                 result: &result,
             },
+            is_merged: false,
         },
         "EpochStart" | "Clock" | "Seal" | "Tombstone" => return,
         other => panic!("unexpected opcode {other}"),

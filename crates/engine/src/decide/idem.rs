@@ -60,6 +60,7 @@ fn complete<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> 
                     key,
                     deadline: keep::completed_deadline(pending.state, deadline, view.now()),
                     record,
+                    is_merged: false,
                 };
                 end(call.db, record, pending, view.now()).counted(IdemMetric::Completed)
             }
@@ -91,6 +92,7 @@ fn abort<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
                     key,
                     deadline,
                     record,
+                    is_merged: false,
                 };
                 end(call.db, record, pending, view.now()).counted(IdemMetric::Aborted)
             }
@@ -127,6 +129,7 @@ fn extend<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
                         owner,
                         result: &[],
                     },
+                    is_merged: false,
                 };
                 Decision::record(call.db, record, Reply::Int(1)).counted(IdemMetric::Extended)
             }

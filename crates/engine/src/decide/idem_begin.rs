@@ -252,6 +252,7 @@ impl<'c> Arguments<'c> {
                 owner,
                 result: &[],
             },
+            is_merged: false,
         }
     }
 }

@@ -16,6 +16,7 @@ mod horizon;
 mod idem;
 mod idem_args;
 mod idem_begin;
+mod idem_merge;
 mod idem_scan;
 mod keys;
 mod limit;
@@ -51,6 +52,7 @@ pub(crate) fn decide<'c: 'k, 'k>(
     let mut decided = match call.route.spec.id {
         CommandId::Horizon => horizon::decide(call, view),
         CommandId::Idem => idem::decide(call, view),
+        CommandId::Idemmerge => idem_merge::decide(call, view),
         CommandId::Idemscan => idem_scan::decide(call, view, may_read),
         CommandId::Limit => limit::decide(call, view),
         CommandId::Once => once::decide(call, view),
@@ -128,9 +130,9 @@ pub(crate) fn edits_deadline(id: CommandId) -> bool {
 
 /// Whether the command may need the bytes of the strings under its keys. Reads for other commands skip the values.
 pub(crate) fn reads_strings(request: Request<'_>) -> bool {
-    use CommandId::{Get, Idem, Mget, Set};
+    use CommandId::{Get, Idem, Idemmerge, Mget, Set};
     match request.route.spec.id {
-        Get | Mget => true,
+        Get | Idemmerge | Mget => true,
         Idem => !matches!(
             request.subcommand(),
             Some(SubcommandId::IdemAbort | SubcommandId::IdemExtend)

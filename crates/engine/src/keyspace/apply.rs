@@ -67,6 +67,7 @@ impl Keyspace {
                 key,
                 deadline,
                 record,
+                ..
             } => match record.state {
                 IdemState::Pending | IdemState::Held { .. } | IdemState::Kept(_) | IdemState::Released(_) => {
                     self.put(time, db, key, deadline, Content::Idem(&record))

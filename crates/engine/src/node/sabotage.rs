@@ -28,6 +28,7 @@ impl Node {
             key,
             deadline,
             record,
+            ..
         } = *record
         else {
             return None;

@@ -45,6 +45,7 @@ const WRITES: &[&str] = &[
     "IDEM $k COMPLETE $t $t $v",
     "IDEM $k EXTEND $t $t HOLD 50",
     "IDEM $k EXTEND $t $t TTL 500",
+    "IDEMMERGE $k 99999999999999 $c",
     "INCR $k",
     "INCRBY $k 1",
     "LIMIT $k 9 9",

@@ -367,6 +367,7 @@ pub(crate) fn begin(key: &[u8]) -> Record<'_> {
             owner: b"o",
             result: b"",
         },
+        is_merged: false,
     }
 }
 
@@ -381,6 +382,7 @@ pub(crate) fn complete<'a>(key: &'a [u8], result: &'a [u8]) -> Record<'a> {
             owner: b"o",
             result,
         },
+        is_merged: false,
     }
 }
 

@@ -1,6 +1,6 @@
-//! HORIZON, IDEM, IDEMSCAN, LIMIT and ONCE.
+//! HORIZON, IDEM, IDEMMERGE, IDEMSCAN, LIMIT and ONCE.
 
-use super::defaults::{ADMIN_SUBCOMMAND, BASE, SUBCOMMAND, access};
+use super::defaults::{ADMIN_BASE, ADMIN_SUBCOMMAND, BASE, SUBCOMMAND, access};
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 
@@ -151,6 +151,21 @@ const INSPECT: SubcommandSpec = SubcommandSpec {
     categories: Categories::READ.with(Categories::WRITE),
     summary: "Shows the key's record: state, fingerprint, owner, deadline, size of the result, hold, creation time.",
     ..SUBCOMMAND
+};
+
+/// Not in @write, because a worker could store a result for an operation that it has never acquired.
+pub(super) const IDEMMERGE: CommandSpec = CommandSpec {
+    id: CommandId::Idemmerge,
+    name: "idemmerge",
+    arity: -4,
+    // With DENYOOM, a merge stops where BEGIN does, and leaves the space for completions to the running operations.
+    flags: Flags::WRITE.with(Flags::DENYOOM),
+    keys: KeySpec::one(access::READ_UPDATE),
+    summary: "Stores an IDEM record from another copy of the data, unless the server knows as much.",
+    family: "idempotency",
+    syntax: "key deadline-ms record [SUPERSEDE owner]",
+    joins_group: true,
+    ..ADMIN_BASE
 };
 
 pub(super) const IDEMSCAN: CommandSpec = CommandSpec {

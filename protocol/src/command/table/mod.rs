@@ -25,6 +25,7 @@ use super::spec::{CommandId, CommandSpec, is_named};
 static TABLE: [CommandSpec; COUNT] = [
     idem::HORIZON,
     idem::IDEM,
+    idem::IDEMMERGE,
     idem::IDEMSCAN,
     idem::LIMIT,
     idem::ONCE,

@@ -93,6 +93,7 @@ pub(crate) enum Owned {
         key: Vec<u8>,
         deadline: u64,
         record: OwnedIdem,
+        is_merged: bool,
     },
 }
 
@@ -180,7 +181,9 @@ impl Owned {
                 key,
                 deadline,
                 record,
+                is_merged,
             } => Owned::IdempotencyPut {
+                is_merged,
                 key: key.to_vec(),
                 deadline: deadline.get(),
                 record: OwnedIdem::of(record),
@@ -259,10 +262,12 @@ impl Owned {
                 key,
                 deadline,
                 record,
+                is_merged,
             } => Record::IdempotencyPut {
                 key,
                 deadline: Deadline::at(*deadline),
                 record: record.borrow(),
+                is_merged: *is_merged,
             },
         }
     }

@@ -47,6 +47,7 @@ fn transition(key: &[u8], record: OwnedIdem) -> Owned {
         key: key.to_vec(),
         deadline: DEADLINE,
         record,
+        is_merged: false,
     }
 }
 
@@ -151,7 +152,11 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
         ),
         ("clock", 0, Owned::Clock),
         ("idempotency-pending", 0, transition(b"order:1", pending)),
-        ("idempotency-completed", 0, transition(b"order:1", completed)),
+        (
+            "idempotency-completed",
+            0,
+            transition(b"order:1", completed.clone()),
+        ),
         (
             "idempotency-completed-empty",
             0,
@@ -194,6 +199,7 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
                 key: b"order:1".to_vec(),
                 deadline: Deadline::KEPT.get(),
                 record: kept(false),
+                is_merged: false,
             },
         ),
         ("idempotency-forgotten", 0, transition(b"order:1", kept(true))),
@@ -201,6 +207,16 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
             "idempotency-released",
             0,
             transition(b"order:1", idem(IdemState::Released(origin), b"")),
+        ),
+        (
+            "idempotency-merged",
+            0,
+            Owned::IdempotencyPut {
+                key: b"order:1".to_vec(),
+                deadline: DEADLINE,
+                record: completed,
+                is_merged: true,
+            },
         ),
         (
             "horizon-set",

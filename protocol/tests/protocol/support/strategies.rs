@@ -131,10 +131,13 @@ pub(crate) fn change() -> impl Strategy<Value = Owned> {
         Just(Owned::FlushDb),
         Just(Owned::FlushAll),
         (loss(), time()).prop_map(|(loss, time)| Owned::Horizon(loss.map(|loss| loss.horizon(time)))),
-        (bytes(), 1..=u64::MAX, idem()).prop_map(|(key, deadline, record)| Owned::IdempotencyPut {
-            key,
-            deadline,
-            record
+        (bytes(), 1..=u64::MAX, idem(), any::<bool>()).prop_map(|(key, deadline, record, is_merged)| {
+            Owned::IdempotencyPut {
+                key,
+                deadline,
+                record,
+                is_merged,
+            }
         }),
     ]
 }

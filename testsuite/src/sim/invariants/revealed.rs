@@ -94,6 +94,7 @@ impl Revealed {
                 key,
                 deadline,
                 record,
+                ..
             } => {
                 let import = self
                     .ownership

@@ -90,10 +90,10 @@ fn sends(case: &Case, name: &str) -> bool {
 fn the_application_passes_the_contract_cases() {
     let mut files = contract::files();
     for file in &mut files {
-        // The user lacks MULTI and IDEMSCAN. The replies to KEYS and SCAN would contain the prefix.
+        // The user lacks MULTI, IDEMMERGE and IDEMSCAN. The replies to KEYS and SCAN would contain the prefix.
         file.cases.retain(|case| {
             sends(case, "IDEM")
-                && !["MULTI", "IDEMSCAN", "KEYS", "SCAN"]
+                && !["MULTI", "IDEMMERGE", "IDEMSCAN", "KEYS", "SCAN"]
                     .iter()
                     .any(|name| sends(case, name))
         });

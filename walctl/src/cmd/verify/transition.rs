@@ -4,6 +4,7 @@
 //! records that a shard imports: they are the state of another log.
 
 use idem_engine::keyspace::EntryRef;
+use idem_protocol::idem::merge::{self, Existing, Merge, Timed};
 use idem_protocol::idem::transition::{self, Abort, Complete};
 use idem_protocol::idem::{IdemRecord, IdemState, Kept, TTL_MS_CEILING, keep};
 use idem_protocol::shard::MoveStep;
@@ -45,6 +46,7 @@ fn check_put(
         key,
         deadline,
         record,
+        is_merged,
     } = part.record
     else {
         return None;
@@ -57,6 +59,14 @@ fn check_put(
         return None;
     }
     let entry = state.get(part.db, key);
+    if is_merged {
+        return check_merge(
+            entry,
+            has_item || after_tombstone,
+            Timed { record, deadline },
+            state.time,
+        );
+    }
     if entry.is_some_and(|entry| is_extension(entry, record, deadline, state.time)) {
         return None;
     }
@@ -136,6 +146,38 @@ fn check_put(
 
 fn invalid(kind: &'static str, message: &'static str) -> Option<InvalidTransition> {
     Some(InvalidTransition { kind, message })
+}
+
+/// Checks an IDEMMERGE. The log lacks the offer, but the record that it became must be a valid offer too.
+fn check_merge(
+    entry: Option<EntryRef<'_>>,
+    had_item: bool,
+    put: Timed<'_>,
+    time: UnixMs,
+) -> Option<InvalidTransition> {
+    let existing = match entry.map(|entry| (idem_record(entry), entry.deadline())) {
+        Some((Some(record), deadline)) => Existing::Record(Timed { record, deadline }),
+        None if !had_item => Existing::Nothing,
+        _ => Existing::Other,
+    };
+    let is_allowed = merge::is_offered(put.record.state)
+        && matches!(
+            merge::decide(existing, put.record),
+            Merge::Store | Merge::Supersede
+        );
+    if !is_allowed {
+        invalid(
+            "merged_over_record",
+            "a merge has replaced a record that it must keep",
+        )
+    } else if put.deadline.has_expired(time) || merge::stored(existing, put, time) != put {
+        invalid(
+            "merged_with_wrong_times",
+            "a merge has made its operation younger, or its deadline too early",
+        )
+    } else {
+        None
+    }
 }
 
 /// Checks a BEGIN without KEEP.

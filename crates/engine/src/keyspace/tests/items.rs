@@ -27,6 +27,7 @@ fn filled(result_bytes: usize) -> Keyspace {
                 key,
                 deadline,
                 record,
+                is_merged: false,
             },
         );
     }

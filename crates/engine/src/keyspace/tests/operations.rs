@@ -114,6 +114,7 @@ impl Operation {
                 key,
                 deadline: Deadline::at(*deadline),
                 record: idem(*state, result),
+                is_merged: false,
             },
         }
     }

@@ -24,6 +24,7 @@ fn idem(keyspace: &mut Keyspace, key: u32, state: IdemState, result: &[u8]) {
             key: format!("payment:{key:012}").as_bytes(),
             deadline: Deadline::at(NOW.get() + 1000 + u64::from(key) * 7),
             record,
+            is_merged: false,
         },
     );
 }

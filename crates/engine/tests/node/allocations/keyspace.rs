@@ -37,6 +37,7 @@ fn lookups_allocate_nothing() {
                 key: &key.to_be_bytes(),
                 deadline,
                 record,
+                is_merged: false,
             },
         );
     }
@@ -55,6 +56,7 @@ fn lookups_allocate_nothing() {
             key: b"large",
             deadline,
             record,
+            is_merged: false,
         },
     );
     for fields in [10_u32, 1000] {
@@ -117,6 +119,7 @@ fn records_share_their_allocations() {
                 key: &key.to_be_bytes(),
                 deadline,
                 record,
+                is_merged: false,
             },
         );
     };

@@ -140,6 +140,7 @@ impl World {
                     key,
                     deadline,
                     record,
+                    ..
                 } = part
                     && record.state == IdemState::Completed
                     && self

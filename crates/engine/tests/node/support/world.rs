@@ -222,6 +222,7 @@ fn show(record: &Record<'_>) -> String {
             key,
             deadline,
             record,
+            ..
         } => {
             format!("idem {} {deadline} {}", ascii(key), record.state.word())
         }

@@ -1,0 +1,152 @@
+//! The rules of IDEMMERGE: a server takes over one record from another copy of its data.
+//!
+//! A flush, a restore or a wrong volume leaves two histories, each with operations that the other lacks. Operations do
+//! not depend on each other, so the histories can be combined key by key: **a result outranks a pending record, and a
+//! pending record outranks none.** A merge only moves a key up in that order. It therefore never lets an operation run
+//! that could not run before, however old the copy is and however often it is merged. At worst, it brings back a pending
+//! record that was aborted since, and a resolver must look at that operation again.
+//!
+//! The copy *offers* a record. The first row that matches the server's record decides:
+//!
+//! | the server has | a result is offered | a pending record is offered |
+//! |---|---|---|
+//! | a released record of the same owner | store | unchanged |
+//! | nothing, or a forgotten or released record | store | store |
+//! | another fingerprint, or no readable IDEM record | differs | differs |
+//! | a pending record of the same owner | store | unchanged |
+//! | a pending record of another owner | supersede | differs |
+//! | a result of the same owner, or one that settled a doubt | unchanged | unchanged |
+//! | another result | differs | differs |
+//!
+//! Two owners under one key are two attempts, and both may have had their effect. The operator must hear of each such
+//! key. After *differs*, the server still has its attempt, so a repeated merge finds it again. *Supersede* removes that
+//! evidence, so the caller must first have noted the other attempt, and name its owner.
+//!
+//! One pending record never replaces another. The server's attempt may still run, and its COMPLETE must find its record.
+
+use super::keep::{FORGOTTEN_SUFFIX, completed_deadline};
+use super::{IdemRecord, IdemState, Kept, Origin};
+use crate::{Deadline, UnixMs};
+
+/// An IDEM record with its deadline, on the clock of the server that merges it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timed<'a> {
+    /// The record.
+    pub record: IdemRecord<'a>,
+    /// When it expires.
+    pub deadline: Deadline,
+}
+
+/// The live value of the key on the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Existing<'a> {
+    /// The key is missing or has expired.
+    Nothing,
+    /// An IDEM record.
+    Record(Timed<'a>),
+    /// Another value, or a result that the server cannot read.
+    Other,
+}
+
+/// The outcome of IDEMMERGE.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Merge {
+    /// Write the [`stored`] form of the offer.
+    Store,
+    /// Like [`Merge::Store`], but only if the caller has named the owner of the pending record that this replaces.
+    Supersede,
+    /// The server knows as much as the offer, or more.
+    Unchanged,
+    /// The server keeps another attempt or value. The operation may have run twice.
+    Differs,
+}
+
+/// Whether a copy offers a record in this state. A forgotten or a released record stands for no attempt that a client has
+/// acquired, and a stale release could lift a doubt.
+pub fn is_offered(state: IdemState) -> bool {
+    state == IdemState::Completed || (state.is_pending() && !state.is_forgotten())
+}
+
+/// Executes the table for an `offer` that [`is_offered`] and has not expired.
+pub fn decide(existing: Existing<'_>, offer: IdemRecord<'_>) -> Merge {
+    let existing = match existing {
+        Existing::Nothing => return Merge::Store,
+        Existing::Other => return Merge::Differs,
+        Existing::Record(existing) => existing.record,
+    };
+    let offers_result = offer.state == IdemState::Completed;
+    let is_same_owner = existing.owner == offer.owner;
+    if existing.state.is_released() && is_same_owner && !offers_result {
+        // A resolver has already ended this very attempt.
+        return Merge::Unchanged;
+    }
+    if existing.state.is_released() || existing.state.is_forgotten() {
+        return Merge::Store;
+    }
+    if existing.fingerprint != offer.fingerprint {
+        return Merge::Differs;
+    }
+    if existing.state.is_pending() {
+        return match (is_same_owner, offers_result) {
+            (true, true) => Merge::Store,
+            (true, false) => Merge::Unchanged,
+            (false, true) => Merge::Supersede,
+            (false, false) => Merge::Differs,
+        };
+    }
+    // A resolver completes a forgotten record with what the lost attempt did, so that is no second run.
+    let has_settled_doubt = existing.owner.ends_with(FORGOTTEN_SUFFIX);
+    if is_same_owner || has_settled_doubt {
+        Merge::Unchanged
+    } else {
+        Merge::Differs
+    }
+}
+
+/// The record that [`Merge::Store`] and [`Merge::Supersede`] write at the time `now`.
+///
+/// A merge never makes an operation younger, because REPEAT and the horizon trust its age. It never shortens the life of
+/// a result either: the pending record that a result replaces has promised its caller a retention.
+pub fn stored<'a>(existing: Existing<'_>, offer: Timed<'a>, now: UnixMs) -> Timed<'a> {
+    let replaced = match existing {
+        Existing::Record(replaced) => Some(replaced),
+        Existing::Nothing | Existing::Other => None,
+    };
+    match offer.record.state {
+        IdemState::Completed => {
+            let promised = replaced
+                .filter(|replaced| replaced.record.state.is_pending())
+                .map(|pending| completed_deadline(pending.record.state, pending.deadline, now));
+            Timed {
+                deadline: promised.map_or(offer.deadline, |promised| promised.max(offer.deadline)),
+                ..offer
+            }
+        }
+        IdemState::Kept(kept) => {
+            let earlier = replaced.and_then(|replaced| replaced.record.state.origin());
+            let state = IdemState::Kept(not_younger(kept, earlier, now));
+            Timed {
+                record: IdemRecord {
+                    state,
+                    ..offer.record
+                },
+                ..offer
+            }
+        }
+        _ => offer,
+    }
+}
+
+/// `earlier` has the times of the released or forgotten record that `kept` replaces.
+fn not_younger(kept: Kept, earlier: Option<Origin>, now: UnixMs) -> Kept {
+    let created_ms_max = earlier.map_or(now.get(), |earlier| earlier.created_ms.min(now.get()));
+    Kept {
+        origin: Origin {
+            begun_ms: kept.origin.begun_ms.min(now.get()),
+            created_ms: kept.origin.created_ms.min(created_ms_max),
+        },
+        // An ABORT must pass the earlier creation time on.
+        replaces_released: kept.replaces_released || earlier.is_some(),
+        ..kept
+    }
+}
