@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use idem_protocol::ClusterId;
+use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn};
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
 pub(crate) use self::histograms::Histograms;
@@ -27,6 +27,9 @@ const SAMPLE_GAP_MIN: Duration = Duration::from_millis(50);
 
 /// The upper bound of the sync histogram: one minute.
 const SYNC_USEC_MAX: u64 = 60_000_000;
+
+/// INFO lists the ends of this many epochs.
+const EPOCHS_MAX: usize = 16;
 
 /// Values that are fixed at startup.
 #[derive(Clone, Debug, Default)]
@@ -75,6 +78,8 @@ pub struct Stats {
     samples: VecDeque<(Instant, u64)>,
     log_segments: u64,
     log_bytes: u64,
+    /// The newest epochs of the log, oldest first.
+    epochs: Vec<HistoryEntry>,
     has_disk_error: bool,
     write_wait: Duration,
     /// Since this time, every tick has seen writes wait for a spare segment or the result files.
@@ -97,6 +102,7 @@ impl Stats {
             samples: VecDeque::with_capacity(RATE_SAMPLES),
             log_segments: 0,
             log_bytes: 0,
+            epochs: Vec::new(),
             has_disk_error: false,
             write_wait: Duration::ZERO,
             space_wait_since: None,
@@ -197,6 +203,20 @@ impl Stats {
     /// Whether the wal thread cannot write or a spare segment allocation has failed.
     pub fn has_disk_error(&self) -> bool {
         self.has_disk_error
+    }
+
+    /// Takes the newest epochs from the log's history.
+    pub(crate) fn set_epochs(&mut self, history: &[HistoryEntry]) {
+        if self.epochs.last() != history.last() {
+            self.epochs = history[history.len().saturating_sub(EPOCHS_MAX)..].to_vec();
+        }
+    }
+
+    /// The recent epochs that have ended, each with the lsn of its end.
+    pub(crate) fn ended_epochs(&self) -> impl Iterator<Item = (Epoch, Lsn)> {
+        self.epochs
+            .windows(2)
+            .map(|pair| (pair[0].epoch, pair[1].first_lsn))
     }
 
     /// Sets [`Stats::has_disk_error`].

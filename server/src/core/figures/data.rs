@@ -59,6 +59,7 @@ pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
             "idem_clock_ahead_seconds",
             "The server's lead over the wall clock.",
         );
+    page.field("clock_offset_ms", state.clock.lead_ms());
     let backup_age = state.backed_up_at.map(|at| at.elapsed());
     page.field(
         "backup_age_ms",
@@ -211,6 +212,11 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
         .gauge("idem_wal_synced_lsn", "The end of the synced log.");
     page.field("wal_epoch", node.epoch().number)
         .gauge("idem_wal_epoch", "The epoch of the last EpochStart.");
+    // `walctl merge` concludes from this whether the log has all records of its source.
+    page.lazy("wal_epoch_ends", || {
+        let ends = state.stats.ended_epochs().chain([(node.epoch(), end)]);
+        Vec::from_iter(ends.map(|(epoch, end)| format!("{epoch}={end}"))).join(",")
+    });
     page.field("wal_time_ms", node.log_time());
     state.stats.write_log(page);
     page.field("wal_last_snapshot_lsn", snapshot);
