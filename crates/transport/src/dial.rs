@@ -103,17 +103,49 @@ impl Dialer {
         timeout: Duration,
         is_cancelled: &dyn Fn() -> bool,
     ) -> io::Result<Stream> {
-        let (host, wait) = (
-            &address.host,
-            Wait {
-                timeout,
-                is_cancelled,
-            },
-        );
+        let wait = Wait {
+            timeout,
+            is_cancelled,
+        };
+        self.open(address, wait, |stream| {
+            match &self.peer {
+                Some((_, auth)) => prove(stream, auth.handshake(Some(address))?, wait)?,
+                None => self.begin_link(stream, wait)?,
+            }
+            stream.socket().set_nonblocking(true)
+        })
+    }
+
+    /// Opens a blocking connection for ordinary commands, and logs in. Each step, read and write fails after `timeout`.
+    ///
+    /// # Errors
+    /// `PermissionDenied` if the node refuses the login, and `InvalidData` if TLS fails.
+    pub fn open_client(&self, address: &Address, timeout: Duration) -> io::Result<Stream> {
+        let wait = Wait {
+            timeout,
+            is_cancelled: &|| false,
+        };
+        self.open(address, wait, |stream| {
+            self.log_in(stream, wait)
+                .map_err(|error| without_quotes(&error))?;
+            stream.socket().set_read_timeout(Some(timeout))
+        })
+    }
+
+    fn open(
+        &self,
+        address: &Address,
+        wait: Wait<'_>,
+        greet: impl FnOnce(&mut Stream) -> io::Result<()>,
+    ) -> io::Result<Stream> {
+        let host = &address.host;
         let (socket, reached) = self
             .connect(address, wait)
             .inspect_err(|_| self.names.failed(host, None))?;
-        let opened = self.greet(socket, address, wait);
+        let opened = self.secure(socket, address, wait).and_then(|mut stream| {
+            greet(&mut stream)?;
+            Ok(stream)
+        });
         match opened {
             Ok(_) => self.names.succeeded(host, reached),
             Err(_) => self.names.failed(host, Some(reached)),
@@ -139,40 +171,38 @@ impl Dialer {
         }
     }
 
-    fn greet(&self, socket: TcpStream, address: &Address, wait: Wait<'_>) -> io::Result<Stream> {
+    fn secure(&self, socket: TcpStream, address: &Address, wait: Wait<'_>) -> io::Result<Stream> {
         socket.set_nonblocking(false)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(CHECK_EVERY))?;
         socket.set_write_timeout(Some(wait.timeout))?;
-        let mut stream = Stream::connect(socket, self.tls.as_ref(), &address.host, wait.timeout)?;
-        match &self.peer {
-            Some((_, auth)) => prove(&mut stream, auth.handshake(Some(address))?, wait)?,
-            None => self.log_in(&mut stream, wait)?,
-        }
-        stream.socket().set_nonblocking(true)?;
-        Ok(stream)
+        Stream::connect(socket, self.tls.as_ref(), &address.host, wait.timeout)
     }
 
     fn log_in(&self, stream: &mut Stream, wait: Wait<'_>) -> io::Result<()> {
-        let mut call = |words: &[&str]| {
-            // A node that has closed the connection may have sent its reason first, so only the read reports errors.
-            let _ = stream.write_all(encode(words).as_bytes());
-            read_ok(stream, wait)
-        };
         let Login { user, password } = self.login().clone();
-        let logged_in = match (user.as_str(), password.as_str()) {
+        match (user.as_str(), password.as_str()) {
             (_, "") => Ok(()),
-            ("", _) => call(&["AUTH", &password]),
-            _ => call(&["AUTH", &user, &password]),
-        };
-        match logged_in {
-            Ok(()) => call(&["IDEMREPL", "1"]),
+            ("", _) => call(stream, &["AUTH", &password], wait),
+            _ => call(stream, &["AUTH", &user, &password], wait),
+        }
+    }
+
+    fn begin_link(&self, stream: &mut Stream, wait: Wait<'_>) -> io::Result<()> {
+        match self.log_in(stream, wait) {
+            Ok(()) => call(stream, &["IDEMREPL", "1"], wait),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                call(&["IDEMREPL", "1"]).map_err(|_| without_quotes(&error))
+                call(stream, &["IDEMREPL", "1"], wait).map_err(|_| without_quotes(&error))
             }
             Err(error) => Err(error),
         }
     }
+}
+
+fn call(stream: &mut Stream, words: &[&str], wait: Wait<'_>) -> io::Result<()> {
+    // A node that has closed the connection may have sent its reason first, so only the read reports errors.
+    let _ = stream.write_all(encode(words).as_bytes());
+    read_ok(stream, wait)
 }
 
 /// The limits of one step.
@@ -258,9 +288,9 @@ fn explain(reply: &[u8]) -> String {
     };
     let advice = match text.split(' ').next() {
         Some("-NOAUTH" | "-WRONGPASS") => {
-            "; check primaryuser and primaryauth, or the login options of walctl fetch"
+            "; check primaryuser and primaryauth, or the login options of walctl"
         }
-        Some("-NOTLS") => "; set tls-replication, or pass --tls to walctl fetch",
+        Some("-NOTLS") => "; set tls-replication, or pass --tls to walctl",
         Some("-NOPERM") => "; the link needs a user with +idemrepl",
         _ if reply == PEER_MAGIC => return "this is a peer port; use the node's client port".to_owned(),
         _ => "",
