@@ -30,6 +30,7 @@ mod extension;
 mod generations;
 mod line;
 mod log;
+mod login;
 mod marker;
 mod new_directory;
 mod output;

@@ -11,9 +11,10 @@ use idem_replica::follower::{Follower, FollowerStep};
 use idem_replica::history::{Relation, compare, hello};
 use idem_replica::receiver::Receiver;
 use idem_replica::{Address, LinkError, LinkHandle, NodeList};
-use idem_transport::{ClientAuth, Dialer, Login, Tls, TlsFiles};
+use idem_transport::Dialer;
 
 use crate::exit::{Error, Exit, Result};
+use crate::login;
 use crate::output::note;
 
 /// A fetch that has worked outlasts this much rejection. A password file or a host name can change a moment after its node.
@@ -58,7 +59,7 @@ impl<'a> Nodes<'a> {
             last_primary: None,
             cluster: None,
             login,
-            dialer: load_dialer(login)?,
+            dialer: login::dialer(login)?,
         })
     }
 
@@ -144,7 +145,7 @@ impl<'a> Nodes<'a> {
             }
             std::thread::sleep(self.voters.retry_delay(began.elapsed()));
             // A fetch can outlive its password and its certificate.
-            if let Ok(dialer) = load_dialer(self.login) {
+            if let Ok(dialer) = login::dialer(self.login) {
                 self.dialer = dialer;
             }
         }
@@ -220,22 +221,4 @@ impl<'a> Nodes<'a> {
             needs_copy,
         })
     }
-}
-
-/// Reads the password and the certificates.
-fn load_dialer(args: &ConnectArgs) -> Result<Dialer> {
-    let (user, password) = (
-        args.user.clone().unwrap_or_default(),
-        args.password().map_err(Error::usage)?,
-    );
-    let files = TlsFiles {
-        cert: args.cert.clone(),
-        key: args.key.clone(),
-        ca: args.cacert.clone(),
-    };
-    let tls = args.tls.then(|| Tls::load(files, ClientAuth::Off)).transpose();
-    Ok(Dialer::new(
-        tls.map_err(|error| Error::usage(error.to_string()))?,
-        Login { user, password },
-    ))
 }
