@@ -22,6 +22,7 @@ mod kill_loop;
 mod ledger;
 mod live_copies;
 mod memory_limit;
+mod merge;
 mod oracle;
 mod power_loss;
 mod production;

@@ -19,7 +19,8 @@ Exit codes:
   2  torn tail           7  the logs differ
   3  unproven tail       8  contradictory contents
   4  corrupt data        9  read error
-                        10  no current and complete backup";
+                        10  no current and complete backup
+                        11  operations may have run twice";
 
 /// Inspect, back up and restore idemd data directories.
 #[derive(Debug, Parser)]
@@ -55,6 +56,8 @@ pub(crate) enum Command {
     Restore(cmd::restore::Args),
     /// Write a replacement for a damaged segment, with the records of a backup.
     RebuildSegment(cmd::rebuild_segment::Args),
+    /// Add the IDEM records of a directory or a backup to running servers.
+    Merge(cmd::merge::Args),
     /// Compare the records of two directories.
     Diff(cmd::diff::Args),
     /// Keep a continuous backup of a server, a cluster or a shard.

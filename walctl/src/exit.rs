@@ -20,6 +20,8 @@ pub(crate) enum Exit {
     ReadError = 9,
     /// `verify --max-age` has rejected a directory on which a server could start.
     BadBackup = 10,
+    /// `merge` has found a second attempt of an operation.
+    MayHaveRunTwice = 11,
 }
 
 impl From<Verdict> for Exit {

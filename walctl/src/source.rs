@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use idem_cli::text::now_ms;
 use idem_protocol::control::Control;
@@ -18,6 +19,7 @@ use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::note;
+use crate::pinned::Pinned;
 use crate::progress;
 
 /// A data directory, a backup, or a single segment file. Every write operation fails.
@@ -27,20 +29,22 @@ pub(crate) struct Source {
     disk: DiskStorage,
     /// The name and first lsn of a single file. It is presented as the only segment of a directory.
     single_file: Option<(String, Lsn)>,
+    /// The files that replace those of the directory, after [`Source::pin`].
+    pinned: Option<Arc<Pinned>>,
     was_live: bool,
     had_control: bool,
 }
 
 /// A file that is open for reading. Reads advance the progress bar.
 #[derive(Debug)]
-pub(crate) struct SourceFile(DiskFile);
+pub(crate) struct SourceFile(Arc<DiskFile>);
 
 impl SourceFile {
     /// Opens a regular file anywhere on disk.
     pub(crate) fn at(path: &Path) -> Result<SourceFile> {
         let (disk, name) = open_parent(path)?;
         disk.open(Dir::Root, &name)
-            .map(SourceFile)
+            .map(|file| SourceFile(Arc::new(file)))
             .context(path.display())
     }
 }
@@ -111,6 +115,7 @@ impl Source {
             path: path.to_owned(),
             disk,
             single_file,
+            pinned: None,
             was_live: false,
             had_control: false,
         };
@@ -136,6 +141,15 @@ impl Source {
             progress::add_total(source.open(dir, &name).and_then(|file| file.len()).unwrap_or(0));
         }
         source
+    }
+
+    /// This directory with the files that it has now, even if its server or its fetch removes them later.
+    pub(crate) fn pin(&self) -> Result<Source> {
+        let mut source = self.clone();
+        if self.is_live() {
+            source.pinned = Some(Arc::new(Pinned::open(&self.disk)?));
+        }
+        Ok(source)
     }
 
     /// The path as the operator typed it.
@@ -306,6 +320,9 @@ impl Storage for Source {
     type File = SourceFile;
 
     fn list(&self, dir: Dir) -> io::Result<Vec<String>> {
+        if let Some(names) = self.pinned.as_ref().and_then(|pinned| pinned.list(dir)) {
+            return Ok(names);
+        }
         match &self.single_file {
             None => self.disk.list(dir),
             Some((_, first)) if dir == Dir::Wal => Ok(vec![segment_name(*first)]),
@@ -314,11 +331,15 @@ impl Storage for Source {
     }
 
     fn open(&self, dir: Dir, name: &str) -> io::Result<SourceFile> {
-        match &self.single_file {
-            None => self.disk.open(dir, name).map(SourceFile),
-            Some((name, _)) if dir == Dir::Wal => self.disk.open(Dir::Root, name).map(SourceFile),
-            Some(_) => Err(io::ErrorKind::NotFound.into()),
+        if let Some(file) = self.pinned.as_ref().and_then(|pinned| pinned.get(dir, name)) {
+            return Ok(SourceFile(file));
         }
+        let file = match &self.single_file {
+            None => self.disk.open(dir, name),
+            Some((name, _)) if dir == Dir::Wal => self.disk.open(Dir::Root, name),
+            Some(_) => Err(io::ErrorKind::NotFound.into()),
+        };
+        file.map(|file| SourceFile(Arc::new(file)))
     }
 
     fn available_bytes(&self) -> io::Result<u64> {

@@ -13,7 +13,7 @@ mod loss;
 mod replaced;
 mod target;
 
-pub(crate) use base::{has_base, load_snapshot};
+pub(crate) use base::{Unusable, has_base, load_snapshot};
 pub(crate) use builder::{Built, build};
 pub(crate) use data::{State, idem_record};
 pub(crate) use keys::{Totals, string};

@@ -1,0 +1,8 @@
+//! `walctl merge` brings lost records back into running servers, and names each operation that may have run twice.
+
+mod clocks;
+mod faults;
+mod refusals;
+mod sources;
+mod support;
+mod undelete;

@@ -1,0 +1,102 @@
+//! A merge that cannot succeed, or that lacks consent, writes nothing.
+
+use idem_testsuite::nodes::{Node, options, reserve_port};
+use idem_testsuite::{files, walctl};
+
+use super::support::{assert_stored, consent, merge, writes};
+
+#[test]
+fn each_refusal_names_the_way_on_and_changes_nothing() {
+    let source = Node::primary(options());
+    source.ask("IDEM k BEGIN f a 600000; SELECT 9; IDEM far BEGIN f a 600000");
+    let target = Node::primary(options().option("databases", "4"));
+    let flag = consent(&source);
+    source.stop();
+    let (source_files, before) = (files::tree(&source.data), writes(&target));
+    let own = format!("--source-deployment {}", target.ask("DEPLOYMENT"));
+    let empty = target.dir.path().join("empty");
+    std::fs::create_dir(&empty).unwrap();
+
+    for (path, flags, code, words) in [
+        (&source.data, "--prefix k".to_owned(), 6, flag.as_str()),
+        (&source.data, format!("--prefix k {own}"), 6, flag.as_str()),
+        (&source.data, flag.clone(), 1, "database 9"),
+        (
+            &source.data,
+            format!("{flag} --prefix k --user nobody"),
+            1,
+            "needs a password",
+        ),
+        (&empty, flag.clone(), 1, "contains no log"),
+        (&empty.join("missing"), flag.clone(), 1, "missing"),
+    ] {
+        let refusal = merge(path, &target, &flags);
+        assert!(
+            refusal.code == code && refusal.stderr.contains(words),
+            "{flags}: {refusal:?}"
+        );
+    }
+
+    let (_reservation, closed) = reserve_port();
+    for (flags, words) in [
+        (format!("--to {}", target.address), "add --yes"),
+        (format!("--to {closed} --yes"), "Check --to"),
+        (
+            format!(
+                "--to {} --yes --list-dir {}",
+                target.address,
+                source.data.display()
+            ),
+            "inside the data directory",
+        ),
+        (
+            format!(
+                "--to {} --yes --list-dir {}/none",
+                target.address,
+                empty.display()
+            ),
+            "Pass --list-dir",
+        ),
+    ] {
+        let flags = format!("{flags} {flag} --prefix k");
+        let refusal = walctl::run("merge", &source.data, &Vec::from_iter(flags.split(' ')));
+        assert!(
+            refusal.code == 1 && refusal.stderr.contains(words),
+            "{flags}: {refusal:?}"
+        );
+    }
+    assert_eq!(writes(&target), before);
+    assert!(files::tree(&source.data) == source_files);
+}
+
+#[test]
+fn the_operator_of_the_guides_may_merge_and_a_worker_may_not() {
+    let source = Node::primary(options());
+    source.ask("IDEM shop:1 BEGIN f a 600000; IDEM shop:2 BEGIN f a 600000 HOLD 1 KEEP");
+    // Neither limit applies to a merge.
+    let target = Node::primary(
+        options()
+            .option("key-prefixes", "shop:=1")
+            .option("idem-max-ttl-ms", "1000"),
+    );
+    let users = "ACL SETUSER worker on >secret ~* +@all -@admin; ACL SETUSER operator on >secret ~* &* +@all -@write +idem -debug -idemrepl";
+    assert_eq!(target.ask(users), "OK; OK");
+    let password = target.dir.path().join("password");
+    std::fs::write(&password, "secret").unwrap();
+    let run = |user| {
+        merge(
+            &source.data,
+            &target,
+            &format!(
+                "{} --user {user} --password-file {}",
+                consent(&source),
+                password.display()
+            ),
+        )
+    };
+    for (user, words) in [("worker", "NOPERM"), ("stranger", "WRONGPASS")] {
+        let refusal = run(user);
+        assert!(refusal.code == 1 && refusal.stderr.contains(words), "{refusal:?}");
+    }
+    assert_stored(&run("operator"), 0, 0, 2);
+}

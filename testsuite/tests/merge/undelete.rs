@@ -1,0 +1,169 @@
+//! A flush or a DEL is undone, and the later operations stay.
+
+use std::collections::BTreeSet;
+
+use idem_testsuite::nodes::{Node, options, outrun_the_log};
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::{files, walctl};
+
+use super::support::{
+    Backup, LISTED, assert_stored, assert_valid_log, listed, merge, undelete_from_now, writes,
+};
+use crate::results::support::{all_on_disk, assert_replays, fill, save_twice};
+
+#[test]
+fn a_flush_is_undone_from_the_live_directory_and_a_second_run_writes_nothing() {
+    let node = Node::primary(options());
+    fill(&node, 0..100);
+    node.save();
+    fill(&node, 100..200);
+    node.ask("IDEM running BEGIN f a 600000 HOLD 600000 KEEP; IDEM twice BEGIN f a 600000; IDEM twice COMPLETE f a first");
+    node.ask("IDEM again BEGIN f a 600000; IDEM again COMPLETE f a first; ONCE other 600000");
+    node.ask("SELECT 3; IDEM far BEGIN f a 600000; IDEM far COMPLETE f a three");
+    let deadline = node.ask("PEXPIRETIME op:7");
+    assert_eq!(node.ask("FLUSHALL"), "OK");
+    fill(&node, 200..300);
+    node.ask("IDEM twice BEGIN f b 600000; IDEM twice COMPLETE f b second; IDEM again BEGIN f b 600000");
+
+    let before = writes(&node);
+    let refusal = merge(&node.data, &node, "");
+    assert_eq!(refusal.code, 1, "{refusal:?}");
+    let advice = refusal
+        .stderr
+        .split("Add ")
+        .nth(1)
+        .unwrap()
+        .split(" to bring")
+        .next()
+        .unwrap();
+    assert_stored(&merge(&node.data, &node, "--no-undelete"), 0, 0, 0);
+    assert_eq!(writes(&node), before);
+
+    let report = merge(&node.data, &node, advice);
+    assert_stored(&report, LISTED, 202, 1);
+    assert_eq!(
+        listed(&report),
+        BTreeSet::from(["again", "twice"].map(String::from))
+    );
+    assert!(
+        report
+            .lines
+            .iter()
+            .any(|line| line["stored"] == "pending" && line["key"] == "running")
+    );
+    assert_replays(&node, 0..300);
+    assert_eq!(
+        node.ask("IDEM twice BEGIN f c 1; IDEM again BEGIN f c 1; IDEM running COMPLETE f a late; EXISTS other; SELECT 3; IDEM far BEGIN f c 1"),
+        "[completed second]; [completed first]; :1; :0; OK; [completed three]"
+    );
+    assert_eq!(node.ask("PEXPIRETIME op:7"), deadline);
+    assert_eq!(
+        walctl::run("history", &node.data, &["op:7"]).last()["event"],
+        "merged"
+    );
+
+    let after = writes(&node);
+    assert_stored(&merge(&node.data, &node, advice), LISTED, 0, 0);
+    assert_eq!(writes(&node), after);
+    assert_valid_log(&node);
+}
+
+#[test]
+fn only_the_deletions_since_the_time_and_within_the_prefix_are_undone() {
+    let node = Node::primary(options());
+    fill(&node, 0..30);
+    node.save();
+    fill(&node, 30..60);
+    node.ask("HORIZON CLEAR; IDEM op:held BEGIN f a 600000 HOLD 600000; IDEM op:aborted BEGIN f a 600000; IDEM foreign BEGIN f a 600000");
+    assert_eq!(node.ask("DEL op:0 op:30"), ":2");
+    let since = undelete_from_now(&node);
+    let nothing = merge(&node.data, &node, &since);
+    assert!(
+        nothing.code == 1 && nothing.stderr.contains("no DEL or flush"),
+        "{nothing:?}"
+    );
+
+    let keys = Vec::from_iter((1..30).chain(31..60).map(|n| format!("op:{n}"))).join(" ");
+    assert_eq!(
+        node.ask(&format!(
+            "IDEM op:aborted ABORT f a; DEL {keys} foreign; UNLINK op:held"
+        )),
+        ":1; :59; :1"
+    );
+    let deleted_ms = walctl::dump(&node.data, &["--opcode", "Delete"]).last()["time_ms"].to_string();
+    assert_stored(
+        &merge(&node.data, &node, &format!("{since} --prefix op:")),
+        0,
+        58,
+        1,
+    );
+    assert_replays(&node, 1..30);
+    assert_replays(&node, 31..60);
+    assert_eq!(
+        node.ask("EXISTS op:0 op:30 op:aborted foreign; EXISTS op:held"),
+        ":0; :1"
+    );
+    assert_eq!(
+        [node.info("idem_horizon_ms"), node.info("idem_horizon_cause")],
+        [deleted_ms, "merge".to_owned()]
+    );
+
+    // The horizon protects callers only if it precedes the records.
+    let dump = walctl::dump(&node.data, &[]).lines;
+    let raised = dump.iter().position(|line| line["horizon_cause"] == "merge");
+    assert!(raised.unwrap() < dump.iter().position(|line| line["merged"] == true).unwrap());
+    assert_valid_log(&node);
+}
+
+#[test]
+fn a_flush_of_one_database_brings_back_only_its_records() {
+    let node = Node::primary(options());
+    node.ask("IDEM erased BEGIN f a 600000; IDEM erased COMPLETE f a secret; DEL erased");
+    node.ask("SELECT 1; IDEM k BEGIN f a 600000; IDEM k COMPLETE f a one; IDEM gone BEGIN f a 600000; IDEM gone COMPLETE f a x; DEL gone");
+    let since = undelete_from_now(&node);
+    node.ask("SELECT 1; FLUSHDB; IDEM later BEGIN f a 600000; FLUSHDB");
+    assert_stored(&merge(&node.data, &node, &since), 0, 1, 1);
+    assert_eq!(
+        node.ask("DBSIZE; SELECT 1; EXISTS k later; EXISTS gone"),
+        ":0; OK; :2; :0"
+    );
+}
+
+/// The server has removed the flushed files, and the backup's newest generation begins after the flush.
+#[test]
+fn a_backup_supplies_a_flush_from_its_previous_generation() {
+    let node = Node::primary(all_on_disk());
+    fill(&node, 0..100);
+    outrun_the_log(&node);
+    let backup = Backup::start(std::slice::from_ref(&node), "");
+    backup.catch_up(&node);
+    fill(&node, 100..150);
+    let since = undelete_from_now(&node);
+    node.ask("FLUSHALL");
+    backup.catch_up(&node);
+    drop(backup);
+    fill(&node, 150..160);
+    save_twice(&node);
+    outrun_the_log(&node);
+
+    let own = merge(&node.data, &node, &since);
+    assert!(
+        own.code == 1 && own.stderr.contains("no snapshot from before"),
+        "{own:?}"
+    );
+
+    // This backup has fallen behind the primary's log, so it begins a new generation at once.
+    let backup = Backup::start(std::slice::from_ref(&node), "--renew-after 1d");
+    wait_until("the backup has two generations", || {
+        backup.folder.join("current.previous").exists()
+    });
+    node.ask("DEL op:150");
+    backup.catch_up(&node);
+    assert!(merge(&backup.folder, &node, "").stderr.contains("has a flush"));
+    let report = merge(&backup.folder, &node, &since);
+    assert_stored(&report, 4, 151, 0);
+    assert!(report.stderr.contains("no copy has the log"), "{report:?}");
+    assert_replays(&node, 0..160);
+    assert!(!files::result_files(&backup.folder.join("current.previous")).is_empty());
+    assert_valid_log(&node);
+}

@@ -1,0 +1,215 @@
+//! The list of operations that may have run twice: a file with one JSON object per line.
+//!
+//! While a merge runs, the file has a name that depends only on its source and its target. The next run after a kill therefore
+//! continues it, and reports the attempts that the killed run has already replaced. A finished list gets a dated name.
+
+use std::collections::HashSet;
+use std::fmt::{self, Display};
+use std::fs::{self, File, OpenOptions};
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, BufRead, BufReader, BufWriter, Seek, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+
+use idem_cli::text::Escaped;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::exit::{Context, Error, Result};
+use crate::output::Output;
+use crate::output_guard;
+
+/// One attempt of an operation.
+#[derive(Clone, Copy)]
+pub(super) struct Attempt<'a> {
+    pub(super) state: &'a [u8],
+    pub(super) fingerprint: &'a [u8],
+    pub(super) owner: &'a [u8],
+}
+
+/// A key under which the source and the server have different attempts.
+pub(super) struct Finding<'a> {
+    pub(super) db: u8,
+    pub(super) key: &'a [u8],
+    pub(super) offered: Attempt<'a>,
+    /// `None` if the server has another value, or cannot read its result.
+    pub(super) found: Option<Attempt<'a>>,
+    /// The offer replaces the server's attempt.
+    pub(super) is_replaced: bool,
+}
+
+/// A line of the file. Bytes have the notation of all commands.
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    db: u8,
+    key: String,
+    source: ListedAttempt,
+    server: Option<ListedAttempt>,
+    replaced: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ListedAttempt {
+    state: String,
+    fingerprint: String,
+    owner: String,
+}
+
+pub(super) struct Audit {
+    path: PathBuf,
+    file: BufWriter<File>,
+    has_unsynced: bool,
+    /// A hash of each listed pair of attempts. A repeated offer finds the same pair again.
+    listed: HashSet<u64>,
+    hasher: RandomState,
+}
+
+impl Audit {
+    /// Opens the unfinished list at `path`, or begins it.
+    pub(super) fn open(path: PathBuf) -> Result<Audit> {
+        let cannot = |error: io::Error| {
+            Error::usage(format!(
+                "cannot write the list {}: {error}; nothing was changed. Pass --list-dir",
+                path.display()
+            ))
+        };
+        let file = OpenOptions::new()
+            .read(true)
+            .append(true)
+            .create(true)
+            .mode(0o600)
+            .open(&path)
+            .map_err(cannot)?;
+        if file.try_lock().is_err() {
+            return Err(Error::usage(format!(
+                "another merge of this source uses {}; wait for its end",
+                path.display()
+            )));
+        }
+        File::open(path.parent().unwrap_or(&path))
+            .and_then(|dir| dir.sync_all())
+            .map_err(cannot)?;
+        let mut audit = Audit {
+            file: BufWriter::new(file),
+            path,
+            has_unsynced: true,
+            listed: HashSet::new(),
+            hasher: RandomState::new(),
+        };
+        let mut listed = HashSet::new();
+        let valid_bytes = audit.each_entry(|entry| {
+            listed.insert(audit.hash(entry));
+            Ok(())
+        })?;
+        audit.listed = listed;
+        // A kill can tear the last line. It was not synced, so its attempt is still on the server.
+        audit
+            .file
+            .get_ref()
+            .set_len(valid_bytes)
+            .context(audit.path.display())?;
+        Ok(audit)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.listed.len()
+    }
+
+    /// Appends an entry, which is durable only after [`Audit::sync`].
+    pub(super) fn add(&mut self, finding: &Finding<'_>) -> Result<()> {
+        let entry = Entry {
+            db: finding.db,
+            key: Escaped(finding.key).to_string(),
+            source: finding.offered.into(),
+            server: finding.found.map(ListedAttempt::from),
+            replaced: finding.is_replaced,
+        };
+        if self.listed.insert(self.hash(&entry)) {
+            self.has_unsynced = true;
+            serde_json::to_writer(&mut self.file, &entry).context(self.path.display())?;
+            self.file.write_all(b"\n").context(self.path.display())?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn sync(&mut self) -> Result<()> {
+        if self.has_unsynced {
+            self.file.flush().context(self.path.display())?;
+            self.file.get_ref().sync_data().context(self.path.display())?;
+            self.has_unsynced = false;
+        }
+        Ok(())
+    }
+
+    /// Prints all entries. Returns the list's final path, or `None` if it is empty.
+    pub(super) fn finish(mut self, out: &mut Output) -> Result<Option<PathBuf>> {
+        if self.listed.is_empty() {
+            fs::remove_file(&self.path).context(self.path.display())?;
+            return Ok(None);
+        }
+        self.sync()?;
+        self.each_entry(|entry| out.print(entry))?;
+        let time = Timestamp::now().strftime("%Y-%m-%dT%H%M%S%.3fZ");
+        let finished = self.path.with_file_name(format!("merge-{time}.jsonl"));
+        output_guard::publish(&self.path, &finished).context(finished.display())?;
+        Ok(Some(finished))
+    }
+
+    fn hash(&self, entry: &Entry) -> u64 {
+        let server_owner = entry.server.as_ref().map(|attempt| &attempt.owner);
+        self.hasher
+            .hash_one((entry.db, &entry.key, &entry.source.owner, server_owner))
+    }
+
+    /// Visits the entries up to the first incomplete one, and returns their length in bytes.
+    fn each_entry(&self, mut visit: impl FnMut(&Entry) -> Result<()>) -> Result<u64> {
+        let mut reader = BufReader::new(self.file.get_ref());
+        reader.rewind().context(self.path.display())?;
+        let mut valid_bytes = 0;
+        let mut line = Vec::new();
+        loop {
+            line.clear();
+            reader.read_until(b'\n', &mut line).context(self.path.display())?;
+            match serde_json::from_slice(&line) {
+                Ok(entry) if line.ends_with(b"\n") => visit(&entry)?,
+                _ => return Ok(valid_bytes),
+            }
+            valid_bytes += line.len() as u64;
+        }
+    }
+}
+
+impl From<Attempt<'_>> for ListedAttempt {
+    fn from(attempt: Attempt<'_>) -> ListedAttempt {
+        ListedAttempt {
+            state: Escaped(attempt.state).to_string(),
+            fingerprint: Escaped(attempt.fingerprint).to_string(),
+            owner: Escaped(attempt.owner).to_string(),
+        }
+    }
+}
+
+impl Display for ListedAttempt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}, owner {}, fingerprint {}",
+            self.state, self.owner, self.fingerprint
+        )
+    }
+}
+
+impl Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "may have run twice: {} (database {}); source: {}; server: ",
+            self.key, self.db, self.source
+        )?;
+        match &self.server {
+            Some(attempt) if self.replaced => write!(f, "{attempt}, now replaced"),
+            Some(attempt) => write!(f, "{attempt}"),
+            None => f.write_str("another value, or an unreadable result"),
+        }
+    }
+}

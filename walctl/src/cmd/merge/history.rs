@@ -1,0 +1,99 @@
+//! The files of a merge's source, as they were when the command started.
+
+use std::path::Path;
+
+use idem_protocol::horizon::HorizonCause;
+use idem_protocol::wal::Record;
+use idem_protocol::{ClusterId, Lsn, UnixMs};
+
+use crate::exit::{Error, Exit, Result, retry_if_overtaken};
+use crate::log::{Cause, Gap, Log};
+use crate::source::Source;
+use crate::{generations, verdict};
+
+/// A data directory, or the generations of a backup.
+pub(super) struct History {
+    /// At least one, the newest first.
+    pub(super) generations: Vec<Generation>,
+    pub(super) cluster: ClusterId,
+}
+
+/// One directory with a fixed end. The source may be a backup of the target, and would otherwise grow with each merged record.
+pub(super) struct Generation {
+    pub(super) source: Source,
+    pub(super) end: Lsn,
+    /// The damage after the last readable record.
+    pub(super) lost_tail: Vec<Gap>,
+}
+
+impl History {
+    pub(super) fn open(path: &Path) -> Result<History> {
+        let mut generations = Vec::new();
+        for source in generations::open_all(path)? {
+            generations.push(Generation::fix(retry_if_overtaken(|| source.pin())?)?);
+        }
+        let newest = &generations[0].source;
+        let (cluster, _) = newest.identity().ok_or_else(|| newest.no_log())?;
+        Ok(History { generations, cluster })
+    }
+
+    pub(super) fn newest(&self) -> &Generation {
+        &self.generations[0]
+    }
+
+    /// The time of the oldest flush in the logs that has removed IDEM records.
+    pub(super) fn first_flush(&self) -> Result<Option<UnixMs>> {
+        for generation in self.generations.iter().rev() {
+            let mut log = Log::open(&generation.source, Lsn::ZERO..generation.end)?.salvage(true);
+            while let Some(next) = log.next_record()? {
+                // The replay reports the damage that matters.
+                let Ok(entry) = next else { continue };
+                let (mut has_flush, mut has_horizon) = (false, false);
+                for part in entry.parts() {
+                    match part.record {
+                        Record::FlushDb | Record::FlushAll => has_flush = true,
+                        Record::Horizon(Some(horizon)) => has_horizon |= horizon.cause == HorizonCause::Flush,
+                        _ => {}
+                    }
+                }
+                if has_flush && has_horizon {
+                    return Ok(Some(entry.raw.time));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Generation {
+    /// Finds the end of the readable log.
+    ///
+    /// The last records may be unsynced or unacknowledged, and still count: a client sends COMPLETE only after its work.
+    fn fix(source: Source) -> Result<Generation> {
+        let mut end = source.segments()?.pop().ok_or_else(|| source.no_log())?;
+        let mut lost_tail = Vec::new();
+        let mut log = Log::open(&source, end..Lsn::MAX)?.salvage(true);
+        while let Some(next) = log.next_record()? {
+            match next {
+                Ok(entry) => {
+                    end = entry.raw.end();
+                    lost_tail.clear();
+                }
+                Err(gap) if gap.cause == Cause::Foreign => {
+                    return Err(Error::Failed(Exit::Foreign, gap.to_string()));
+                }
+                Err(gap) => lost_tail.extend(gap.loses_records().then_some(gap)),
+            }
+        }
+        lost_tail.extend(log.truncated_at());
+        // A running server is still writing its tail, and a crash has torn only records that no client was told of.
+        if !lost_tail.is_empty() && (source.is_live() || verdict::check(&source).row.truncates()) {
+            lost_tail.clear();
+        }
+        Ok(Generation {
+            source,
+            end,
+            lost_tail,
+        })
+    }
+}

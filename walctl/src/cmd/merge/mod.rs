@@ -1,0 +1,169 @@
+//! `walctl merge`: adds the IDEM records of a directory to running servers.
+//!
+//! The server decides about each key ([`idem_protocol::idem::merge`]), and only ever adds knowledge. The tool therefore needs
+//! no state of its own: after a failover, a slot move or its own kill, it simply offers records again.
+//!
+//! ```text
+//! offers::Offers ──▶ preview::Preview ──▶ question ──▶ HORIZON RAISE ──▶ sender::Sender ──▶ target::Target
+//! (reads the source)  (counts, checks)                                      └──▶ audit::Audit (the list, on disk)
+//! ```
+//!
+//! Two steps come before the write that they protect:
+//!
+//! * The horizon rises before the first record. A caller with `created_at` then doubts a missing operation instead of running it.
+//! * An entry of the list is synced before the server replaces the attempt that it names. A second run could not find that
+//!   attempt again.
+
+mod audit;
+mod connection;
+mod history;
+mod items;
+mod offers;
+mod preview;
+mod replay;
+mod sender;
+mod target;
+
+use std::path::PathBuf;
+
+use idem_cli::ConnectArgs;
+use idem_cli::text::Time;
+use idem_protocol::{Address, DeploymentId, UnixMs};
+
+use self::audit::Audit;
+use self::history::History;
+use self::offers::Offers;
+use self::preview::Preview;
+use self::sender::{Sender, Totals};
+use self::target::Target;
+use crate::exit::{Error, Exit, Result};
+use crate::output::{Output, confirm, note, object};
+use crate::{output_guard, parse};
+
+const HELP: &str = "\
+The source offers each key's last IDEM record, if it is pending or completed and has not expired. A result outranks a pending \
+record, and a pending record outranks none. The servers keep serving, and recent records go first. The command shows a \
+preview and asks before it writes. It can be killed and run again. Its user needs +idemmerge and +horizon, and must read INFO.
+
+If the servers have another attempt of an operation, that operation may have run twice. walctl writes it to a file \
+merge-TIME.jsonl, and prints it.
+
+Exit codes:
+  4   parts of the source are unreadable; the rest is merged
+  6   the source belongs to another deployment
+  11  operations may have run twice; everything readable is merged
+
+Examples:
+  walctl merge /var/backups/idemd/payments --to 10.0.0.1:6379 --undelete-since 2026-01-31T14:05:00Z
+  walctl merge /var/lib/idemd/diverged/3-81920 --to 10.0.0.1:6379";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// A data directory, a backup, or a log in diverged/.
+    source: PathBuf,
+    /// Nodes of the server, the cluster or any shard, as HOST:PORT with commas.
+    #[arg(long, value_name = "ADDR", required = true, value_delimiter = ',')]
+    to: Vec<Address>,
+    /// Only the keys that begin with this prefix.
+    #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
+    prefix: Option<parse::Bytes>,
+    /// Also offer what a DEL or a flush has removed from this time on (RFC 3339 with offset, or Unix milliseconds).
+    #[arg(long, value_name = "TIME", value_parser = parse::time)]
+    undelete_since: Option<UnixMs>,
+    /// Accept a source with a flush, and leave out the records that it has removed.
+    #[arg(long, conflicts_with = "undelete_since")]
+    no_undelete: bool,
+    /// Accept a source from this other deployment, such as the one before a restore.
+    #[arg(long, value_name = "ID")]
+    source_deployment: Option<DeploymentId>,
+    /// The directory for the list of operations that may have run twice.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    list_dir: PathBuf,
+    /// Do not ask.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let history = History::open(&args.source)?;
+    let mut target = Target::find(&args.to, &args.connect)?;
+    if args.undelete_since.is_none() && !args.no_undelete {
+        refuse_flush(&history)?;
+    }
+    let prefix = args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0);
+    let offers = Offers::read(&history, prefix, args.undelete_since, target.system_time()?)?;
+    let preview = Preview::make(&offers, &mut target, args.undelete_since, args.source_deployment)?;
+    preview.print(&offers, &target);
+    if !args.yes {
+        confirm("merge these records")?;
+    }
+
+    let name = format!(
+        "merge-{}-into-{}.unfinished",
+        offers.cluster(),
+        target.deployment()
+    );
+    let mut audit = Audit::open(output_guard::check(&args.list_dir.join(name), &args.source)?)?;
+    preview.raise_horizon(&offers, &mut target)?;
+    let mut sender = Sender::new(&mut target, &mut audit, offers.clock_offset_ms(), out);
+    let unreadable = offers.each(&mut |offer| sender.push(offer))?;
+    let totals = sender.finish()?;
+    report(&totals, audit, &unreadable, out)
+}
+
+/// After a flush, the source's last records are only the few since then. A merge of those would look like a repair.
+fn refuse_flush(history: &History) -> Result<()> {
+    let Some(time) = history.first_flush()? else {
+        return Ok(());
+    };
+    let time = Time::from(time);
+    Err(Error::usage(format!(
+        "the source has a flush at {time}; nothing was changed. Add --undelete-since {time} to bring back the records that \
+         it has removed, or --no-undelete to leave them out"
+    )))
+}
+
+fn report(totals: &Totals, audit: Audit, unreadable: &[String], out: &mut Output) -> Result<Exit> {
+    let listed = audit.len();
+    let list = audit.finish(out)?;
+    for part in unreadable {
+        out.json_or_text(&object! { unreadable: part }, format_args!("unreadable: {part}"))?;
+    }
+    out.print(&object! {
+        stored_results: totals.stored_results,
+        stored_pending: totals.stored_pending,
+        unchanged: totals.unchanged,
+        listed: listed,
+        list: list.as_ref().map(|path| path.display().to_string()),
+        unreadable_parts: unreadable.len(),
+    })?;
+    out.flush()?;
+
+    if let Some(list) = &list {
+        note!(
+            "Next: {listed} operations may have run twice. Check each one in {} with its provider.",
+            list.display()
+        );
+    }
+    if !unreadable.is_empty() {
+        note!(
+            "Next: the unreadable records are still missing, so their operations can run again. Merge another copy."
+        );
+    }
+    if totals.stored_pending > 0 {
+        note!("Next: resolve the pending operations that no worker completes; `idemctl pending` lists them.");
+    }
+    note!(
+        "Next: repeat any erasure of a result that came after the source had it. Callers that you have stopped can continue."
+    );
+    Ok(if !unreadable.is_empty() {
+        Exit::Rot
+    } else if list.is_some() {
+        Exit::MayHaveRunTwice
+    } else {
+        Exit::Clean
+    })
+}

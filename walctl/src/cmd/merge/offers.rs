@@ -1,0 +1,255 @@
+//! The records that a source offers: first what was removed, because the servers certainly lack that, and then the last records.
+
+use std::collections::BTreeSet;
+
+use idem_protocol::idem::IdemState;
+use idem_protocol::slot::slot;
+use idem_protocol::{ClusterId, Deadline, DeploymentId, Epoch, Lsn, UnixMs};
+
+use super::history::History;
+use super::items::{self, Item};
+use super::replay::{self, Reason, Replay};
+use crate::exit::Result;
+use crate::progress;
+use crate::source::Source;
+use crate::state::{idem_record, string};
+
+/// One record, with the times of the source's clock.
+pub(super) struct Offer {
+    pub(super) db: u8,
+    pub(super) key: Box<[u8]>,
+    pub(super) deadline: Deadline,
+    /// A valid packed IDEM record.
+    pub(super) packed: Vec<u8>,
+}
+
+pub(super) struct Offers<'a> {
+    last: Replay,
+    removed: Vec<Replay>,
+    prefix: &'a [u8],
+    cluster: ClusterId,
+    clock_offset_ms: Option<i64>,
+    /// The time that the source's clock would show now.
+    now: UnixMs,
+}
+
+/// The last record of the source.
+#[derive(Clone, Copy)]
+pub(super) struct End {
+    pub(super) epoch: Epoch,
+    pub(super) lsn: Lsn,
+    pub(super) time: UnixMs,
+}
+
+/// The records with the prefix.
+#[derive(Default)]
+pub(super) struct Counts {
+    pub(super) results: u64,
+    pub(super) pending: u64,
+    /// The part of both that a DEL or a flush has removed, and the time of the last such removal.
+    pub(super) undeleted: u64,
+    pub(super) last_removal: Option<UnixMs>,
+    /// The records that were live at the source's end, and have expired since.
+    pub(super) expired: u64,
+    pub(super) forgotten: u64,
+    pub(super) released: u64,
+    /// ONCE, LIMIT, strings, hashes, and IDEM records without a deadline.
+    pub(super) other_keys: u64,
+    pub(super) databases: BTreeSet<u8>,
+    pub(super) slots: BTreeSet<u16>,
+}
+
+/// The present time by the target, whose clock also judges the offers. The clock of walctl's machine may be wrong.
+#[derive(Clone, Copy)]
+pub(super) struct SystemTime {
+    /// The system clock of the target's machine.
+    pub(super) time: UnixMs,
+    /// The target's clock minus that.
+    pub(super) offset_ms: i64,
+}
+
+impl<'a> Offers<'a> {
+    pub(super) fn read(
+        history: &History,
+        prefix: &'a [u8],
+        undelete_since: Option<UnixMs>,
+        system: SystemTime,
+    ) -> Result<Offers<'a>> {
+        let last = replay::last_records(history)?;
+        let removed = match undelete_since {
+            Some(since) => replay::removed_records(history, since)?,
+            None => Vec::new(),
+        };
+        let clock_offset_ms = last.source.control().map(|control| control.clock_offset_ms);
+        let now_ms = system
+            .time
+            .get()
+            .saturating_add_signed(clock_offset_ms.unwrap_or(system.offset_ms));
+        Ok(Offers {
+            now: UnixMs::new(now_ms).max(last.state.time),
+            last,
+            removed,
+            prefix,
+            cluster: history.cluster,
+            clock_offset_ms,
+        })
+    }
+
+    pub(super) fn source(&self) -> &Source {
+        &self.last.source
+    }
+
+    pub(super) fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    pub(super) fn deployment(&self) -> DeploymentId {
+        let ownership = self.last.state.keyspace.ownership();
+        ownership.map_or(self.cluster, |ownership| ownership.layout.deployment)
+    }
+
+    /// The source's clock minus its system clock. `None` without a control file: such a log is a tail of the target's own.
+    pub(super) fn clock_offset_ms(&self) -> Option<i64> {
+        self.clock_offset_ms
+    }
+
+    pub(super) fn end(&self) -> End {
+        End {
+            epoch: self.last.epoch,
+            lsn: self.last.state.lsn,
+            time: self.last.state.time,
+        }
+    }
+
+    fn replays(&self) -> impl Iterator<Item = &Replay> {
+        self.removed.iter().chain([&self.last])
+    }
+
+    /// What the replays could not read. Reading the results can find more.
+    pub(super) fn unreadable(&self) -> BTreeSet<String> {
+        self.replays()
+            .flat_map(|replay| replay.unreadable.iter().cloned())
+            .collect()
+    }
+
+    pub(super) fn count(&self) -> Result<Counts> {
+        let mut counts = Counts::default();
+        for replay in self.replays() {
+            for pending in self.pending(replay) {
+                if pending.deadline.has_expired(self.now) {
+                    counts.expired += 1;
+                } else {
+                    counts.pending += 1;
+                    counts.note_offer(pending.db, pending.key, pending.reason);
+                }
+            }
+            items::each_key(replay, &mut |item| match self.reason(replay, item) {
+                None => {}
+                Some(_) if item.deadline.has_expired(self.now) => counts.expired += 1,
+                Some(reason) => {
+                    counts.results += 1;
+                    counts.note_offer(item.db, item.key, reason);
+                }
+            })?;
+        }
+        let entries = self.last.state.live().map(|(_, entry)| entry);
+        for entry in entries.filter(|entry| entry.key().starts_with(self.prefix)) {
+            match idem_record(entry).map(|record| record.state) {
+                Some(state) if state.is_forgotten() => counts.forgotten += 1,
+                Some(IdemState::Released(_)) => counts.released += 1,
+                Some(_) if entry.deadline().is_some() => {}
+                _ => counts.other_keys += 1,
+            }
+        }
+        Ok(counts)
+    }
+
+    /// Visits all offers. Returns the parts of the source that were unreadable.
+    pub(super) fn each(&self, visit: &mut dyn FnMut(Offer) -> Result<()>) -> Result<Vec<String>> {
+        let mut unreadable = self.unreadable();
+        progress::begin("merging", self.replays().map(bytes_to_read).sum());
+        for replay in self.replays() {
+            for pending in self
+                .pending(replay)
+                .filter(|pending| !pending.deadline.has_expired(self.now))
+            {
+                visit(Offer {
+                    db: pending.db,
+                    key: pending.key.into(),
+                    deadline: pending.deadline,
+                    packed: pending.packed.to_vec(),
+                })?;
+            }
+            let is_wanted =
+                |item: Item<'_>| !item.deadline.has_expired(self.now) && self.reason(replay, item).is_some();
+            unreadable.extend(items::each_result(replay, &is_wanted, &mut |item, packed| {
+                visit(Offer {
+                    db: item.db,
+                    key: item.key.into(),
+                    deadline: item.deadline,
+                    packed,
+                })
+            })?);
+        }
+        Ok(Vec::from_iter(unreadable))
+    }
+
+    fn reason(&self, replay: &Replay, item: Item<'_>) -> Option<Reason> {
+        if !item.key.starts_with(self.prefix) {
+            return None;
+        }
+        replay.reason(item.db, item.key, item.place, item.deadline)
+    }
+
+    /// The pending records with the prefix that a replay offers, including those that have expired since its end.
+    fn pending<'r>(&self, replay: &'r Replay) -> impl Iterator<Item = Pending<'r>> {
+        let all: Box<dyn Iterator<Item = Pending<'r>>> = match &replay.removals {
+            Some(removals) => Box::new(removals.pending.iter().map(|(name, removed)| Pending {
+                db: name.db,
+                key: &name.key,
+                deadline: removed.deadline,
+                packed: &removed.packed,
+                reason: Reason::RemovedAt(removed.time),
+            })),
+            None => Box::new(
+                replay
+                    .state
+                    .live()
+                    .filter(|(_, entry)| replay::is_offered_pending(*entry))
+                    .map(|(db, entry)| Pending {
+                        db,
+                        key: entry.key(),
+                        deadline: entry.deadline(),
+                        packed: string(Some(entry.value())),
+                        reason: Reason::Last,
+                    }),
+            ),
+        };
+        all.filter(|pending| pending.key.starts_with(self.prefix))
+    }
+}
+
+impl Counts {
+    fn note_offer(&mut self, db: u8, key: &[u8], reason: Reason) {
+        self.databases.insert(db);
+        self.slots.insert(slot(key));
+        if let Reason::RemovedAt(time) = reason {
+            self.undeleted += 1;
+            self.last_removal = self.last_removal.max(Some(time));
+        }
+    }
+}
+
+struct Pending<'a> {
+    db: u8,
+    key: &'a [u8],
+    deadline: Deadline,
+    packed: &'a [u8],
+    reason: Reason,
+}
+
+/// The log is read twice.
+fn bytes_to_read(replay: &Replay) -> u64 {
+    let log_bytes = replay.state.lsn.get().saturating_sub(replay.state.base.get());
+    2 * log_bytes + replay.files().iter().map(|file| file.bytes).sum::<u64>()
+}

@@ -1,0 +1,345 @@
+//! The two replays of a merge: one finds each key's last record, and the other what a DEL or a flush has removed.
+//!
+//! Neither keeps results in memory. A result is an *item* at some position of the log or of a result file, and the catalog
+//! knows which positions are hidden. A replay thus ends with a test for items, and [`items`](super::items) then reads them.
+//!
+//! Both continue past damage, and apply all that is readable. A lost DEL can then offer a result that was deleted, and a lost
+//! COMPLETE its pending record. Neither lets an operation run again.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use idem_cli::text::Time;
+use idem_engine::keyspace::EntryRef;
+use idem_protocol::horizon::HorizonCause;
+use idem_protocol::idem::{IdemRecord, merge};
+use idem_protocol::results::{ListedFile, Place};
+use idem_protocol::wal::{DeleteReason, Record, snapshot_name};
+use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
+
+use super::history::{Generation, History};
+use crate::exit::Result;
+use crate::log::{Entry, Log, Part};
+use crate::output::note;
+use crate::source::Source;
+use crate::state::{State, Target, Unusable, idem_record, load_snapshot};
+
+/// A stretch of one generation after its replay.
+pub(super) struct Replay {
+    pub(super) source: Source,
+    /// Its items are in the files of the snapshot at `state.base`, and in the log from there to `state.lsn`.
+    pub(super) state: State,
+    /// The epoch of the last record.
+    pub(super) epoch: Epoch,
+    /// `None` if the replay looks for the last records.
+    pub(super) removals: Option<Removals>,
+    /// What the replay has needed, and could not read.
+    pub(super) unreadable: Vec<String>,
+}
+
+/// The removals from some time on.
+pub(super) struct Removals {
+    since: UnixMs,
+    /// The time at which a DEL has hidden the item at each position.
+    deleted_items: BTreeMap<u64, UnixMs>,
+    /// The item that the preceding Tombstone has hidden.
+    last_hidden: Option<Place>,
+    flushes: Vec<Flush>,
+    pub(super) pending: BTreeMap<AttemptName, RemovedPending>,
+}
+
+struct Flush {
+    position: u64,
+    time: UnixMs,
+    /// `None` for all databases.
+    db: Option<u8>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct AttemptName {
+    pub(super) db: u8,
+    pub(super) key: Box<[u8]>,
+    owner: Box<[u8]>,
+}
+
+pub(super) struct RemovedPending {
+    pub(super) packed: Vec<u8>,
+    pub(super) deadline: Deadline,
+    pub(super) time: UnixMs,
+}
+
+/// Why a replay offers a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reason {
+    Last,
+    RemovedAt(UnixMs),
+}
+
+/// Replays the newest generation from its newest usable snapshot.
+pub(super) fn last_records(history: &History) -> Result<Replay> {
+    let Generation {
+        source,
+        end,
+        lost_tail,
+    } = history.newest();
+    let base = newest_base(source, Target::End)?;
+    let mut unreadable = Vec::from_iter(
+        lost_tail
+            .iter()
+            .map(|gap| format!("{}: {gap}", source.path().display())),
+    );
+    let first = source.first_lsn()?;
+    // A node saves only the tail that its cluster has dropped, without a control file or a snapshot.
+    let is_tail = source.control().is_none() && source.snapshots()?.is_empty();
+    if base.is_none() && is_tail {
+        note!("{} has only the log from lsn {first} on", source.path().display());
+    } else if base.is_none() {
+        unreadable.push(format!(
+            "{}: no usable snapshot has the records before lsn {first}",
+            source.path().display()
+        ));
+    }
+    let base = base.unwrap_or_else(|| without_base(source, first));
+    let mut replay = Replay::run(source, base, *end, None)?;
+    replay.unreadable.extend(unreadable);
+    Ok(replay)
+}
+
+/// Replays all log from `since` on, in stretches from the newest to the oldest.
+pub(super) fn removed_records(history: &History, since: UnixMs) -> Result<Vec<Replay>> {
+    let before = Target::Time(UnixMs::new(since.get().saturating_sub(1)));
+    let mut replays: Vec<Replay> = Vec::new();
+    // The newer stretches have covered the log from here on.
+    let mut covered_from = history.newest().end;
+    let mut oldest_horizon = None;
+    for Generation { source, end, .. } in &history.generations {
+        let early_base = newest_base(source, before)?;
+        let reaches_back = early_base.is_some();
+        let Some(base) = early_base.map_or_else(|| oldest_base(source), |base| Ok(Some(base)))? else {
+            continue;
+        };
+        let from = base.lsn;
+        oldest_horizon = base.keyspace.horizon();
+        let mut replay = Replay::run(source, base, covered_from.min(*end), Some(Removals::new(since)))?;
+        if *end < covered_from {
+            replay
+                .unreadable
+                .push(format!("no copy has the log from lsn {end} to {covered_from}"));
+        }
+        replays.push(replay);
+        covered_from = covered_from.min(from);
+        if reaches_back {
+            return Ok(replays);
+        }
+    }
+
+    // No state is old enough. The log before the oldest snapshot still has the results of its own time.
+    let source = &history
+        .generations
+        .last()
+        .expect("a history has a generation")
+        .source;
+    let first = source.first_lsn()?;
+    let mut replay = Replay::run(
+        source,
+        without_base(source, first),
+        covered_from,
+        Some(Removals::new(since)),
+    )?;
+    let has_early_flush =
+        oldest_horizon.is_some_and(|horizon| horizon.cause == HorizonCause::Flush && horizon.time >= since);
+    let text = format!(
+        "{} has no snapshot from before {}, so it lacks what was both written before lsn {first} and removed before lsn {covered_from}",
+        source.path().display(),
+        Time::from(since)
+    );
+    if has_early_flush || replay.removals.as_ref().is_some_and(Removals::has_any) {
+        replay.unreadable.push(text);
+    } else {
+        note!("{text}");
+    }
+    replays.push(replay);
+    Ok(replays)
+}
+
+/// The newest exact state within `target`.
+fn newest_base(source: &Source, target: Target) -> Result<Option<State>> {
+    let starts = source.snapshots()?.into_iter().rev();
+    let base = first_usable(source, starts, target)?;
+    let has_whole_log = source.first_lsn()? == Lsn::ZERO;
+    Ok(base.or_else(|| has_whole_log.then(|| State::new(source))))
+}
+
+fn oldest_base(source: &Source) -> Result<Option<State>> {
+    first_usable(source, source.snapshots()?.into_iter(), Target::End)
+}
+
+fn first_usable(source: &Source, starts: impl Iterator<Item = Lsn>, target: Target) -> Result<Option<State>> {
+    for start in starts {
+        match load_snapshot(source, start, target)? {
+            Ok(state) => return Ok(Some(state)),
+            Err(Unusable::AfterTarget(..)) => {}
+            Err(Unusable::Invalid(reason)) => note!("cannot use snap/{}: {reason}", snapshot_name(start)),
+        }
+    }
+    Ok(None)
+}
+
+fn without_base(source: &Source, first: Lsn) -> State {
+    let mut state = State::new(source);
+    state.lsn = first;
+    state.base = first;
+    state
+}
+
+impl Replay {
+    fn run(source: &Source, base: State, end: Lsn, removals: Option<Removals>) -> Result<Replay> {
+        let mut log = Log::open(source, base.lsn..end)?.salvage(true);
+        let mut replay = Replay {
+            source: source.clone(),
+            epoch: base.history.last().map_or(Epoch::default(), |entry| entry.epoch),
+            state: base,
+            removals,
+            unreadable: Vec::new(),
+        };
+        while let Some(next) = log.next_record()? {
+            match next {
+                Ok(entry) => replay.apply(&entry),
+                Err(gap) if gap.loses_records() => replay
+                    .unreadable
+                    .push(format!("{}: {gap}", source.path().display())),
+                Err(_) => {}
+            }
+        }
+        Ok(replay)
+    }
+
+    fn apply(&mut self, entry: &Entry<'_>) {
+        self.epoch = entry.epoch;
+        match &mut self.removals {
+            Some(removals) if entry.raw.time >= removals.since => {
+                self.state.apply_if(entry, |state, part| {
+                    removals.note(state, part, part.position(&entry.raw));
+                    !hides_many_items(&part.record)
+                });
+            }
+            _ => self.state.apply(entry),
+        }
+    }
+
+    /// Whether the replay offers an item, apart from its prefix and the present time.
+    pub(super) fn reason(&self, db: u8, key: &[u8], item: Place, deadline: Deadline) -> Option<Reason> {
+        let is_shown = || self.state.shows(db, key, item, deadline);
+        let Some(removals) = &self.removals else {
+            return is_shown().then_some(Reason::Last);
+        };
+        if let Some(time) = removals.deleted_items.get(&item.position) {
+            return Some(Reason::RemovedAt(*time));
+        }
+        let is_hit =
+            |flush: &&Flush| flush.position > item.position && flush.db.is_none_or(|flushed| flushed == db);
+        let flush = removals.flushes.iter().find(is_hit)?;
+        is_shown().then_some(Reason::RemovedAt(flush.time))
+    }
+
+    /// Whether an item at these positions can have a [`Replay::reason`].
+    pub(super) fn may_offer(&self, positions: Range<u64>) -> bool {
+        self.removals.as_ref().is_none_or(|removals| {
+            removals
+                .flushes
+                .last()
+                .is_some_and(|flush| flush.position > positions.start)
+                || removals.deleted_items.range(positions).next().is_some()
+        })
+    }
+
+    /// The result files of the snapshot that can have offers, the newest first.
+    pub(super) fn files(&self) -> Vec<ListedFile> {
+        let mut files = Vec::from_iter(self.state.files());
+        files.retain(|file| file.id.seal < self.state.base && self.may_offer(file.first..file.id.seal.get()));
+        files.sort_by_key(|file| std::cmp::Reverse(file.id.seal));
+        files
+    }
+}
+
+/// The replay of removals skips these records, so that the catalog still shows what a flush has hidden. The server drops the
+/// files of flushed results, and a later move of their slots would hide them once more.
+fn hides_many_items(record: &Record<'_>) -> bool {
+    matches!(
+        record,
+        Record::FlushDb | Record::FlushAll | Record::DropFile { .. } | Record::Ownership { .. }
+    )
+}
+
+pub(super) fn is_offered_pending(entry: EntryRef<'_>) -> bool {
+    let is_offered = |record: IdemRecord<'_>| record.state.is_pending() && merge::is_offered(record.state);
+    entry.deadline().is_some() && idem_record(entry).is_some_and(is_offered)
+}
+
+impl Removals {
+    fn new(since: UnixMs) -> Removals {
+        Removals {
+            since,
+            deleted_items: BTreeMap::new(),
+            last_hidden: None,
+            flushes: Vec::new(),
+            pending: BTreeMap::new(),
+        }
+    }
+
+    fn has_any(&self) -> bool {
+        !self.flushes.is_empty() || !self.deleted_items.is_empty()
+    }
+
+    /// Notes what `part` is about to remove from `state`.
+    fn note(&mut self, state: &State, part: &Part<'_>, position: Lsn) {
+        let hidden = self.last_hidden.take();
+        let flushed_db = match part.record {
+            Record::Tombstone { item, .. } => {
+                self.last_hidden = Some(item);
+                return;
+            }
+            Record::Delete {
+                reason: DeleteReason::Command,
+                key,
+            } => {
+                if let Some(item) = hidden {
+                    self.deleted_items.insert(item.position, state.time);
+                } else if let Some(entry) = state.get(part.db, key) {
+                    self.note_entry(part.db, entry, state.time);
+                }
+                return;
+            }
+            Record::FlushDb => Some(part.db),
+            Record::FlushAll => None,
+            _ => return,
+        };
+        for (db, entry) in state.live().filter(|(db, _)| part.changes_db(*db)) {
+            self.note_entry(db, entry, state.time);
+        }
+        self.flushes.push(Flush {
+            position: position.get(),
+            time: state.time,
+            db: flushed_db,
+        });
+    }
+
+    fn note_entry(&mut self, db: u8, entry: EntryRef<'_>, time: UnixMs) {
+        let Some(record) = idem_record(entry).filter(|_| is_offered_pending(entry)) else {
+            return;
+        };
+        let mut packed = Vec::new();
+        record.encode(&mut packed);
+        // The table keeps a flushed record, so a second flush finds it again.
+        let name = AttemptName {
+            db,
+            key: entry.key().into(),
+            owner: record.owner.into(),
+        };
+        self.pending.entry(name).or_insert(RemovedPending {
+            packed,
+            deadline: entry.deadline(),
+            time,
+        });
+    }
+}

@@ -1,0 +1,221 @@
+//! Sends the offers in batches, and acts on the replies. An offer stays in its batch until a reply has settled it.
+
+use std::collections::BTreeMap;
+
+use idem_cli::text::Escaped;
+use idem_protocol::Address;
+use idem_protocol::idem::IdemRecord;
+use idem_protocol::resp::value::Value;
+use idem_protocol::slot::slot;
+
+use super::audit::{Attempt, Audit, Finding};
+use super::connection::{Failure, Shift, put_command};
+use super::offers::Offer;
+use super::target::Target;
+use crate::exit::{Error, Result};
+use crate::output::{Output, object};
+
+/// One sync of the server covers a batch. Other clients' writes wait for that sync too, so a batch stays small.
+const BATCH_OFFERS_MAX: usize = 512;
+const BATCH_BYTES_MAX: usize = 512 << 10;
+
+#[derive(Default)]
+pub(super) struct Totals {
+    pub(super) stored_results: u64,
+    pub(super) stored_pending: u64,
+    /// The servers knew as much, or the record expired during the merge.
+    pub(super) unchanged: u64,
+}
+
+pub(super) struct Sender<'a> {
+    target: &'a mut Target,
+    audit: &'a mut Audit,
+    out: &'a mut Output,
+    source_offset_ms: Option<i64>,
+    batch: Vec<Request>,
+    batch_bytes: usize,
+    totals: Totals,
+}
+
+struct Request {
+    offer: Offer,
+    /// The owner of the pending record that the list already names.
+    supersedes: Option<Vec<u8>>,
+    /// The server's reply, once it has decided.
+    reply: Option<Value>,
+}
+
+impl<'a> Sender<'a> {
+    pub(super) fn new(
+        target: &'a mut Target,
+        audit: &'a mut Audit,
+        source_offset_ms: Option<i64>,
+        out: &'a mut Output,
+    ) -> Sender<'a> {
+        Sender {
+            target,
+            audit,
+            out,
+            source_offset_ms,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            totals: Totals::default(),
+        }
+    }
+
+    pub(super) fn push(&mut self, offer: Offer) -> Result<()> {
+        self.batch_bytes += offer.key.len() + offer.packed.len();
+        self.batch.push(Request {
+            offer,
+            supersedes: None,
+            reply: None,
+        });
+        if self.batch.len() >= BATCH_OFFERS_MAX || self.batch_bytes >= BATCH_BYTES_MAX {
+            self.send_batch()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(mut self) -> Result<Totals> {
+        self.send_batch()?;
+        Ok(self.totals)
+    }
+
+    fn send_batch(&mut self) -> Result<()> {
+        let mut batch = std::mem::take(&mut self.batch);
+        self.batch_bytes = 0;
+        while !batch.is_empty() {
+            let offset_ms = self.source_offset_ms;
+            self.target
+                .retry(|target| exchange(target, &mut batch, offset_ms))?;
+            for request in std::mem::take(&mut batch) {
+                batch.extend(self.settle(request)?);
+            }
+            // The requests that remain will replace the attempts that the list has just got.
+            self.audit.sync()?;
+        }
+        Ok(())
+    }
+
+    /// Acts on a request's reply. Returns the request if it must be sent again.
+    fn settle(&mut self, mut request: Request) -> Result<Option<Request>> {
+        let reply = request.reply.take().expect("each request has been answered");
+        let words = Vec::from_iter(
+            reply
+                .as_items()
+                .unwrap_or_default()
+                .iter()
+                .filter_map(Value::as_bytes),
+        );
+        let Offer { db, key, .. } = &request.offer;
+        let record = request.record();
+        let offered = Attempt {
+            state: record.state.word().as_bytes(),
+            fingerprint: record.fingerprint,
+            owner: record.owner,
+        };
+        let finding = |found, is_replaced| Finding {
+            db: *db,
+            key,
+            offered,
+            found,
+            is_replaced,
+        };
+        match words[..] {
+            [b"stored"] if record.state.is_pending() => {
+                self.totals.stored_pending += 1;
+                let (key, owner) = (Escaped(key), Escaped(record.owner));
+                let json = object! { stored: "pending", db: db, key: key, owner: owner };
+                self.out.json_or_text(
+                    &json,
+                    format_args!("stored as pending: {key} (database {db}, owner {owner})"),
+                )?;
+            }
+            [b"stored"] => self.totals.stored_results += 1,
+            [b"unchanged" | b"expired"] => self.totals.unchanged += 1,
+            [b"differs"] => self.audit.add(&finding(None, false))?,
+            [b"differs", state, fingerprint, owner] => self.audit.add(&finding(
+                Some(Attempt {
+                    state,
+                    fingerprint,
+                    owner,
+                }),
+                false,
+            ))?,
+            [b"contested", state, fingerprint, owner] => {
+                self.audit.add(&finding(
+                    Some(Attempt {
+                        state,
+                        fingerprint,
+                        owner,
+                    }),
+                    true,
+                ))?;
+                request.supersedes = Some(owner.to_vec());
+                return Ok(Some(request));
+            }
+            _ => return Err(Error::usage(format!("unexpected reply to IDEMMERGE: {reply:?}"))),
+        }
+        Ok(None)
+    }
+}
+
+/// Sends the requests that lack a reply. Fails if any of them still does.
+fn exchange(
+    target: &mut Target,
+    batch: &mut [Request],
+    source_offset_ms: Option<i64>,
+) -> Result<(), Failure> {
+    let mut groups: BTreeMap<(Address, u8), Vec<&mut Request>> = BTreeMap::new();
+    for request in batch.iter_mut().filter(|request| request.reply.is_none()) {
+        let primary = target.owner(slot(&request.offer.key))?.clone();
+        groups
+            .entry((primary, request.offer.db))
+            .or_default()
+            .push(request);
+    }
+    let mut first_failure = None;
+    for ((primary, db), requests) in groups {
+        let connection = target.connection(&primary)?;
+        connection.select(db)?;
+        let shift = connection.shift_from(source_offset_ms);
+        let mut commands = Vec::new();
+        requests
+            .iter()
+            .for_each(|request| request.put(shift, &mut commands));
+        let replies = connection.exchange(&commands, requests.len())?;
+        for (request, reply) in requests.into_iter().zip(replies) {
+            match reply {
+                Value::Error(error) => {
+                    _ = first_failure.get_or_insert_with(|| Failure::of_reply(&primary, &error))
+                }
+                reply => request.reply = Some(reply),
+            }
+        }
+    }
+    first_failure.map_or(Ok(()), Err)
+}
+
+impl Request {
+    fn record(&self) -> IdemRecord<'_> {
+        IdemRecord::decode(&self.offer.packed).expect("an offer is an IDEM record")
+    }
+
+    /// Appends the command, with the times of the target's clock. The times of BEGIN and of the creation stay, because a
+    /// later one would make the operation younger.
+    fn put(&self, shift: Shift, out: &mut Vec<u8>) {
+        let mut record = self.record();
+        if let Some(until_ms) = record.state.hold_until_ms() {
+            record.state = record.state.with_hold_until(shift.hold(until_ms));
+        }
+        let mut packed = Vec::new();
+        record.encode(&mut packed);
+        let deadline = shift.deadline(self.offer.deadline).to_string();
+        let words = [b"IDEMMERGE", &*self.offer.key, deadline.as_bytes(), &packed];
+        let option = self
+            .supersedes
+            .iter()
+            .flat_map(|owner| [&b"SUPERSEDE"[..], owner]);
+        put_command(out, words.into_iter().chain(option));
+    }
+}

@@ -1,0 +1,287 @@
+//! The servers of a merge: finds the primary of each slot, and finds it again after a failover or a move.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use idem_cli::ConnectArgs;
+use idem_protocol::resp::value::Value;
+use idem_protocol::slot::SLOT_COUNT;
+use idem_protocol::{Address, DeploymentId, UnixMs};
+use idem_transport::Dialer;
+
+use super::connection::{Connection, Failure};
+use super::offers::SystemTime;
+use crate::exit::{Error, Result};
+use crate::login;
+use crate::output::note;
+
+/// A failover takes seconds. After this time without a primary, an operator must look.
+const UNAVAILABLE_FOR_MAX: Duration = Duration::from_secs(60);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// A full server counts each refused command as an error, so these retries are rarer.
+const RETRY_FULL_AFTER: Duration = Duration::from_secs(1);
+
+pub(super) struct Target {
+    dialer: Dialer,
+    /// The given addresses, and those that nodes have named. The next search begins with the first one.
+    known: Vec<Address>,
+    /// An address can lead to another deployment after a failover, so all connections must have the first one's id.
+    deployment: Option<DeploymentId>,
+    /// The primary of each slot. Empty if a search is due.
+    owners: Vec<Option<Address>>,
+    connections: BTreeMap<Address, Connection>,
+    unavailable_since: Option<Instant>,
+    /// The reasons for waiting that were printed since the last progress.
+    noted: BTreeSet<String>,
+}
+
+impl Target {
+    /// Waits for a primary, but fails at once if no node accepts a connection.
+    pub(super) fn find(addresses: &[Address], login: &ConnectArgs) -> Result<Target> {
+        let mut target = Target {
+            dialer: login::dialer(login)?,
+            known: addresses.to_vec(),
+            deployment: None,
+            owners: Vec::new(),
+            connections: BTreeMap::new(),
+            unavailable_since: None,
+            noted: BTreeSet::new(),
+        };
+        if let Err(Failure::Down(text)) = target.search() {
+            return Err(Error::usage(format!("{text}; nothing was changed. Check --to")));
+        }
+        target.retry(|target| {
+            if target.owners.is_empty() {
+                target.search()
+            } else {
+                Ok(())
+            }
+        })?;
+        Ok(target)
+    }
+
+    pub(super) fn deployment(&self) -> DeploymentId {
+        self.deployment.expect("a target has been found")
+    }
+
+    pub(super) fn system_time(&mut self) -> Result<SystemTime> {
+        self.retry(|target| {
+            if target.connections.is_empty() {
+                target.search()?;
+            }
+            let connection = target
+                .connections
+                .values_mut()
+                .next()
+                .expect("a search leaves its connection");
+            let reply = connection.call(&["TIME"])?;
+            let [seconds, microseconds] =
+                [0, 1].map(|index| reply.as_items().and_then(|items| number(items.get(index)?)));
+            let (seconds, microseconds) = seconds
+                .zip(microseconds)
+                .ok_or_else(|| unexpected(connection, "TIME"))?;
+            let offset_ms = connection.clock_offset_ms();
+            let server_ms = seconds.saturating_mul(1000).saturating_add(microseconds / 1000);
+            Ok(SystemTime {
+                time: UnixMs::new(server_ms.saturating_add_signed(offset_ms.saturating_neg())),
+                offset_ms,
+            })
+        })
+    }
+
+    /// Calls `visit` for the primary of each of these slots. After a failure, it begins again, so `visit` must be safe to repeat.
+    pub(super) fn each_primary(
+        &mut self,
+        slots: &BTreeSet<u16>,
+        mut visit: impl FnMut(&mut Connection) -> Result<(), Failure>,
+    ) -> Result<()> {
+        self.retry(|target| {
+            // The operator may have looked at the preview for long, while slots have moved.
+            target.forget();
+            let mut primaries = BTreeSet::new();
+            for slot in slots {
+                primaries.insert(target.owner(*slot)?.clone());
+            }
+            primaries
+                .iter()
+                .try_for_each(|primary| visit(target.connection(primary)?))
+        })
+    }
+
+    /// The primary of `slot`, as far as this tool knows.
+    pub(super) fn owner(&mut self, slot: u16) -> Result<&Address, Failure> {
+        if self.owners.is_empty() {
+            self.search()?;
+        }
+        self.owners[usize::from(slot)]
+            .as_ref()
+            .ok_or_else(|| Failure::Unavailable(format!("no shard serves the slot {slot}")))
+    }
+
+    pub(super) fn connection(&mut self, address: &Address) -> Result<&mut Connection, Failure> {
+        if !self.connections.contains_key(address) {
+            let connection = Connection::open(&self.dialer, address)?;
+            self.check_deployment(&connection)?;
+            self.connections.insert(address.clone(), connection);
+        }
+        Ok(self
+            .connections
+            .get_mut(address)
+            .expect("the connection was just opened"))
+    }
+
+    /// Runs `attempt` until it succeeds. A full server can last as long as its operator needs.
+    pub(super) fn retry<T>(
+        &mut self,
+        mut attempt: impl FnMut(&mut Target) -> Result<T, Failure>,
+    ) -> Result<T> {
+        loop {
+            let (text, pause) = match attempt(self) {
+                Ok(value) => {
+                    self.note_progress();
+                    return Ok(value);
+                }
+                Err(Failure::Rejected(text)) => return Err(Error::usage(text)),
+                Err(Failure::Full(text)) => {
+                    self.unavailable_since = None;
+                    (format!("waiting for space or memory on {text}"), RETRY_FULL_AFTER)
+                }
+                Err(Failure::Down(text) | Failure::Unavailable(text)) => {
+                    if self.unavailable_since.get_or_insert_with(Instant::now).elapsed()
+                        >= UNAVAILABLE_FOR_MAX
+                    {
+                        return Err(Error::usage(format!(
+                            "{text}; no primary has answered for {UNAVAILABLE_FOR_MAX:?}. Check `idemctl status`, and run the command again"
+                        )));
+                    }
+                    // The first node may be cut off, and still believe that it is the primary.
+                    self.known.rotate_left(1);
+                    self.forget();
+                    (format!("waiting for a primary: {text}"), RETRY_AFTER)
+                }
+            };
+            if self.noted.insert(text.clone()) {
+                note!("{text}");
+            }
+            std::thread::sleep(pause);
+        }
+    }
+
+    fn note_progress(&mut self) {
+        self.unavailable_since = None;
+        self.noted.clear();
+    }
+
+    fn forget(&mut self) {
+        self.owners.clear();
+        self.connections.clear();
+    }
+
+    /// Asks the known nodes until one is the primary, or knows the primaries of the shards.
+    fn search(&mut self) -> Result<(), Failure> {
+        let mut best: Option<Failure> = None;
+        let mut index = 0;
+        // A node can name further ones.
+        while let Some(address) = self.known.get(index).cloned() {
+            index += 1;
+            let failure = match self.ask(&address) {
+                Ok(()) => return Ok(()),
+                Err(failure) => failure,
+            };
+            // A node that answers says more than one that is down, and one node alone may have a wrong password.
+            let rank = |failure: &Failure| match failure {
+                Failure::Down(_) => 0,
+                Failure::Rejected(_) => 1,
+                Failure::Unavailable(_) | Failure::Full(_) => 2,
+            };
+            if best.as_ref().is_none_or(|best| rank(&failure) > rank(best)) {
+                best = Some(failure);
+            }
+        }
+        Err(best.expect("an address is required"))
+    }
+
+    fn ask(&mut self, address: &Address) -> Result<(), Failure> {
+        let mut connection = Connection::open(&self.dialer, address)?;
+        let deployment = self.check_deployment(&connection)?;
+        if connection.info("cluster_state").is_some() {
+            let nodes = connection.call(&["NODES"])?;
+            for node in nodes.as_items().unwrap_or_default() {
+                self.learn(
+                    node.entry(b"address")
+                        .and_then(text)
+                        .and_then(|address| address.parse().ok()),
+                );
+            }
+        }
+        let owners = if connection.info("cluster_enabled") == Some("1") {
+            let ranges = connection.call(&["CLUSTER", "SLOTS"])?;
+            self.read_slots(&ranges)
+                .ok_or_else(|| unexpected(&connection, "CLUSTER SLOTS"))?
+        } else if connection.info("role") == Some("master") {
+            vec![Some(address.clone()); usize::from(SLOT_COUNT)]
+        } else {
+            let primary = connection.info("master_host").zip(connection.info("master_port"));
+            self.learn(primary.and_then(|(host, port)| Address::new(host, port).ok()));
+            return Err(Failure::Unavailable(format!("{address} is not the primary")));
+        };
+        self.deployment = Some(deployment);
+        self.owners = owners;
+        self.connections.insert(address.clone(), connection);
+        Ok(())
+    }
+
+    fn check_deployment(&self, connection: &Connection) -> Result<DeploymentId, Failure> {
+        let address = &connection.address;
+        let Some(found) = connection.info("deployment_id").and_then(|id| id.parse().ok()) else {
+            return Err(Failure::Unavailable(format!(
+                "{address} is loading, or has not joined its cluster"
+            )));
+        };
+        match self.deployment {
+            Some(expected) if expected != found => Err(Failure::Unavailable(format!(
+                "{address} belongs to the deployment {found}, not to {expected}"
+            ))),
+            _ => Ok(found),
+        }
+    }
+
+    /// Each range has its first and last slot, and then its nodes, with the primary first.
+    fn read_slots(&mut self, ranges: &Value) -> Option<Vec<Option<Address>>> {
+        let address = |node: &Value| match node.as_items()? {
+            [host, port, ..] => Address::new(text(host)?, &port.as_int()?.to_string()).ok(),
+            _ => None,
+        };
+        let mut owners = vec![None; usize::from(SLOT_COUNT)];
+        for range in ranges.as_items()? {
+            let [first, last, nodes @ ..] = range.as_items()? else {
+                return None;
+            };
+            let slots = usize::try_from(first.as_int()?).ok()?..=usize::try_from(last.as_int()?).ok()?;
+            owners.get_mut(slots)?.fill(nodes.first().and_then(address));
+            nodes.iter().for_each(|node| self.learn(address(node)));
+        }
+        Some(owners)
+    }
+
+    fn learn(&mut self, address: Option<Address>) {
+        if let Some(address) = address.filter(|address| !self.known.contains(address)) {
+            self.known.push(address);
+        }
+    }
+}
+
+pub(super) fn unexpected(connection: &Connection, command: &str) -> Failure {
+    Failure::Rejected(format!(
+        "{} has sent an unexpected reply to {command}",
+        connection.address
+    ))
+}
+
+fn text(value: &Value) -> Option<&str> {
+    str::from_utf8(value.as_bytes()?).ok()
+}
+
+fn number(value: &Value) -> Option<u64> {
+    text(value)?.parse().ok()
+}
