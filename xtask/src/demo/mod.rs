@@ -1,4 +1,4 @@
-//! `cargo xtask demo`: shows a crash recovery, a failover, a dead worker and a restore, and checks every step.
+//! `cargo xtask demo`: shows a crash recovery, a failover, a dead worker, a restore and a merge, and checks every step.
 //!
 //! ```text
 //!   start ─▶ BEGIN, COMPLETE, a duplicate ─▶ writes from several connections ─▶ SIGKILL ─▶ walctl verify
@@ -6,11 +6,12 @@
 //!   walctl verify, dump ◀─ SIGTERM ◀─ the duplicate again ◀─ every acknowledged write ◀─ start ◀┘
 //! ```
 //!
-//! [`cluster`] and [`payment`] continue with three nodes, and [`restore`] with a stale backup.
+//! [`cluster`] and [`payment`] continue with three nodes, [`restore`] with a stale backup, and [`flush`] with a mistake.
 //! A failed check ends the demo with a one-line error and keeps the data directory.
 
 mod client;
 mod cluster;
+mod flush;
 mod output;
 mod payment;
 mod recovery;
@@ -46,6 +47,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     match show(&idemd, &walctl, directory.path())
         .and_then(|()| cluster::show(&idemd, &idemctl, &worker, directory.path()))
         .and_then(|()| restore::show(&idemd, &walctl, directory.path()))
+        .and_then(|()| flush::show(&idemd, &walctl, directory.path()))
     {
         Ok(()) => {
             let seconds = begun.elapsed().as_secs_f64();

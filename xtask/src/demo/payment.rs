@@ -1,4 +1,4 @@
-//! The last scene: a worker dies between two steps of a payment, and its successor finishes the payment.
+//! A worker dies between two steps of a payment, and its successor finishes the payment.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The last scene: a stale backup is restored, and the order that it lacks is not charged again.
+//! A stale backup is restored, and the order that it lacks is not charged again.
 
 use std::path::Path;
 use std::thread::sleep;

@@ -63,6 +63,42 @@ pub(super) fn restore(walctl: &Path, directory: &Path, source: &str, into: &str)
     }
 }
 
+/// Merges the records that a flush has removed from `source` back into the server at `address`.
+pub(super) fn undo_flush(
+    walctl: &Path,
+    directory: &Path,
+    source: &str,
+    address: &str,
+) -> Result<(), Failure> {
+    let flushes = show(walctl, directory, &["dump", source, "--opcode", "FlushAll"])?;
+    let flushes = String::from_utf8_lossy(&flushes.stdout);
+    let time = flushes
+        .split_whitespace()
+        .nth(1)
+        .ok_or_else(|| Failure::new("the log has no flush"))?;
+    let output = show(
+        walctl,
+        directory,
+        &[
+            "merge",
+            source,
+            "--to",
+            address,
+            "--undelete-since",
+            time,
+            "--yes",
+        ],
+    )?;
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(Failure::new(format!(
+            "walctl merge has failed: {}",
+            output.status
+        )))
+    }
+}
+
 fn show(walctl: &Path, directory: &Path, arguments: &[&str]) -> Result<Output, Failure> {
     say(&format!("$ walctl {}", arguments.join(" ")))?;
     let output = run(walctl, directory, arguments)?;
