@@ -13,6 +13,7 @@ mod forgetting;
 mod hostile;
 mod http2;
 mod kills;
+mod merge;
 mod outcomes;
 mod process;
 mod proxies;
