@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use idem_protocol::idem::IdemState;
 use idem_protocol::slot::slot;
-use idem_protocol::{ClusterId, Deadline, DeploymentId, Epoch, Lsn, UnixMs};
+use idem_protocol::{ClusterId, Deadline, DeploymentId, Epoch, Lsn, UnixMs, clock};
 
 use super::history::History;
 use super::items::{self, Item};
@@ -81,12 +81,10 @@ impl<'a> Offers<'a> {
             None => Vec::new(),
         };
         let clock_offset_ms = last.source.control().map(|control| control.clock_offset_ms);
-        let now_ms = system
-            .time
-            .get()
-            .saturating_add_signed(clock_offset_ms.unwrap_or(system.offset_ms));
+        // A positive offset may be outdated. As at a start, the earlier time counts, which leaves out no live record.
+        let now = clock::after_start(system.time, clock_offset_ms.unwrap_or(system.offset_ms));
         Ok(Offers {
-            now: UnixMs::new(now_ms).max(last.state.time),
+            now: now.max(last.state.time),
             last,
             removed,
             prefix,
