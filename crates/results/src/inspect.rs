@@ -19,8 +19,6 @@ pub struct Inspection<S: Storage> {
     pub reader: Reader<S>,
     /// The files that [`Results::open`](crate::Results::open) will index. The caller may take out dead ones.
     pub unindexed: BTreeSet<ListedFile>,
-    /// The caller sets this if a later start may need the indexes that serve no file now.
-    pub keeps_unused_indexes: bool,
 }
 
 /// Loads the filters, and checks the lengths of the files. `live` has the snapshot's files that are live at the log's end.
@@ -96,6 +94,5 @@ pub fn inspect_again<S: Storage>(
         faults,
         reader,
         unindexed,
-        keeps_unused_indexes: false,
     }
 }

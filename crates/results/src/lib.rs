@@ -7,7 +7,7 @@
 //!
 //! * An index has all keys of every file that it names, even of a forgotten one. A truncation can revive that file.
 //! * Exactly one index *serves* each live file. At a start, it is the valid index with the highest number.
-//!   Lookups ignore all other entries. An index that serves no file is removed, except by the start of an empty log.
+//!   Lookups ignore all other entries. An index that serves no file is removed.
 //! * An index is synced before it gets its name. A power loss can lose a new index, but cannot tear it.
 //! * A failed read gives a doubt or a lost value, never a miss.
 //!

@@ -42,7 +42,7 @@ impl<S: Storage> Results<S> {
                 let number = index_number(&name).filter(|_| dir == Dir::Index);
                 last_number = last_number.max(number.unwrap_or(0));
                 let is_unused = number.is_some_and(|number| inspection.reader.find(number).is_none());
-                if is_temporary(&name) || (is_unused && !inspection.keeps_unused_indexes) {
+                if is_temporary(&name) || is_unused {
                     // A leftover only wastes space, so it must not prevent the start.
                     let _ = storage.remove(dir, &name);
                 }

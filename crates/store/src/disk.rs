@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use idem_engine::Node;
+use idem_protocol::UnixMs;
 use idem_protocol::results::{FileOp, ListedFile};
-use idem_protocol::{Lsn, UnixMs};
 use idem_results::{Fault, Inspection, Params, Reader, Results, inspect_again, read_counts};
 use idem_wal::recovery::LogReport;
 use idem_wal::results::{self, marks};
@@ -91,8 +91,6 @@ pub fn check<S: Storage>(
     if !inspection.unknown.is_empty() {
         return Err(inspection.unknown);
     }
-    // After a restore, an empty node has its old files in `next/`. Their index is useful again once it has its copy.
-    inspection.keeps_unused_indexes = report.end_lsn == Lsn::ZERO;
     let found = Inventory {
         snapshot: report.snapshot.as_ref().map(|base| Published {
             start: base.header.start_lsn,

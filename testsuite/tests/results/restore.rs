@@ -169,42 +169,14 @@ fn a_disk_that_is_85_percent_full_suffices() {
     complete(&mut node.client(), 20_000..20_010, HOUR_MS);
 }
 
-/// Prepares an empty node as docs/guides/backup.md does.
-fn keep_old_files(old: &Node, node: &Node) {
-    fs::create_dir_all(node.data.join("next")).unwrap();
-    files::copy(&old.data.join("results"), &node.data.join("next/results"));
-    files::copy(&old.data.join("index"), &node.data.join("index"));
-}
-
 #[test]
-fn the_other_nodes_do_not_read_the_files_that_they_keep() {
-    let cost_of = |source: &Node, keys: u32| {
-        let options = all_on_disk().option("scrub-interval-seconds", "0");
-        // An unplanned failover would add to the measured reads.
-        let nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(options));
-        restore(&[], source, &nodes[0].data);
-        nodes[1..].iter().for_each(|node| keep_old_files(source, node));
-        let cluster = Cluster::of(nodes).start();
-        cluster.wait_until_whole();
-        let cost = IoBytes::of(cluster[1].server().pid());
-        cluster.switch_to(1);
-        assert_replays(&cluster[1], keys - 100..keys);
-        cost
-    };
-    // A node reads each file that it receives, to check it. The written bytes depend on the timing of its spares.
-    let (read, _) = growth(cost_of);
-    assert!(read < 0.5);
-}
-
-#[test]
-fn the_other_nodes_keep_their_files_and_repair_a_linked_one_without_changing_the_source() {
+fn the_repair_of_a_linked_file_does_not_change_the_source() {
     let source = stopped_source(3);
     // The damage depends on the role of each node, so the roles must stay.
     let nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(all_on_disk()));
-    let kept = [1, 2].map(|index| {
-        keep_old_files(&source, &nodes[index]);
-        inodes(&nodes[index].data.join("next"))
-    });
+    // This node has intact files, as after an interrupted copy.
+    fs::create_dir_all(nodes[1].data.join("next")).unwrap();
+    files::copy(&source.data.join("results"), &nodes[1].data.join("next/results"));
     let damaged = result_files(&source.data).into_iter().min().unwrap();
     files::flip(&damaged, 500);
     fs::set_permissions(&damaged, fs::Permissions::from_mode(0o400)).unwrap();
@@ -213,11 +185,6 @@ fn the_other_nodes_keep_their_files_and_repair_a_linked_one_without_changing_the
     restore(&[], &source, &nodes[0].data);
     let cluster = Cluster::of(nodes).start();
     assert_eq!(cluster.wait_until_whole(), 0);
-    assert_eq!([1, 2].map(|index| inodes(&cluster[index].data)), kept);
-    for index in 0..3 {
-        let log = cluster[index].server().stderr();
-        assert!(!log.contains("indexing the result files"), "{log}");
-    }
     wait_until("the primary has repaired the file", || {
         unreadable(&mut cluster[0].client(), 0..1).is_empty()
     });
@@ -230,7 +197,7 @@ fn the_other_nodes_keep_their_files_and_repair_a_linked_one_without_changing_the
     assert_eq!(damaged.metadata().unwrap().mode() & 0o777, 0o400);
 }
 
-/// Other nodes can then keep their files, although a backup has its newer results only as log.
+/// A backup has its newer results only as log.
 #[test]
 fn the_log_gives_the_files_that_the_server_wrote() {
     let source = Node::primary(all_on_disk().option("result-memory-bytes", "0"));
