@@ -12,7 +12,9 @@ installation() {
     on 1 'systemd-analyze verify /usr/lib/systemd/system/idem*[^@].service idemd-backup@any.service 2>&1 | tee warnings; test ! -s warnings'
     on 1 'man -w idemd idem-gateway idemctl idemctl-resolve idemctl-nodes-add walctl walctl-restore; for tool in idemctl walctl; do source /usr/share/bash-completion/completions/$tool; done'
     prints /etc/idemd/idemd.toml on 1 cat /var/lib/dpkg/info/idemd.conffiles
-    on 1 "$(block single)"
+    on 1 '! systemctl start idemd'
+    fails_with 3
+    on 1 "$(block init; block single)"
     unit_has "StatusText=Listening on 127.0.0.1:6379"
     prints ok in_network curl --noproxy '*' -sSf http://127.0.0.1:9379/readyz
     on 1 'redis-cli IDEM order:1 BEGIN request worker-1 86400000; redis-cli IDEM order:1 COMPLETE request worker-1 receipt'
@@ -141,7 +143,7 @@ issue_certificates() {
 cluster() {
     local n
     for n in 1 2 3; do on $n "$(block install)"; done
-    on 1 "$(block users)"
+    on 1 "$(block init; block users)"
     for n in 2 3; do cp "$work"/1/root/{users.acl,cluster.secret} "$work/$n/root/"; done
     for n in 1 2 3; do on $n "$(block addresses); SELF=10.0.0.$n; $(block node)"; done
     on 1 "$(block addresses; block connect; block horizon; block drill)" | tee "$work/drill.log"

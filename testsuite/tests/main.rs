@@ -12,6 +12,7 @@ mod cluster;
 mod config;
 mod contract;
 mod downtime;
+mod empty_directory;
 mod follow;
 mod full_disk;
 mod fuzz_corpus;

@@ -58,6 +58,8 @@ pub(crate) enum Command {
     RebuildSegment(cmd::rebuild_segment::Args),
     /// Add the IDEM records of a directory or a backup to running servers.
     Merge(cmd::merge::Args),
+    /// Begin the log of a new deployment, for a server whose auto-init is off.
+    Init(cmd::init::Args),
     /// Compare the records of two directories.
     Diff(cmd::diff::Args),
     /// Keep a continuous backup of a server, a cluster or a shard.

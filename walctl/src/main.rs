@@ -90,6 +90,7 @@ fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
         Some(Command::Restore(args)) => cmd::restore::run(args, out),
         Some(Command::RebuildSegment(args)) => cmd::rebuild_segment::run(args, out),
         Some(Command::Merge(args)) => cmd::merge::run(args, out),
+        Some(Command::Init(args)) => cmd::init::run(args, out),
         Some(Command::Diff(args)) => cmd::diff::run(args, out),
         Some(Command::Fetch(args)) => cmd::fetch::run(args, out),
         None => Err(Error::usage("no command given; see walctl --help")),

@@ -3,16 +3,25 @@
 //! Each listed node derives the same *plan*, the cluster's first state, from the gossip of all nodes, and stores it. A node
 //! enters the cluster when all nodes have stored its plan, or when another node has entered. Until then, a wiped node
 //! only changes the plan. Afterwards no other plan can complete, because a node that has entered stores no plan.
+//!
+//! Nodes without their volumes look like new ones. A node without `auto_init` therefore stores no plan whose founder lacks
+//! data, and one such node keeps an empty cluster from forming.
 
 use std::collections::BTreeMap;
 
 use idem_cluster::register::Register;
 use idem_protocol::NodeId;
+use idem_transport::NodeAddress;
 
 use crate::log::{Endpoint, LogId, Membership, StoredMembership};
 use crate::message::{Forming, Phase};
 use crate::peers::Contacts;
 use crate::state::{Incarnation, State, VOTERS_MAX, voter};
+
+const NO_DATA: &str = "\
+forming the cluster: no node has data, and auto-init is off. If the data exists, stop the nodes and mount their volumes. \
+If it is lost, stop one data node, and run `walctl restore BACKUP --into DIR` there. Only for a new deployment, run \
+`walctl init DIR` instead. See recovery.md";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
@@ -30,7 +39,7 @@ pub(crate) struct Applicant<'a> {
     pub forming: &'a Forming,
 }
 
-pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
+pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts, auto_init: bool) -> Decision {
     let list = &own.forming.list;
     let (mut present, mut missing) = (Vec::new(), Vec::new());
     for address in list {
@@ -39,7 +48,7 @@ pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
             None => missing.push(address.to_string()),
             Some(Err(reason)) => missing.push(format!("{address} ({reason})")),
             Some(Ok(peer)) => match &peer.phase {
-                Phase::Formed(state, _) => return meet(own, state),
+                Phase::Formed(state, _) => return meet(own, address, state),
                 Phase::Forming(forming) if forming.list != *list => {
                     let theirs = Vec::from_iter(forming.list.iter().map(ToString::to_string)).join(",");
                     missing.push(format!("{address} (its cluster-nodes are different: {theirs:?})"));
@@ -59,7 +68,8 @@ pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
         .collect();
     if with_data.len() > 1 {
         let reason = format!(
-            "cannot form a cluster: {} have data, but only one node may. Keep the data of one node, and start the other nodes with empty directories",
+            "cannot form a cluster: {} have data, but only one node may. \
+             Keep the restored or newest data, and give the other nodes new directories. `walctl merge` can read their old ones",
             with_data.join(" and ")
         );
         return if own.forming.has_data {
@@ -73,7 +83,7 @@ pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
     }
     if let Some(node) = present.iter().find(|node| node.forming.must_join) {
         return Decision::Wait(format!(
-            "forming the cluster: {} belonged to a cluster, and waits for a node that has its register. If no such node is left, use `walctl restore`, and empty the other directories",
+            "forming the cluster: {} belonged to a cluster, and waits for a node that has its register. If no such node is left, see recovery.md",
             node.endpoint.address
         ));
     }
@@ -85,10 +95,11 @@ pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
     }
     match plan(&present) {
         Err(reason) => Decision::Refuse(format!("cannot form a cluster: {reason}")),
+        Ok(_) if with_data.is_empty() && !auto_init => Decision::Wait(NO_DATA.to_owned()),
         Ok(plan) if own.forming.plan.as_ref() != Some(&plan) => Decision::Store(plan),
         Ok(plan) => match present.iter().find(|node| node.forming.plan != own.forming.plan) {
             Some(node) => Decision::Wait(format!(
-                "forming the cluster: waiting for {} to reach all nodes",
+                "forming the cluster: waiting for {} to agree; its log says why",
                 node.endpoint.address
             )),
             None => Decision::Enter(plan),
@@ -136,18 +147,23 @@ fn plan(present: &[Applicant<'_>]) -> Result<State, String> {
     })
 }
 
-/// A listed node already belongs to a cluster.
-fn meet(own: Applicant<'_>, state: &State) -> Decision {
-    const ADVICE: &str = "Start this node with an empty directory; it then joins as a new node";
+/// The listed node `peer` already belongs to a cluster.
+fn meet(own: Applicant<'_>, peer: &NodeAddress, state: &State) -> Decision {
     let (cluster, address) = (state.incarnation.cluster, &own.endpoint.address);
     let is_voter = state.is_voter(own.id);
     if is_voter && own.forming.plan.is_none() {
         Decision::Refuse(format!(
-            "this node is a voter of cluster {cluster}, but has lost its Raft file. {ADVICE}"
+            "this node is a voter of cluster {cluster}, but has lost its Raft file. \
+             Start this node with an empty directory; it then joins as a new node"
         ))
     } else if own.forming.has_data && !(is_voter && own.forming.log_cluster == cluster) {
+        // This directory may be the only good one, and the node cannot tell.
         Decision::Refuse(format!(
-            "this node has data, and cluster {cluster} has formed without that data. {ADVICE}"
+            "this node has data, and cluster {cluster} has formed without that data. Keep this directory. If it was restored or \
+             repaired to replace that cluster, stop the old node {}, give that node a new directory, and start both again. \
+             `walctl merge` can then read the old node's directory. If that cluster must stay, `walctl merge` this directory \
+             into it instead, and give this node a new one. See recovery.md",
+            peer.client
         ))
     } else if is_voter {
         Decision::Enter(state.clone())
@@ -157,12 +173,13 @@ fn meet(own: Applicant<'_>, state: &State) -> Decision {
     {
         Decision::Wait(format!(
             "this directory is empty, but the node at {address} is a member of cluster {cluster}. Check that its volume is \
-             mounted. This node replaces the member once another member is the primary"
+             mounted. This node replaces the member once another member is the primary. If most nodes have lost their data, \
+             run `walctl repair DIR --new-cluster` on the survivor; see recovery.md"
         ))
     } else if state.voter_at(address).is_some() {
         Decision::Wait(format!(
             "waiting to replace the node at {address} in cluster {cluster}; this needs a majority of its voters. \
-             If most of them are lost, make a new cluster with `walctl restore` from a member's directory"
+             If most of them are lost, run `walctl repair DIR --new-cluster` on the survivor; see recovery.md"
         ))
     } else {
         Decision::Wait(format!(

@@ -90,8 +90,10 @@ pub struct Config {
     pub nodes: Vec<NodeAddress>,
     /// The node holds no data.
     pub is_witness: bool,
-    /// The log has client records. Such a node can found a cluster, but cannot join one.
+    /// The log has client records, or an operator has made it. Such a node can found a cluster, but cannot join one.
     pub has_data: bool,
+    /// The node may help to form a cluster in which no node has data.
+    pub auto_init: bool,
     /// The node has lost its place in a cluster. It can join one, but must not help to form one.
     pub must_join: bool,
     /// The TLS settings and the table of addresses for the links to other nodes.

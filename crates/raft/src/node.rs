@@ -52,6 +52,7 @@ pub(crate) struct Node {
     requests: mpsc::Receiver<Pending>,
     reporter: Reporter,
     forming: Forming,
+    auto_init: bool,
     refusal: Option<(String, Instant)>,
     /// Present once the node's place in a cluster is durable.
     running: Option<Running>,
@@ -83,6 +84,7 @@ impl Node {
                 must_join: config.must_join,
                 plan: image.plan,
             },
+            auto_init: config.auto_init,
             refusal: None,
             running: None,
             operation: None,
@@ -279,7 +281,7 @@ impl Node {
             }
             return;
         }
-        match forming::decide(self.applicant(), contacts) {
+        match forming::decide(self.applicant(), contacts, self.auto_init) {
             Decision::Wait(reason) => self.reporter.set_condition(reason, now),
             Decision::Refuse(reason) => self.refusal = Some((reason, now)),
             Decision::Store(plan) => self.store.set_plan(plan),

@@ -63,6 +63,11 @@ options! {
     "dir" "DIR", default "./idem-data", IMMUTABLE
         => dir: PathBuf as Path(not_empty);
 
+    /// Let an empty directory begin a new log. With no, it only joins a cluster or follows a primary, so a volume that is
+    /// not mounted cannot pass for a new deployment; `walctl init` then begins the first log
+    "auto-init" "YES|NO", default "yes", IMMUTABLE
+        => auto_init: bool as Switch;
+
     /// When to sync the log: always (before every reply) or everysec (a power loss can lose the last second)
     "appendfsync" "POLICY", default "always", MUTABLE
         => appendfsync: Durability as Choice(DURABILITIES);

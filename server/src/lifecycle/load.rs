@@ -25,7 +25,7 @@ use super::recopy::{self, DamagedLog};
 use super::recover::Rebuild;
 use super::settings::Settings;
 use super::voter::{self, Start, Voter};
-use super::{clock, copy, directory, recover};
+use super::{clock, copy, directory, first_log, recover};
 use crate::config::Options;
 use crate::core::shards::NEEDS_OPTION;
 use crate::core::{Backend, Core, State};
@@ -297,10 +297,11 @@ impl Loader {
                 "cluster-enabled: {dir} belongs to a replica; {advice}"
             )));
         }
+        first_log::check_initialized(&report, options)?;
         // A refusal must come before a new cluster node creates its Raft file.
         let clock = clock::start(&storage, &rebuild, &report, options)?;
         if self.voter.is_none() {
-            match voter::start(&storage, &report, links)? {
+            match voter::start(&storage, &report, rebuild.was_restored, links)? {
                 Start::NoCluster if options.cluster_enabled && self.single_shard.is_none() => {
                     self.single_shard = Some(peer::open_for_single_node(self.port, links)?);
                 }
@@ -314,6 +315,7 @@ impl Loader {
             }
         }
         if report.verdict == Verdict::New {
+            first_log::check_empty(options)?;
             if let Some(primary) = &options.replicaof {
                 return Ok(Recovery::NeedsCopy(Source::Primary(primary.clone())));
             } else if self.existed {

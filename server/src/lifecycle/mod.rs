@@ -17,7 +17,7 @@ mod clock;
 mod copy;
 mod directory;
 mod error;
-
+mod first_log;
 mod load;
 mod peer;
 mod process;
@@ -109,6 +109,7 @@ fn lock_and_bind<T>(
     let existing = directory::lock_existing(&options.dir)?;
     if existing.is_none() && options.cluster_nodes.is_empty() {
         voter::reject_cluster_options(options)?;
+        first_log::check_empty(options)?;
     }
     let bound = bind()?;
     if let Some(lock) = existing {

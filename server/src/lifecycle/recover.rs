@@ -8,7 +8,7 @@ use std::ops::Range;
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::control::Role;
 use idem_protocol::snapshot::SnapshotItem;
-use idem_protocol::wal::{RawRecord, Record};
+use idem_protocol::wal::{EpochReason, RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
 use idem_results::Params;
 use idem_store::disk::{self, Checked};
@@ -34,7 +34,8 @@ pub(super) struct Rebuild {
     stopped_at: Option<Lsn>,
     /// The log belongs to a shard.
     pub(super) has_ownership: bool,
-
+    /// The replayed records include the start of a log that walctl has made.
+    pub(super) was_restored: bool,
     /// The highest database number in the log, plus one.
     databases_needed: u16,
 
@@ -78,7 +79,7 @@ fn databases_of(db: u8, record: &Record<'_>) -> u16 {
 impl Sink for Rebuild {
     fn reset(&mut self) {
         self.node.reset();
-
+        self.was_restored = false;
         (self.stopped_at, self.databases_needed, self.has_ownership) = (None, 0, false);
     }
 
@@ -92,6 +93,9 @@ impl Sink for Rebuild {
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
         self.databases_needed = self.databases_needed.max(databases_of(raw.db, record));
         self.has_ownership |= matches!(record, Record::Ownership { .. });
+        if let Record::EpochStart { reason, .. } = record {
+            self.was_restored |= *reason == EpochReason::Restore;
+        }
         if self.node.catalog().has_ops() {
             self.stopped_at.get_or_insert(raw.lsn);
             return;
@@ -108,7 +112,7 @@ pub(super) fn recover(storage: &DiskStorage, options: &Options, config: NodeConf
         stopped_at: None,
 
         has_ownership: false,
-
+        was_restored: false,
         databases_needed: 0,
 
         expiry: Expiry::default(),
@@ -236,9 +240,7 @@ fn check_verdict(report: &LogReport, options: &Options) -> Result<(), StartError
                 options.dir.display()
             );
         }
-        Verdict::New => {
-            tracing::info!("{word}: creating a data directory in {}", options.dir.display());
-        }
+        Verdict::New => tracing::info!("{word}: {} has no log", options.dir.display()),
         _ => tracing::info!(
             records = report.records,
             "{letter} {word}: the log ends at lsn {lsn}"

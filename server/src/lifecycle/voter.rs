@@ -8,8 +8,10 @@
 //! | empty, of a cluster node | its own, without a cluster | continues to wait for a cluster |
 //! | of a cluster node | any other, or none | starts empty; its log moves to `diverged/` |
 //! | none | with a cluster, or damaged | starts empty |
-//! | none, or without client records | any other, or none | starts empty if `cluster-nodes` is given |
+//! | none, or without data | any other, or none | starts empty if `cluster-nodes` is given |
 //! | of a single server or replica | any other, or none | can found a cluster if `cluster-nodes` is given |
+//!
+//! A log *has data* if it has client records, or if an operator has made it with `walctl init` or `walctl restore`.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -82,6 +84,7 @@ impl Prepared<'_> {
             nodes: options.cluster_nodes.clone(),
             is_witness: self.is_witness,
             has_data,
+            auto_init: options.auto_init,
             must_join: knows_of_cluster(control),
             dialer: dialer.clone(),
             auth: auth.clone(),
@@ -189,6 +192,7 @@ impl RaftFile {
 pub(super) fn start(
     storage: &DiskStorage,
     report: &LogReport,
+    was_restored: bool,
     links: Links<'_>,
 ) -> Result<Start, StartError> {
     let (dir, control, options) = (storage.current_path(), report.control.as_ref(), links.options);
@@ -211,10 +215,10 @@ pub(super) fn start(
         };
     }
     let prepared = Prepared::new(stored, links)?;
-    let has_data = loss.is_none() && has_client_records(report);
+    let has_data = loss.is_none() && (was_restored || has_client_records(report));
     if prepared.is_witness && has_data {
         return Err(StartError::usage(format!(
-            "witness: the log in {} has client records, but a witness holds no data; use an empty directory",
+            "witness: the log in {} has client records or comes from `walctl init`, but a witness holds no data; use an empty directory",
             options.dir.display()
         )));
     }
@@ -278,7 +282,7 @@ fn start_empty(
     if let Some(reason) = loss.as_ref().filter(|_| must_join) {
         tracing::warn!(
             "this cluster node gets a new node id and an empty log, because {reason}. It waits to join the running \
-             cluster. If the cluster is lost, `walctl restore` makes a new one from a member's log"
+             cluster. If the cluster is lost, see recovery.md"
         );
     }
     // Epoch 1 preserves `must_join` across restarts, and fences no primary.

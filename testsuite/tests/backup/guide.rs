@@ -31,7 +31,7 @@ fn deploy(nodes: &[u8], configure: impl Fn(u8) -> String) -> Machines {
             + &block("client-certificates")
             + "cp backup/* gateway/gateway.* ."),
     );
-    machines.on(1, &block("users"));
+    machines.on(1, &(block("init") + &block("users")));
     machines.copy(1, "replica.password gateway.password", OUTSIDE);
     for &n in nodes {
         machines.copy(OUTSIDE, &format!("10.0.0.{n}/*"), n);
@@ -178,7 +178,7 @@ fn shards_are_restored_after_moves_and_a_failover() {
     require_tools();
     let mut machines = deploy(&[1, 2, 3, 4], |n| {
         let single = if n == 4 {
-            "sed -i '/^cluster-n/d' /etc/idemd/idemd.toml; "
+            "sed -i '/^cluster-n/d' /etc/idemd/idemd.toml; walctl init /var/lib/idemd; "
         } else {
             ""
         };

@@ -4,6 +4,7 @@ pub(crate) mod diff;
 pub(crate) mod dump;
 pub(crate) mod fetch;
 pub(crate) mod history;
+pub(crate) mod init;
 pub(crate) mod merge;
 pub(crate) mod pending;
 pub(crate) mod rebuild_segment;

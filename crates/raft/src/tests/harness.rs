@@ -99,6 +99,7 @@ impl Cluster {
             nodes,
             is_witness: false,
             has_data: false,
+            auto_init: true,
             must_join: false,
             dialer: idem_transport::Dialer::default(),
             auth: auth.clone(),

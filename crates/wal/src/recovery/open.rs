@@ -35,7 +35,7 @@ use crate::storage::{Dir, Storage, StorageFile};
 use crate::writer::WriterPosition;
 
 /// The file length of an empty log's segment. A witness never writes to it, and a first copy replaces it.
-const EMPTY_SEGMENT_BYTES: u64 = 1 << 20;
+pub(super) const EMPTY_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// The space that a new file may need beyond its length, for partial blocks and metadata.
 const FILE_OVERHEAD_BYTES: u64 = 64 << 10;
@@ -136,7 +136,7 @@ pub(super) fn create_directories<S: Storage>(storage: &S) -> Result<(), OpenErro
 }
 
 /// Creates the segment of lsn 0 and then the control file. After a crash in between, the directory still counts as new.
-fn create_log<S: Storage>(
+pub(super) fn create_log<S: Storage>(
     storage: &S,
     params: &mut OpenParams,
     notes: &mut Vec<String>,

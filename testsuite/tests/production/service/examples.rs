@@ -11,6 +11,7 @@ use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::{Client, binaries};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
+use idem_testsuite::walctl;
 use socket2::Socket;
 
 const BEGIN: &str = "IDEM payments:1 BEGIN request worker 600000";
@@ -86,6 +87,7 @@ impl Site {
 
     fn with_nodes(example: &str, count: usize) -> Site {
         let mut site = Site::new();
+        assert_eq!(walctl::run("init", site.dir.path().join("data-0"), &[]).code, 0);
         for index in 0..count {
             let config = site.configure(example, index);
             site.spawn(

@@ -1,0 +1,46 @@
+//! Decides whether a server outside a cluster may begin a log.
+//!
+//! An empty directory is either a new deployment or a volume that is not mounted, and only the operator knows which. In
+//! the second case, a new log would take operations that the mounted volume later lacks. With `auto-init` off, only
+//! `walctl init` therefore begins a log. `idem_raft::Config::auto_init` is the same rule for a cluster.
+
+use idem_protocol::control::Role;
+use idem_protocol::horizon::HorizonCause;
+use idem_wal::recovery::LogReport;
+
+use super::error::StartError;
+use crate::config::Options;
+use crate::os::exit::Exit;
+
+/// Fails if the server would have to begin a log in its empty directory, and must not.
+pub(super) fn check_empty(options: &Options) -> Result<(), StartError> {
+    let can_copy = options.replicaof.is_some() || !options.cluster_nodes.is_empty();
+    if options.auto_init || can_copy {
+        return Ok(());
+    }
+    let dir = options.dir.display();
+    Err(StartError {
+        exit: Exit::Refused,
+        message: format!(
+            "refused: {dir} has no log, and auto-init is off; nothing was changed.\n\
+             Next, take one of these ways, and start the server again (see recovery.md):\n  \
+             if the data exists, mount its volume, or correct the option dir\n  \
+             if the data is lost: walctl restore BACKUP --into {dir}\n  \
+             only for a new deployment: walctl init {dir}"
+        ),
+    })
+}
+
+/// Fails if `walctl init` has run on an intended replica. The stored role would win, and make it a second primary.
+pub(super) fn check_initialized(report: &LogReport, options: &Options) -> Result<(), StartError> {
+    let awaits_first_start = report.control.as_ref().is_some_and(|control| {
+        control.role == Role::Primary && control.horizon_due == Some(HorizonCause::NewDeployment)
+    });
+    match &options.replicaof {
+        Some(primary) if awaits_first_start => Err(StartError::usage(format!(
+            "replicaof: `walctl init` has made {} a primary; nothing was changed. To follow {primary}, use an empty directory",
+            options.dir.display()
+        ))),
+        _ => Ok(()),
+    }
+}

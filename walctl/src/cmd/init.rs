@@ -1,0 +1,134 @@
+//! `walctl init`: begins the log of a new deployment, for servers whose `auto-init` is off.
+
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use idem_cli::text::now_ms;
+use idem_protocol::wal::segment_name;
+use idem_protocol::{Lsn, UnixMs};
+use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
+use idem_wal::control::{CONTROL_NAME, CONTROL_TEMPORARY};
+use idem_wal::lock::{DirLock, LOCK_WAIT, LockError};
+use idem_wal::recovery::{self, LogReport, NullSink, OpenParams, VerifyOptions};
+use idem_wal::storage::{Dir, DiskStorage, Storage};
+use rustix::process::geteuid;
+
+use crate::exit::{Context, Error, Exit, Result};
+use crate::output::{Output, note, object};
+use crate::output_guard;
+use crate::source::Source;
+
+const HELP: &str = "\
+A server whose auto-init is off never begins a log, because its empty directory may be a volume that is not mounted. \
+This command declares that the deployment is new. Never use it to replace lost data that a backup has.
+
+Run it once for each single server, cluster or shard, on one stopped data node. Replicas, witnesses and the other nodes \
+of a cluster start empty. Run as root, it gives the files to the owner of DIR.
+
+Example:
+  walctl init /var/lib/idemd";
+
+/// The entries that a new file system, an interrupted run, or a node that has waited for its cluster can leave.
+const HARMLESS_NAMES: [&str; 9] = [
+    "lost+found",
+    CONTROL_NAME,
+    CONTROL_TEMPORARY,
+    Dir::Wal.path(),
+    Dir::Snap.path(),
+    Dir::Results.path(),
+    Dir::Index.path(),
+    "raft",
+    "raft.tmp",
+];
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// The server's data directory or mount point. It must have no data.
+    dir: PathBuf,
+}
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let (path, dir) = (
+        output_guard::check_outside_data_directories(&args.dir)?,
+        args.dir.display(),
+    );
+    DiskStorage::create(&path).context(&dir)?;
+    let lock = match DirLock::exclusive(&path, LOCK_WAIT) {
+        Err(LockError::Held) => return Err(refusal(args, "is in use by a running server; stop it first")),
+        locked => locked.context(&dir)?,
+    };
+    let storage = lock.storage().context(&dir)?;
+    let report = recovery::verify_log(&storage, &VerifyOptions::default(), &mut NullSink);
+    check_unused(args, &storage, &report)?;
+    recovery::remove_unused_log(&storage, &report).context(&dir)?;
+    recovery::create_initial_log(&storage, open_params(), || give_to_owner(&path)).context(&dir)?;
+
+    let control = Source::directory(&path)?.control();
+    let cluster = control
+        .ok_or("the new control file is unreadable")
+        .context(&dir)?
+        .cluster;
+    out.json_or_text(
+        &object! { cluster: cluster.to_string() },
+        format_args!("{dir} has a new log with the cluster id {cluster}"),
+    )?;
+    note!(
+        "next: start idemd on {dir}. Start its replicas, or the other nodes of its cluster, with empty directories"
+    );
+    Ok(Exit::Clean)
+}
+
+fn refusal(args: &Args, problem: &str) -> Error {
+    Error::usage(format!("nothing was changed: {} {problem}", args.dir.display()))
+}
+
+fn check_unused(args: &Args, storage: &DiskStorage, report: &LogReport) -> Result<()> {
+    if !report.verdict.starts() {
+        let problem = format!(
+            "has the verdict {}; walctl verify shows why",
+            report.verdict.word()
+        );
+        return Err(refusal(args, &problem));
+    }
+    if !recovery::is_unused(report) {
+        return Err(refusal(
+            args,
+            "already has a log or a cluster; start the server on it",
+        ));
+    }
+    let names = storage.list(Dir::Root).context(args.dir.display())?;
+    match names.iter().find(|name| !HARMLESS_NAMES.contains(&name.as_str())) {
+        Some(name) => Err(refusal(
+            args,
+            &format!("is not empty, but contains {name}; check the path"),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The server's user could not open the files of root.
+fn give_to_owner(dir: &Path) -> io::Result<()> {
+    if !geteuid().is_root() {
+        return Ok(());
+    }
+    let (owner, segment) = (fs::metadata(dir)?, Dir::Wal.join(&segment_name(Lsn::ZERO)));
+    for name in [CONTROL_NAME, Dir::Snap.path(), Dir::Wal.path(), &segment] {
+        lchown(dir.join(name), Some(owner.uid()), Some(owner.gid()))?;
+        fs::File::open(dir.join(name))?.sync_all()?;
+    }
+    Ok(())
+}
+
+fn open_params() -> OpenParams {
+    OpenParams {
+        now: UnixMs::new(now_ms()),
+        segment_bytes: SEGMENT_BYTES_DEFAULT,
+        entropy: Box::new(|| {
+            let mut bytes = [0; 16];
+            getrandom::fill(&mut bytes).expect("the operating system provides random bytes");
+            bytes
+        }),
+    }
+}
