@@ -69,7 +69,7 @@ pub enum LinkError {
     /// The primary has started from an old copy of a directory.
     #[error(
         "the primary lacks the committed records from lsn {shared} to {committed}, so it has started from an old copy of \
-         a directory. The replica keeps its data and stops serving; see \"A node reports conflict\" in runbook.md"
+         a directory. The replica keeps its data and stops serving. `walctl merge` copies those records back; see recovery.md"
     )]
     Conflict {
         /// The end of the records that both logs have.

@@ -1,6 +1,7 @@
 //! Turns a survey into the nodes' rows and a list of problems. `status` prints the result, and the console serves it.
 
 mod differences;
+mod empty;
 mod prefixes;
 mod problem;
 mod problems;

@@ -30,6 +30,7 @@ pub(crate) enum Kind {
     Disk,
     Down,
     Electing,
+    Empty,
     Expired,
     FewVoters,
     Foreign,
@@ -111,6 +112,7 @@ impl Problem {
             Abandoned
                 | Clock
                 | Conflict
+                | Empty
                 | FewVoters
                 | Foreign
                 | NoSlots

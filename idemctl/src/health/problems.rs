@@ -33,6 +33,7 @@ pub(super) fn find(survey: &Survey, arguments: &str) -> Vec<Problem> {
             }
         }
     }
+    super::empty::explain(survey, &mut problems);
     problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
     problems
 }
@@ -57,9 +58,9 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
             let next = if survey.nodes.iter().any(is_hidden) {
                 "Fix the problems of the nodes. The primary may be a node that rejects idemctl, so promote no other."
             } else if survey.cluster.is_some() {
-                "Fix the problems of the nodes. A primary needs a majority of the voters, including a member."
+                "Fix the problems of the nodes. A primary needs a majority of the voters, including a member. If those are lost for good, see recovery.md."
             } else {
-                "Start the primary, or wait until it has loaded. If it is lost for good, promote a replica with REPLICAOF NO ONE."
+                "Start the primary, or wait until it has loaded. If it is lost for good, promote a replica with REPLICAOF NO ONE, or `walctl restore` the backup. See recovery.md."
             };
             vec![problem(
                 Critical,
@@ -74,7 +75,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
                 "{} are all primaries, so an operation can run on each.",
                 addresses.join(" and ")
             );
-            let next = "Check that ADDR names one deployment. If it does, stop the old primary, and see \"After a failure\" in replication.md.";
+            let next = "Check that ADDR names one deployment. If it does, stop the old primary, and `walctl merge` its directory into the new one. See recovery.md.";
             vec![problem(Critical, Kind::SeveralPrimaries, cause, next)]
         }
     };
@@ -170,13 +171,13 @@ fn of_abandoned(primary: &Info, arguments: &str) -> Option<Problem> {
     )
 }
 
-/// The problem of a node without an answer. Only a node that may be lost gets the advice to start it empty.
-pub(super) fn of_failure(failure: &Failure, is_heard: bool, is_cluster: bool) -> Problem {
+/// The problem of a node without an answer. Only a node that `can_rejoin` a working cluster gets the advice to start it empty.
+pub(super) fn of_failure(failure: &Failure, is_heard: bool, can_rejoin: bool) -> Problem {
     let (kind, cause, next) = match failure.kind {
         FailureKind::Foreign => (
             Kind::Foreign,
             "Another deployment answers at this address",
-            "Correct ADDR or the node's name, or stop that server. Clients without a pinned id could run operations twice there.",
+            "Correct ADDR or the node's name, or stop that server. Clients without a pinned id could run operations twice there. After a restore, stop only the old nodes, whose directories `walctl merge` can read.",
         ),
         FailureKind::Unverified => (
             Kind::Unverified,
@@ -193,7 +194,7 @@ pub(super) fn of_failure(failure: &Failure, is_heard: bool, is_cluster: bool) ->
             "The cluster hears this node, but idemctl does not",
             "Check the firewall. After CLIENT PAUSE, send CLIENT UNPAUSE.",
         ),
-        _ if is_cluster => (
+        _ if can_rejoin => (
             Kind::Down,
             "The node does not answer",
             "Start the node, or check its network. If its disk is lost, start it with an empty directory.",
@@ -201,7 +202,7 @@ pub(super) fn of_failure(failure: &Failure, is_heard: bool, is_cluster: bool) ->
         _ => (
             Kind::Down,
             "The node does not answer",
-            "Start the server, or check its network. Its log says why it has stopped.",
+            "Start the server, or check its network, and keep its directory. Its log says why it has stopped.",
         ),
     };
     problem(Warning, kind, format!("{cause}: {}.", failure.text), next)
@@ -215,7 +216,10 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
         .map(|voter| &*voter.health);
     let info = match &node.info {
         Ok(info) => info,
-        Err(failure) => return vec![of_failure(failure, reported.is_some(), survey.cluster.is_some())],
+        Err(failure) => {
+            let can_rejoin = survey.cluster.is_some() && survey.primary().is_some();
+            return vec![of_failure(failure, reported.is_some(), can_rejoin)];
+        }
     };
     if info.is_loading() {
         // Only the other nodes know the health of a node that has no log open.
@@ -345,7 +349,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
             Warning,
             Kind::Forming,
             "A listed node is missing or has another list, or the cluster has not added this node.",
-            "Start all nodes with the same cluster-nodes and cluster-name, and check their peer ports. A node at a new address needs `idemctl nodes add`.",
+            "Start all listed nodes with the same cluster-nodes and cluster-name, also after a restore. The node's log says what it waits for. A node at a new address needs `idemctl nodes add`.",
         ),
         "electing" if info.is("cluster_waits_for_member", "1") => problem(
             Critical,
@@ -373,7 +377,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
             Critical,
             Kind::Conflict,
             "The cluster's history lacks committed records of this node, so operations may run twice.",
-            "Stop the applications, keep every directory, and follow \"A node reports conflict\" in runbook.md.",
+            "Stop the applications and this node, and keep every directory. `walctl merge DIR --to PRIMARY` copies its records into the cluster. See recovery.md.",
         ),
         "removed" => problem(Warning, Kind::Removed, "The cluster has removed this node.", "Stop it. It can return only with an empty directory."),
         _ => return None,

@@ -195,7 +195,7 @@ async fn find_roster(deployment: &Deployment, address: &str) -> Result<(ShardId,
         Some(record) if record.layout.successor(own).is_some() => (
             Kind::Replaced,
             "Another shard has replaced this one.",
-            "Stop its nodes. See \"A shard has lost its slots\" in runbook.md.",
+            "Stop its nodes. `walctl merge` copies the records that only they have. See recovery.md.",
         ),
         Some(record) if record.layout.current().all(|(id, _)| id != own) => (
             Kind::Removed,
@@ -269,7 +269,7 @@ fn shard_problems(
                         Some("NEW"),
                     ),
                     (None, _) => (
-                        "Start its nodes. If it runs at a new address, run `idemctl shards add`, which loses nothing. Only if its data is lost, follow \"A shard is lost\" in runbook.md.",
+                        "Start its nodes. If it runs at a new address, run `idemctl shards add`, which loses nothing. Only if its data is lost, `walctl restore` its backup, and run `idemctl shards adopt`. See recovery.md.",
                         Some("NEW"),
                     ),
                 };

@@ -65,6 +65,7 @@ fn cases() -> Vec<(String, Status)> {
     let on_c = |fields: &str| status(CLUSTER, &[PRIMARY, "", fields]);
     let on_primary = |fields: &str| status(CLUSTER, &[&format!("{PRIMARY} {fields}"), "", ""]);
     let (forming, electing) = ("cluster_state:forming cluster_epoch:0", "cluster_state:electing");
+    let empty = &format!("{forming} cluster_version:0 master_repl_offset:0 cluster_auto_init:0");
     let abandoned = |left_ms: u64| {
         on_primary(&format!(
             "idem_abandoned_records:50 idem_abandoned_nearest_deadline_ms:{}",
@@ -115,6 +116,13 @@ fn cases() -> Vec<(String, Status)> {
             status(CLUSTER, &[WITHOUT_C, "", "cluster_name:orders"]),
         ),
         ("forming", status(CLUSTER, &[forming, forming])),
+        ("empty-all", status(CLUSTER, &[empty, empty, empty])),
+        ("empty-two", status(CLUSTER, &[empty, empty, electing])),
+        (
+            "empty-beside-witness",
+            status(CLUSTER, &[empty, empty, "cluster_state:electing witness"]),
+        ),
+        ("empty-one", status(CLUSTER, &[DOWN, empty, electing])),
         ("electing", status(CLUSTER, &[DOWN, DOWN, electing])),
         (
             "waits-for-member",

@@ -100,6 +100,12 @@ impl Info {
         Some(join(host, self.get("master_port")?.parse().ok()?))
     }
 
+    /// The `cluster-nodes` of a node that is forming.
+    pub(crate) fn listed_nodes(&self) -> impl Iterator<Item = &str> {
+        let list = self.get("cluster_listed_nodes").unwrap_or_default();
+        list.split(',').filter(|address| !address.is_empty())
+    }
+
     pub(crate) fn replicas(&self) -> impl Iterator<Item = Replica> {
         (0..)
             .map_while(|index| self.get(&format!("slave{index}")))

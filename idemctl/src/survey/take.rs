@@ -9,19 +9,29 @@ use super::{Answer, Failure, FailureKind, Info, Survey, Unreachable, Voter, shar
 use crate::dialer::{CONNECT_TIMEOUT, Dialer};
 use crate::identity::Identity;
 
-/// Asks `addresses`, and then the voters and primaries that they name.
+/// Asks `addresses`, and then the voters, primaries and listed nodes that they name.
 pub(crate) async fn take(
     dialer: &Dialer,
     identity: &Identity,
     addresses: Vec<String>,
 ) -> Result<Survey, Unreachable> {
-    let mut search = Search::new(addresses, |address| ask(dialer, address));
+    let mut search = Search::new(addresses.clone(), |address| ask(dialer, address));
     let mut answers = Vec::new();
     // The order of the addresses decides which id is the first.
     while let Some((address, reply)) = search.in_order().await {
+        if !addresses.contains(&address)
+            && reply
+                .as_ref()
+                .is_ok_and(|(info, _)| is_listed_by_mistake(&address, info, &answers))
+        {
+            continue;
+        }
         let answer = to_answer(identity, address, reply);
         search.add(answer.voters.iter().map(|voter| voter.address.clone()));
-        search.add(answer.info.as_ref().ok().and_then(Info::upstream));
+        if let Ok(info) = &answer.info {
+            search.add(info.upstream());
+            search.add(info.listed_nodes().map(String::from));
+        }
         answers.push(answer);
     }
     // A failover can finish during a timeout, so the other answers may describe a state that has ended.
@@ -41,6 +51,14 @@ pub(crate) async fn take(
         .into_iter()
         .filter_map(|answer| Some((answer.address, answer.info.err()?)));
     Err(Unreachable(failures.collect()))
+}
+
+/// Whether a forming node lists a server outside its cluster. A copied configuration must not lead a command there.
+fn is_listed_by_mistake(address: &str, info: &Info, earlier: &[Answer]) -> bool {
+    let mut earlier = earlier.iter().filter_map(|answer| answer.info.as_ref().ok());
+    let lister = earlier.find(|other| other.listed_nodes().any(|listed| listed == address));
+    // A loading node has no cluster-name yet, and takes no command.
+    !info.is_loading() && lister.is_some_and(|lister| lister.get("cluster_name") != info.get("cluster_name"))
 }
 
 /// Asks again the nodes that have answered.

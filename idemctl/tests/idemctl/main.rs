@@ -5,6 +5,7 @@
 mod cluster;
 mod console;
 mod derived;
+mod empty;
 mod encryption;
 mod forgotten;
 mod horizon;

@@ -141,10 +141,14 @@ fn the_server_has_every_info_field_that_idemctl_reads() {
     cluster.kill_together(0..3);
     cluster[0].start();
     fields += &cluster[0].ask("NODES; INFO");
+    cluster[1].wipe();
+    cluster[1].start();
+    fields += &cluster[1].ask("INFO");
     fields += &Node::primary(options()).ask("INFO");
     let mut count = 0;
     for file in [
         "health/differences.rs",
+        "health/empty.rs",
         "health/mod.rs",
         "health/problems.rs",
         "health/resources.rs",

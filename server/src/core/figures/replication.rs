@@ -9,6 +9,7 @@ use idem_engine::Node;
 use idem_protocol::Lsn;
 use idem_replica::Address;
 
+use crate::config::Options;
 use crate::core::State;
 use crate::os::clock::boot_time;
 use crate::stats::{Metric, Page};
@@ -90,6 +91,9 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
         state.stats.write_elections(page);
         page.field("cluster_name", state.config.options().cluster_name());
         cluster_node(page, overview);
+        if overview.state() == ClusterState::Forming {
+            forming_node(page, state.config.options());
+        }
         let clocks = machine.wrong_clocks();
         for (name, leads) in [
             ("cluster_wrong_clocks", clocks.outvoted),
@@ -224,6 +228,14 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
     );
     page.field("cluster_waits_for_member", u8::from(overview.waits_for_member()));
     removal_reasons(page, &rows, register);
+}
+
+/// NODES lists no other node yet, so `idemctl status` finds them here.
+fn forming_node(page: &mut Page, options: &Options) {
+    page.lazy("cluster_listed_nodes", || {
+        Vec::from_iter(options.cluster_nodes.iter().map(|node| node.client.to_string())).join(",")
+    });
+    page.field("cluster_auto_init", u8::from(options.auto_init));
 }
 
 fn removal_reasons(page: &mut Page, rows: &[NodeRow], register: &Register) {

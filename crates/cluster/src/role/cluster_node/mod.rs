@@ -141,7 +141,7 @@ impl ClusterNode {
                     Level::Error,
                     format!(
                         "{text}, so some nodes have started from old copies of their directories. \
-                    This node keeps its data and stops serving; see \"A node reports conflict\" in runbook.md"
+                    This node keeps its data and stops serving. `walctl merge` copies missing records back; see recovery.md"
                     ),
                 );
                 self.end_role("the registers are in conflict", downstream, local);
