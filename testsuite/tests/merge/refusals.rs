@@ -23,6 +23,12 @@ fn each_refusal_names_the_way_on_and_changes_nothing() {
         (&source.data, flag.clone(), 1, "database 9"),
         (
             &source.data,
+            format!("{flag} --prefix k --dry-run"),
+            0,
+            "offered: 0 results and 1 pending",
+        ),
+        (
+            &source.data,
             format!("{flag} --prefix k --user nobody"),
             1,
             "needs a password",

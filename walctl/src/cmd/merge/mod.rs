@@ -80,6 +80,9 @@ pub(crate) struct Args {
     /// The directory for the list of operations that may have run twice.
     #[arg(long, value_name = "DIR", default_value = ".")]
     list_dir: PathBuf,
+    /// Print the preview and write nothing.
+    #[arg(long)]
+    dry_run: bool,
     /// Do not ask.
     #[arg(long)]
     yes: bool,
@@ -97,6 +100,10 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let offers = Offers::read(&history, prefix, args.undelete_since, target.system_time()?)?;
     let preview = Preview::make(&offers, &mut target, args.undelete_since, args.source_deployment)?;
     preview.print(&offers, &target);
+    if args.dry_run {
+        note!("Next: repeat the command without --dry-run.");
+        return Ok(Exit::Clean);
+    }
     if !args.yes {
         confirm("merge these records")?;
     }
