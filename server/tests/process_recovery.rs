@@ -67,7 +67,7 @@ fn a_damaged_log_is_refused_and_unchanged() {
             "crc",
             "walctl verify",
             "nothing was changed",
-            &format!("walctl restore {name} --into {name}.restored"),
+            &format!("walctl repair {name}"),
             "backup",
         ],
     );

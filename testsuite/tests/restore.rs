@@ -169,6 +169,6 @@ fn a_small_disk_is_detected_before_writing() {
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{stderr}");
     assert!(stderr.contains("bytes are needed"), "{stderr}");
-    let left = std::fs::read_dir(disk.host_path()).expect("the disk can be listed");
+    let left = std::fs::read_dir(disk.host_path().join("data")).expect("the directory can be listed");
     assert_eq!(left.count(), 0, "the restore left files behind");
 }

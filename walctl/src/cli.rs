@@ -5,7 +5,7 @@ use clap::{Parser, Subcommand};
 use crate::cmd;
 
 const HELP: &str = "\
-No command writes into its source, and every command works beside a running server. Data goes to stdout, everything \
+Only repair changes a directory that has data. Every other command works beside a running server. Data goes to stdout, everything \
 else to stderr. In output and arguments, unprintable bytes are written \\xNN and a backslash is doubled.
 
 Examples:
@@ -52,12 +52,12 @@ pub(crate) enum Command {
     Snapshot(cmd::snapshot::Args),
     /// Rebuild the state offline; print its digest or one key, or export it.
     Replay(cmd::replay::Args),
-    /// Make a new data directory from a damaged one, a backup, or an earlier point in time.
+    /// Make a data directory from a backup, or from an earlier point in time.
     Restore(cmd::restore::Args),
-    /// Write a replacement for a damaged segment, with the records of a backup.
-    RebuildSegment(cmd::rebuild_segment::Args),
     /// Add the IDEM records of a directory or a backup to running servers.
     Merge(cmd::merge::Args),
+    /// Mend the damaged directory of a stopped server, or begin a new cluster with its last directory.
+    Repair(cmd::repair::Args),
     /// Compare the records of two directories.
     Diff(cmd::diff::Args),
     /// Keep a continuous backup of a server, a cluster or a shard.

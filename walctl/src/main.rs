@@ -4,15 +4,16 @@
 //! check. A directory is *live* while a server holds its lock.
 //!
 //! ```text
-//! source::Source ─▶ log::Log ─────▶ state::build ─▶ replay, pending, restore
+//! source::Source ─▶ log::Log ─────▶ state::build ─▶ replay, pending, restore, repair
 //! (read-only)       (the iterator)
-//!      │                └─────────▶ dump, history, stat, diff, rebuild-segment, verify --deep
+//!      │                └─────────▶ dump, history, stat, diff, verify --deep
 //!      └──────────▶ verdict ──────▶ verify
 //! ```
 //!
 //! # Invariants
 //!
-//! * No command writes into its source. [`source::Source`] cannot write, and [`output_guard`] checks every output path.
+//! * Only `repair` writes into a directory that has data, and it holds the server's lock.
+//!   [`source::Source`] cannot write, and [`output_guard`] checks every output path.
 //! * Data goes to stdout, everything else to stderr. A closed pipe is not an error.
 //! * Reading the log needs memory only for its largest frame. A [`state`] keeps no older completed record in memory.
 //!
@@ -25,8 +26,10 @@
 mod cli;
 mod cmd;
 mod compare;
+mod destination;
 mod exit;
 mod extension;
+mod file_writer;
 mod generations;
 mod line;
 mod log;
@@ -88,8 +91,8 @@ fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
         Some(Command::Snapshot(args)) => cmd::snapshot::run(args, out),
         Some(Command::Replay(args)) => cmd::replay::run(args, out),
         Some(Command::Restore(args)) => cmd::restore::run(args, out),
-        Some(Command::RebuildSegment(args)) => cmd::rebuild_segment::run(args, out),
         Some(Command::Merge(args)) => cmd::merge::run(args, out),
+        Some(Command::Repair(args)) => cmd::repair::run(args, out),
         Some(Command::Diff(args)) => cmd::diff::run(args, out),
         Some(Command::Fetch(args)) => cmd::fetch::run(args, out),
         None => Err(Error::usage("no command given; see walctl --help")),

@@ -1,26 +1,29 @@
 //! The read-only storage through which every command reads its source.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use idem_cli::text::now_ms;
 use idem_protocol::control::Control;
-use idem_protocol::results::ListedFile;
+use idem_protocol::results::{Checksum, ListedFile};
 use idem_protocol::wal::{HeaderError, SegmentHeader, segment_name, snapshot_name};
 use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::is_locked;
 use idem_wal::reader::HeaderPage;
 use idem_wal::recovery::rewind::Rewind;
+use idem_wal::recovery::unfinished;
 use idem_wal::results;
-use idem_wal::storage::durable::list_lsns;
+use idem_wal::storage::durable::{list_lsns, read_exact_or_end};
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::note;
 use crate::pinned::Pinned;
 use crate::progress;
+
+const COPY_BYTES: usize = 1 << 20;
 
 /// A data directory, a backup, or a single segment file. Every write operation fails.
 #[derive(Clone, Debug)]
@@ -32,6 +35,8 @@ pub(crate) struct Source {
     /// The files that replace those of the directory, after [`Source::pin`].
     pinned: Option<Arc<Pinned>>,
     was_live: bool,
+    /// This process holds the lock, so the lock is no sign of a server.
+    is_locked_here: bool,
     had_control: bool,
 }
 
@@ -77,8 +82,12 @@ impl Source {
     }
 
     /// Opens a directory, unless its format is too old or too new. Such a directory could pass for an empty one.
+    /// So could the work of an unfinished restore or repair.
     pub(crate) fn directory(path: &Path) -> Result<Source> {
         let source = Source::of_any_version(path)?;
+        if let Some(reason) = unfinished::refusal(&source) {
+            return Err(Error::Failed(Exit::Hole, reason));
+        }
         if let Some(error @ HeaderError::OtherFormat(_)) = source.header_error() {
             let message = format!(
                 "{} has {error}; use the walctl of the version that wrote it",
@@ -87,6 +96,15 @@ impl Source {
             return Err(Error::Failed(Exit::Foreign, message));
         }
         Ok(source)
+    }
+
+    /// Like [`Source::directory`], for a caller that holds the directory's lock.
+    pub(crate) fn locked(path: &Path) -> Result<Source> {
+        Ok(Source {
+            was_live: false,
+            is_locked_here: true,
+            ..Source::directory(path)?
+        })
     }
 
     /// Why the control file is unusable or, without an intact one, the header of the newest segment.
@@ -117,6 +135,7 @@ impl Source {
             single_file,
             pinned: None,
             was_live: false,
+            is_locked_here: false,
             had_control: false,
         };
         source.was_live = source.is_live();
@@ -163,7 +182,7 @@ impl Source {
 
     /// Whether a server holds the directory now, or held it when the command started.
     pub(crate) fn is_live(&self) -> bool {
-        self.was_live || is_locked(&self.path).unwrap_or(false)
+        self.was_live || (!self.is_locked_here && is_locked(&self.path).unwrap_or(false))
     }
 
     /// The first lsn of each segment, ascending.
@@ -230,6 +249,25 @@ impl Source {
     /// Compares a result file with its listed length and checksum.
     pub(crate) fn check_result_file(&self, listed: &ListedFile) -> io::Result<()> {
         results::check(self.open(Dir::Results, &listed.id.name())?, listed, &mut || {})
+    }
+
+    /// Writes a result file to `copy`. Returns false if it is missing or damaged.
+    pub(crate) fn copy_result_file(&self, listed: &ListedFile, copy: &mut dyn Write) -> io::Result<bool> {
+        let original = match self.open(Dir::Results, &listed.id.name()) {
+            Err(error) if results::is_lost(&error) => return Ok(false),
+            opened => opened?,
+        };
+        let mut checksum = Checksum::new();
+        let mut chunk = vec![0; COPY_BYTES];
+        for offset in (0..listed.bytes).step_by(COPY_BYTES) {
+            let count = match read_exact_or_end(&original, offset, &mut chunk) {
+                Err(error) if results::is_lost(&error) => return Ok(false),
+                read => read?,
+            };
+            checksum.update(&chunk[..count]);
+            copy.write_all(&chunk[..count])?;
+        }
+        Ok(checksum.digest() == listed.checksum)
     }
 
     /// Gives a regular file a second name in the directory `into`.

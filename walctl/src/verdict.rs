@@ -1,10 +1,12 @@
 //! The server's verdict on a source, and the limits and exit codes that follow from it.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
+use idem_protocol::results::ListedFile;
 use idem_protocol::wal::Record;
-use idem_wal::recovery::restore::{refusal_advice, restore_command};
+use idem_wal::recovery::advice::{refusal_advice, restore_command};
 use idem_wal::recovery::{LogReport, NullSink, Verdict, VerifyOptions, verify_log};
 
 use crate::exit::{Error, Exit, Result};
@@ -33,6 +35,18 @@ pub(crate) fn check_with(source: &Source, options: VerifyOptions) -> LogReport {
     report
 }
 
+/// The result files that hold live keys.
+pub(crate) fn live_files(source: &Source, log: &LogReport) -> BTreeSet<ListedFile> {
+    let mut files = BTreeSet::from_iter(log.live_files());
+    // The verdict falls back to an older snapshot if a file of the newest one is missing.
+    let base = log.snapshot.as_ref().map(|base| base.header.start_lsn);
+    let newest = source.newest_file_list().into_iter().flatten();
+    files.extend(
+        newest.filter(|file| Some(file.id.seal) >= base && !file.last_deadline.has_expired(log.log_time)),
+    );
+    files
+}
+
 /// The error for a directory that the server would refuse.
 pub(crate) fn refusal(source: &Source, report: &LogReport) -> Error {
     let reason = report
@@ -49,7 +63,7 @@ pub(crate) fn refusal(source: &Source, report: &LogReport) -> Error {
     )
 }
 
-/// Advice for the operator. If the server would refuse the directory, the last line is the restore command.
+/// Advice for the operator. If the server would refuse the directory, the last line is the command that helps.
 pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
     if let Some(rewind) = source.pending_rewind().filter(|_| report.verdict.starts()) {
         return format!(
@@ -65,6 +79,10 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
                 restore_command(source.path())
             )
         }
+        _ if marker::exists(source.path()) => format!(
+            "Next: this backup is damaged, so begin a new one. To get its readable records:\n  {}",
+            restore_command(source.path())
+        ),
         Verdict::Clean if report.live => {
             "Next: nothing; a server or `walctl fetch` is writing this log.".to_owned()
         }

@@ -60,8 +60,8 @@ fn completions_and_man_pages_are_generated() {
         ("completions-zsh", "--from-lsn"),
         ("completions-fish", "from-lsn"),
         ("man", ".TH walctl"),
-        ("man-rebuild-segment", "segment"),
-        ("man-help-rebuild-segment", "segment"),
+        ("man-repair", "segment"),
+        ("man-help-repair", "damaged"),
         ("man-dump", "from\\-lsn"),
     ] {
         let output = walctl(&["--generate", what]);

@@ -31,8 +31,15 @@ fn commands_read_an_empty_log_and_fetch_leaves_it_alone() {
     ] {
         sandbox.run(&format!("{command} node"), 0);
     }
+    sandbox.expect("repair node --new-cluster --yes", 1, "witness");
     sandbox.expect("fetch 127.0.0.1:1 --into node", 1, "belongs to a cluster node");
     assert_eq!(image(&sandbox.path("node")), before);
+
+    // A node has this log after a start on a new disk, while it waits for its cluster.
+    std::fs::write(sandbox.path("node/raft"), "no votes").unwrap();
+    sandbox.run("restore data --into node", 0);
+    sandbox.run("verify node --deep", 0);
+    assert!(!sandbox.path("node/raft").exists());
 }
 
 #[test]

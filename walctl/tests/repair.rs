@@ -1,231 +1,313 @@
-//! `walctl restore` without a point, on damaged directories.
+//! `walctl repair`. `testsuite/tests/backup/repair.rs` runs it with a server and a fetched backup.
+//!
+//! The sandbox guards `data` against changes, so `data` is the backup here, and `node` is the directory under repair.
 
-use std::ops::Range;
+use std::fs;
+use std::os::unix::fs::{MetadataExt, chown};
 
-use idem_harness::rng::Rng;
-use idem_protocol::wal::{RawRecord, Record};
-use serde_json::Value;
+use idem_protocol::control::{Control, Role};
 
-use crate::support::model::{Logged, Model, random_log, records};
 use crate::support::*;
 
-/// Repairs `data` into `new`. With `loss`, checks that the report contains this text and that `--yes` is required.
+const REPAIR: &str = "repair node --from data";
+
+fn with_backup(damaged: &str, backup: &str) -> Sandbox {
+    let sandbox = Sandbox::new(backup);
+    fixtures::copy(damaged, &sandbox.path("node"));
+    sandbox
+}
+
+fn edit_control(sandbox: &Sandbox, change: impl FnOnce(&mut Control)) {
+    let mut control = sandbox.control("node");
+    change(&mut control);
+    fs::write(sandbox.path("node/control"), control.encode()).unwrap();
+}
+
+/// The repair needs no confirmation, keeps the ids, and gives the records of the backup.
 #[track_caller]
-fn repair(sandbox: &Sandbox, loss: Option<&str>) -> Value {
-    let mut line = "restore data --into new".to_owned();
-    if let Some(loss) = loss {
-        sandbox.expect(&line, 1, loss);
-        assert!(!sandbox.path("new").exists());
-        line += " --yes";
-    }
-    sandbox.run(&line, 0);
-    // Only this flag gives a digest. It reads the source, so it is independent of the files in `new`.
-    let restored = sandbox.json("restore data --into unused --verify --dry-run", 0);
-    assert_eq!(sandbox.column("verify new --deep", 0, "letter"), ["A"]);
-    assert_eq!(sandbox.json("replay new", 0)["digest"], restored["digest"]);
-    restored
+fn assert_loses_nothing(sandbox: &Sandbox) {
+    let (before, control) = (image(&sandbox.path("node")), sandbox.control("node"));
+    let preview = sandbox.json(&format!("{REPAIR} --dry-run"), 0);
+    assert!(image(&sandbox.path("node")) == before);
+    assert_eq!(sandbox.json(REPAIR, 0)["replaced"], preview["replaced"]);
+    assert_eq!(sandbox.control("node"), control);
+    assert_eq!(sandbox.json("verify node --deep", 0)["deep"]["findings"], 0);
+    sandbox.run("diff node data --exact", 0);
+    sandbox.expect(REPAIR, 0, "needs no repair");
 }
 
-#[test]
-fn every_fixture_is_repaired_with_the_expected_loss() {
-    for (name, lsn, keys, loss) in [
-        ("clean", 8576, 2, None),
-        ("killed", 8576, 2, None),
-        ("clean-then-junk", 8576, 2, None),
-        ("uninitialized-segment", 8576, 2, None),
-        ("missing-control", 8576, 2, None),
-        ("damaged-control", 8576, 2, None),
-        ("unreadable", 8576, 2, None),
-        ("stale-control", 8565, 2, None),
-        ("rot-in-a-snapshot", 16321, 7, None),
-        ("begins-above-zero", 16321, 7, None),
-        ("torn", 8724, 3, Some("lsn 8576 to 8650")),
-        ("unproven", 8576, 2, Some("lsn 8576 to 8650")),
-        ("shorter-copy", 8492, 2, Some("truncated")),
-        ("rot-at-the-end", 8492, 2, Some("lsn 8492 to 8576")),
-        // The FLUSHDB comes after the damage and is not applied.
-        ("rot-in-the-middle", 8576, 3, Some("lsn 147 to 231")),
-        ("missing-segment", 8576, 6, Some("lsn 3148 to 5845")),
-    ] {
-        let restored = repair(&Sandbox::new(name), loss);
-        assert_eq!([&restored["lsn"], &restored["keys"]], [lsn, keys], "{name}");
-    }
-    for (name, exit) in [("foreign-node", 6), ("newer-format", 6), ("new-half-made", 1)] {
-        Sandbox::new(name).run("restore data --into new --yes", exit);
-    }
+#[track_caller]
+fn assert_changes_nothing(sandbox: &Sandbox, line: &str, exit: i32, message: &str) {
+    let before = image(&sandbox.path("node"));
+    sandbox.expect(line, exit, message);
+    assert!(image(&sandbox.path("node")) == before, "{line}");
 }
 
-/// The snapshots of the fixture lie in segments 3 and 4, of 0 to 5.
+const LOSSES: [fn(&Sandbox, &str); 4] = [
+    |sandbox, file| sandbox.edit(file, |bytes| bytes[..4096].fill(7)),
+    |sandbox, file| sandbox.edit(file, |bytes| bytes[4150..].fill(7)),
+    |sandbox, file| sandbox.edit(file, |bytes| bytes.truncate(4150)),
+    |sandbox, file| sandbox.remove(file),
+];
+
 #[test]
-fn the_base_that_reaches_furthest_is_used() {
-    let without = |segments: &[usize], snapshots: &[usize]| {
-        let sandbox = Sandbox::new("two-snapshots");
-        for (dir, indexes) in [("data/wal", segments), ("data/snap", snapshots)] {
-            let names = sandbox.list(dir);
-            indexes.iter().for_each(|index| sandbox.remove(&names[*index]));
+fn lost_segments_are_rebuilt() {
+    for lose in LOSSES {
+        for range in [0..1, 1..2, 2..3, 0..2, 1..3] {
+            let sandbox = with_backup("clean", "clean");
+            let segments = &sandbox.list("node/wal")[range];
+            segments.iter().for_each(|segment| lose(&sandbox, segment));
+            assert_loses_nothing(&sandbox);
         }
-        sandbox
-    };
-    repair(&without(&[1, 3], &[]), None);
-    repair(&without(&[0], &[1]), None);
-    repair(&without(&[], &[0, 1]), None);
-    repair(&without(&[0, 4], &[]), Some("lsn 10981 to 13689"));
-    repair(&without(&[3, 4], &[]), Some("lsn 8273 to 13689"));
-    repair(&without(&[5], &[]), Some("lsn 13689 to 16321"));
-    let sandbox = without(&[4, 5], &[]);
-    sandbox.remove("data/control");
-    repair(&sandbox, Some("lsn 10981 to 13613"));
-    for (sandbox, range) in [
-        (without(&[0], &[0, 1]), "lsn 0 to 2857"),
-        (without(&[0, 3, 4], &[]), "lsn 13530 to 13613"),
-        (without(&[0, 1, 2, 3, 4, 5], &[]), "lsn 0 to the end"),
-    ] {
-        sandbox.expect("restore data --into new --yes", 5, range);
-        assert_eq!(sandbox.list("."), ["./data"]);
-    }
-}
-
-/// The snapshot covers the corrupt record, so the truncation is the only loss.
-#[test]
-fn a_truncated_newest_segment_is_reported_after_other_damage() {
-    let mut log = TestLog::new(0);
-    log.group(&[(1, 0, string(b"corrupt", b"1"))]);
-    log.group(&[(2, 0, string(b"kept", &[1; 40_000]))]);
-    fixtures::take_snapshot(&log, log.end());
-    let at = log.find(b"corrupt");
-    log.group(&[(3, 0, string(b"also kept", b"1"))]);
-    log.write_proof();
-    log.group(&[(4, 0, string(b"lost", &[1; 40_000]))]);
-    for (length, live) in [(4096, false), (5000, true)] {
-        let sandbox = Sandbox::copy_of(&log);
-        let _server = live.then(|| sandbox.lock("data"));
-        let segments = sandbox.list("data/wal");
-        sandbox.edit(&segments[0], |bytes| bytes[at] ^= 1);
-        sandbox.edit(&segments[1], |bytes| bytes.truncate(length));
-        assert_eq!(repair(&sandbox, Some("truncated"))["keys"], 3);
     }
 }
 
 #[test]
-fn a_segment_missing_from_a_live_directory_is_not_mistaken_for_retention() {
-    let mut log = TestLog::new(0);
-    log.group(&[(1, 0, string(b"kept", &[1; 40_000]))]);
-    fixtures::take_snapshot(&log, log.end());
-    log.group(&[(2, 0, string(b"lost", b"1"))]);
-    log.group(&[(3, 0, string(b"left behind", &[1; 40_000]))]);
-    let sandbox = Sandbox::copy_of(&log);
-    let _server = sandbox.lock("data");
-    sandbox.remove(&sandbox.list("data/wal")[0]);
-    assert_eq!(repair(&sandbox, Some("these records are missing"))["keys"], 1);
+fn the_replaced_segment_is_kept_in_a_dated_folder() {
+    let sandbox = with_backup("rot-in-the-middle", "clean");
+    let report = sandbox.json(REPAIR, 0);
+    let folder = report["old_files"].as_str().unwrap();
+    assert!(folder.starts_with("node/diverged/repair-20"), "{folder}");
+    let name = report["replaced"][0].as_str().unwrap();
+    let saved = fs::read(sandbox.path(folder).join(name)).unwrap();
+    assert!(saved == fixtures::files("rot-in-the-middle")[name]);
 }
 
 #[test]
-fn a_snapshot_taken_without_concurrent_writes_needs_no_log() {
-    let mut log = TestLog::new(0);
-    log.group(&[(1, 0, string(b"a", b"1"))]);
-    fixtures::take_snapshot(&log, log.end());
-    let sandbox = Sandbox::copy_of(&log);
-    sandbox.remove("data/wal");
-    sandbox.remove("data/control");
-    assert_eq!(repair(&sandbox, Some("all segments are missing"))["keys"], 1);
-}
-
-#[test]
-fn a_log_without_one_readable_record_is_not_repaired_into_an_empty_one() {
-    let sandbox = Sandbox::new("every-record");
-    sandbox.edit(&sandbox.list("data/wal")[0], |bytes| bytes.fill(0xff));
-    sandbox.expect("restore data --into new --yes", 5, "lsn 0 to");
-}
-
-#[test]
-fn files_from_a_diverged_copy_are_detected() {
-    let [log, diverged] = [b'a', b'b'].map(|byte| {
-        let mut log = TestLog::new(0);
-        for _ in 0..3 {
-            log.group(&[(1, 0, string(b"key", &[byte; 40_000]))]);
+fn a_result_file_comes_from_the_backup_or_from_a_log() {
+    let changes: [fn(&Sandbox, &str); 2] = [
+        |sandbox, file| sandbox.edit(file, |bytes| bytes[30] ^= 1),
+        |sandbox, file| sandbox.remove(file),
+    ];
+    for change in changes {
+        for line in [
+            "repair node",
+            "repair node --from files",
+            "repair node --from log",
+        ] {
+            // Retention has removed the log of the older file, unless the node's own log is to serve.
+            let own = if line == "repair node" {
+                "two-snapshots"
+            } else {
+                "begins-above-zero"
+            };
+            let sandbox = with_backup(own, "two-snapshots");
+            for (name, lacking) in [("files", "files/wal"), ("log", "log/results")] {
+                fixtures::copy("two-snapshots", &sandbox.path(name));
+                sandbox.remove(lacking);
+            }
+            let file = sandbox.list("node/results").remove(0);
+            change(&sandbox, &file);
+            assert_eq!(
+                sandbox.json(line, 0)["replaced"][0],
+                file["node/".len()..],
+                "{line}"
+            );
+            assert!(
+                fixtures::read(&sandbox.path("node/results"))
+                    == fixtures::read(&sandbox.path("data/results"))
+            );
         }
-        log
-    });
-    let sandbox = Sandbox::copy_of(&log);
-    std::fs::copy(
-        &diverged.segments()[0],
-        sandbox.path(&sandbox.list("data/wal")[0]),
-    )
-    .unwrap();
-    sandbox.expect("replay data --to-lsn 40116", 4, "next segment's header");
-    repair(&sandbox, Some("next segment's header"));
+    }
+}
 
-    let sandbox = Sandbox::copy_of(&log);
-    let expected = sandbox.json("replay data", 0);
-    fixtures::take_snapshot(&diverged, diverged.end());
-    fixtures::write(
-        &fixtures::read(&diverged.path().join("snap")),
-        &sandbox.path("data/snap"),
+/// A new log would bring no result back, and would end the deployment.
+#[test]
+fn a_result_without_a_copy_is_reported_and_keeps_its_key() {
+    let sandbox = with_backup("begins-above-zero", "clean");
+    sandbox.edit(&sandbox.list("node/results")[0], |bytes| bytes[30] ^= 1);
+    assert_changes_nothing(
+        &sandbox,
+        "repair node --yes",
+        4,
+        "no backup or log has an intact copy",
     );
-    assert_eq!(repair(&sandbox, None)["digest"], expected["digest"]);
 }
 
-/// Corrupts one record or frame header, and compares the repair with the model.
 #[test]
-#[ignore = "slow"]
-fn random_damage_keeps_everything_before_it_and_every_idem_record_after_it() {
-    let (mut salvaged, mut lossless) = (0, 0);
-    for seed in seeds(40) {
-        let mut log = random_log(seed, 25);
-        log.shut_down();
-        let (sandbox, all) = (Sandbox::copy_of(&log), records(log.path()));
-        let lines = objects(&sandbox.run("dump data --frames --json", 0));
-        let victim = &lines[Rng::new(seed).index(lines.len())];
-        let from = victim["lsn"].as_u64().unwrap();
-        let lost = match victim["record_bytes"].as_u64() {
-            Some(bytes) => from..from + bytes,
-            None => {
-                from..all
-                    .iter()
-                    .find(|record| record.lsn.get() == from)
-                    .unwrap()
-                    .end
-                    .get()
-            }
-        };
-        let snapshot_start = sandbox.json("verify data", 0)["snapshot"]["start_lsn"].as_u64();
-        let at = usize::try_from(victim["offset"].as_u64().unwrap() + seed % 24).unwrap();
-        sandbox.edit(&format!("data/{}", victim["file"].as_str().unwrap()), |bytes| {
-            bytes[at] ^= 1
-        });
-
-        let lost = Some(lost).filter(|lost| !lost.is_empty() && snapshot_start < Some(lost.end));
-        let report = lost
-            .as_ref()
-            .map(|lost| format!("lsn {} to {}", lost.start, lost.end));
-        let restored = repair(&sandbox, report.as_deref());
-        lossless += u32::from(lost.is_none());
-        salvaged += restored["salvaged_records"].as_u64().unwrap();
-        let expected = model_without(&all, lost.unwrap_or(u64::MAX..u64::MAX));
-        assert_eq!(restored["digest"], expected.digest(), "seed {seed}: {victim}");
+fn a_backup_does_not_prove_the_end_of_a_crashed_log() {
+    for lose in LOSSES {
+        let sandbox = with_backup("killed", "killed");
+        let newest = sandbox.list("node/wal").pop().unwrap();
+        lose(&sandbox, &newest);
+        if code(&sandbox.try_run("verify node")) >= 4 {
+            assert_changes_nothing(&sandbox, REPAIR, 1, "the end of the segment is unknown");
+        } else {
+            assert_contains(&stdout(&sandbox.run(REPAIR, 0)), "walctl merge data");
+        }
     }
-    assert!(salvaged > 10 && lossless > 3, "{salvaged} {lossless}");
 }
 
-fn model_without(all: &[Logged], lost: Range<u64>) -> Model {
-    let mut model = Model::default();
-    for raw in all
-        .iter()
-        .map(Logged::raw)
-        .filter(|raw| !lost.contains(&raw.lsn.get()))
-    {
-        let parts = match raw.decode().unwrap() {
-            Record::Transaction { records } => records.iter().collect(),
-            record => vec![(raw.db, record)],
-        };
-        for (db, part) in parts {
-            if raw.lsn.get() < lost.start || matches!(part, Record::IdempotencyPut { .. }) {
-                let mut bytes = Vec::new();
-                part.encode(raw.lsn, raw.time, db, &mut bytes);
-                model.apply(&RawRecord::parse(&bytes).unwrap());
+#[test]
+fn a_record_of_another_epoch_is_refused() {
+    let sandbox = with_backup("rot-in-the-middle", "clean");
+    edit_control(&sandbox, |control| {
+        control
+            .history
+            .iter_mut()
+            .for_each(|entry| entry.epoch.nonce ^= 1)
+    });
+    assert_changes_nothing(&sandbox, REPAIR, 1, "no backup has the record at lsn");
+}
+
+/// Zeros look like the unused end of a segment, so a shorter replacement would hide the loss.
+#[test]
+fn no_run_of_zeros_at_the_end_hides_a_loss() {
+    let sandbox = with_backup("killed", "killed");
+    let newest = sandbox.list("node/wal").pop().unwrap();
+    let end = sandbox.json("replay data", 0)["lsn"].clone();
+    let bytes = fs::read(sandbox.path(&newest)).unwrap();
+    let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    for offset in (4096..used).step_by(72).rev() {
+        let mut damaged = bytes.clone();
+        damaged[offset..].fill(0);
+        // This damage makes the server refuse the directory, so that the repair considers the segment.
+        damaged[4150] ^= 1;
+        fs::write(sandbox.path(&newest), damaged).unwrap();
+        let output = sandbox.try_run(REPAIR);
+        if code(&output) == 0 && !stdout(&output).contains("walctl merge") {
+            assert_eq!(sandbox.json("replay node", 0)["lsn"], end, "{offset}");
+        }
+    }
+}
+
+#[test]
+fn a_loss_is_previewed_and_confirmed_and_the_old_log_stays_readable() {
+    let sandbox = with_backup("rot-in-the-middle", "rot-in-the-middle");
+    edit_control(&sandbox, |control| control.clock_offset_ms = -7_200_000);
+    let old = sandbox.control("node");
+    assert_changes_nothing(&sandbox, REPAIR, 1, "add --yes to accept this loss");
+    assert_changes_nothing(&sandbox, &format!("{REPAIR} --dry-run"), 0, "lsn 147 to 231");
+    let expected = sandbox.json("restore data --into unused --verify --dry-run", 0);
+
+    let report = sandbox.json(&format!("{REPAIR} --yes"), 0);
+    let new = sandbox.control("node");
+    assert!(new.cluster != old.cluster && new.clock_offset_ms == old.clock_offset_ms);
+    assert_eq!(sandbox.column("verify node --deep", 0, "letter"), ["A"]);
+    assert_eq!(sandbox.json("replay node", 0)["digest"], expected["digest"]);
+    let next = report["next"].as_str().unwrap();
+    assert_contains(
+        next,
+        &format!("merge data --to ADDR --source-deployment {}", old.cluster),
+    );
+    assert_contains(next, &format!("--new-log {}", new.cluster));
+    assert_eq!(sandbox.control(report["old_files"].as_str().unwrap()), old);
+    // The operator may not have seen the output of a run that was killed at its end.
+    assert_eq!(sandbox.json(&format!("{REPAIR} --yes"), 0)["next"], next);
+}
+
+#[test]
+fn every_fixture_can_start_after_a_repair_or_is_unchanged() {
+    for (name, ..) in fixtures::ALL {
+        let sandbox = with_backup(name, name);
+        match name {
+            "new-empty" | "new-half-made" => {
+                assert_changes_nothing(&sandbox, "repair node --yes", 1, "no log")
+            }
+            "foreign-node" | "newer-format" => {
+                assert_changes_nothing(&sandbox, "repair node --yes", 6, "version")
+            }
+            _ => {
+                sandbox.run("repair node --yes", 0);
+                assert!(
+                    [0, 2, 3].contains(&code(&sandbox.try_run("verify node"))),
+                    "{name}"
+                );
             }
         }
-        model.time = raw.time;
     }
-    model
+}
+
+#[test]
+fn a_node_with_peers_gets_a_new_log_only_with_new_cluster() {
+    for role in [Role::ClusterNode, Role::Replica] {
+        let sandbox = with_backup("rot-in-the-middle", "clean");
+        edit_control(&sandbox, |control| control.role = role);
+        fs::write(sandbox.path("node/raft"), "votes").unwrap();
+        let advice = sandbox.json("verify node", 4)["next_command"].clone();
+        assert_eq!(advice, "walctl repair node --new-cluster");
+        assert_changes_nothing(&sandbox, "repair node --yes", 1, "add --new-cluster");
+
+        // The backup mends the log first, so the new cluster loses nothing.
+        let report = sandbox.json(&format!("{REPAIR} --new-cluster"), 0);
+        assert_eq!(report["lost_ranges"], 0);
+        assert_eq!(sandbox.control("node").role, Role::Primary);
+        assert!(!sandbox.path("node/raft").exists());
+        let [node, data] = ["node", "data"].map(|dir| sandbox.json(&format!("replay {dir}"), 0));
+        assert_eq!(node["digest"], data["digest"]);
+    }
+}
+
+#[test]
+fn a_wrong_path_a_running_server_or_a_foreign_backup_changes_nothing() {
+    let sandbox = with_backup("rot-in-the-middle", "clean");
+    sandbox.run("restore data --into foreign", 0);
+    fs::create_dir(sandbox.path("empty")).unwrap();
+    for (line, exit, message) in [
+        ("repair absent", 1, "check the path"),
+        ("repair node/control", 1, "check the path"),
+        ("repair empty", 1, "contains no log"),
+        ("repair node --from absent", 1, "absent"),
+        ("repair node --from empty", 1, "contains no log"),
+        ("repair node --from foreign", 6, "another cluster"),
+    ] {
+        assert_changes_nothing(&sandbox, &format!("{line} --yes"), exit, message);
+    }
+    let server = sandbox.lock("node");
+    assert_changes_nothing(&sandbox, REPAIR, 1, "in use");
+    drop(server);
+    fs::write(sandbox.path("node/backup.txt"), "a marker").unwrap();
+    assert_changes_nothing(&sandbox, REPAIR, 1, "is a backup");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn root_gives_the_new_files_to_the_owner_of_the_directory() {
+    for line in [REPAIR, "repair node --yes"] {
+        let sandbox = with_backup("rot-in-the-middle", "clean");
+        for path in image(&sandbox.path("node")).keys() {
+            chown(path, Some(1234), Some(5678)).expect("changing the owner needs root");
+        }
+        sandbox.run(line, 0);
+        for path in image(&sandbox.path("node")).keys() {
+            let found = path.metadata().unwrap();
+            assert_eq!((found.uid(), found.gid()), (1234, 5678), "{path:?}");
+        }
+    }
+}
+
+/// `crates/wal/tests/recovery/unfinished.rs` adds the power losses.
+#[test]
+#[ignore = "needs strace"]
+fn after_a_fault_at_any_sync_or_write_the_same_command_finishes() {
+    let sandbox = Sandbox::new("two-snapshots");
+    let expected = sandbox.json("replay data", 0)["digest"].clone();
+    // The first commit replaces a segment, and the second one the whole log.
+    let line = "repair node --from data --new-cluster";
+    for (syscall, fault) in FAULTS {
+        for nth in (1..).step_by(idem_harness::env::quick_or_long(11, 1)) {
+            fixtures::copy("two-snapshots", &sandbox.path("node"));
+            let newest = sandbox.list("node/wal").pop().unwrap();
+            sandbox.edit(&newest, |bytes| bytes[4150] ^= 1);
+            let has_succeeded = sandbox.run_with_fault(line, syscall, fault, nth).status.success();
+            if sandbox.path("node/unfinished").exists() {
+                let command = sandbox.json("verify node", 5)["next_command"].clone();
+                assert!(
+                    command.as_str().unwrap().ends_with("/data --new-cluster"),
+                    "{command}"
+                );
+            }
+            sandbox.run(line, 0);
+            assert_eq!(
+                sandbox.json("replay node", 0)["digest"],
+                expected,
+                "{syscall} {fault} {nth}"
+            );
+            assert_ne!(sandbox.control("node").cluster, sandbox.control("data").cluster);
+            sandbox.remove("node");
+            if has_succeeded {
+                break;
+            }
+        }
+    }
 }

@@ -85,7 +85,7 @@ fn replay_follows_the_verdict_and_agrees_with_dump() {
     for (name, _, letter, exit) in fixtures::ALL {
         let sandbox = Sandbox::new(name);
         if exit >= 4 {
-            sandbox.expect("replay data", exit, "walctl restore data --into");
+            sandbox.expect("replay data", exit, "walctl repair data");
         } else if letter != "N" && name != "begins-above-zero" {
             let lines = objects(&sandbox.run("dump data --json --values", exit));
             let mut keyspace = Keyspace::new(256, [1; 4]);

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 
+use idem_protocol::idem::IdemState;
+
 use crate::support::model::{Model, random_log, records};
 use crate::support::*;
 
@@ -88,54 +90,66 @@ fn no_output_path_can_lead_into_the_source() {
         for command in [
             "restore data --into",
             "restore link --into",
-            "rebuild-segment data 0 --from data --into",
             "replay data --export",
         ] {
             sandbox.run(&format!("{command} {output}"), 1);
         }
     }
-    fixtures::copy("clean", &sandbox.path("new.restore-tmp"));
-    sandbox.expect("restore new.restore-tmp --into new", 1, "used by the source");
-    symlink(sandbox.path("data"), sandbox.path("linked.restore-tmp")).unwrap();
-    sandbox.run("restore data --into linked", 1);
 }
 
 #[test]
 #[ignore = "needs root"]
-fn the_new_directory_has_the_owner_and_mode_of_the_source() {
-    let sandbox = Sandbox::new("clean");
-    fs::set_permissions(sandbox.path("data"), Permissions::from_mode(0o2710)).unwrap();
-    for segment in sandbox.list("data/wal") {
-        fs::set_permissions(sandbox.path(&segment), Permissions::from_mode(0o400)).unwrap();
-    }
+fn root_gives_the_files_to_the_owner_of_the_directory_or_else_of_the_source() {
+    let sandbox = Sandbox::new("two-snapshots");
+    fs::set_permissions(sandbox.path("data"), Permissions::from_mode(0o2510)).unwrap();
     chown(sandbox.path("data"), Some(1234), Some(5678)).expect("changing the owner needs root");
-    sandbox.run("restore data --into new", 0);
-    for path in image(&sandbox.path("new")).into_keys() {
-        let found = fs::metadata(&path).unwrap();
-        let mode = if found.is_dir() { 0o2710 } else { 0o600 };
-        assert_eq!(
-            (found.uid(), found.gid(), found.mode() & 0o7777),
-            (1234, 5678, mode),
-            "{path:?}"
+    fs::create_dir(sandbox.path("given")).unwrap();
+    chown(sandbox.path("given"), Some(4321), Some(8765)).unwrap();
+    for (name, owner) in [("new", (1234, 5678)), ("given", (4321, 8765))] {
+        // The source's files belong to root, so a link would give the server a file that it cannot read.
+        sandbox.expect(
+            &format!("restore data --into {name} --link"),
+            0,
+            "different owners",
         );
+        for path in image(&sandbox.path(name)).into_keys() {
+            let found = fs::metadata(&path).unwrap();
+            assert_eq!((found.uid(), found.gid()), owner, "{path:?}");
+        }
+    }
+    assert_eq!(sandbox.path("new").metadata().unwrap().mode() & 0o7777, 0o2710);
+}
+
+/// A `chown -R` of a linked copy would take the files from the server of the source.
+#[test]
+fn only_link_shares_files_with_the_source() {
+    let sandbox = Sandbox::new("two-snapshots");
+    for (options, links) in [("--into copy", 1), ("--into linked --link", 2)] {
+        sandbox.run(&format!("restore data {options}"), 0);
+        for file in sandbox.list("data/results") {
+            assert_eq!(
+                sandbox.path(&file).metadata().unwrap().nlink(),
+                links,
+                "{options}"
+            );
+        }
     }
 }
 
-/// A server would start with no keys on a directory left by a restore that was killed at its first sync.
 #[test]
 #[ignore = "needs strace"]
-fn after_a_fault_at_any_sync_or_write_the_new_directory_is_absent_or_complete() {
+fn after_a_fault_at_any_sync_or_write_the_directory_is_refused_and_the_same_command_finishes() {
     let (sandbox, line) = (Sandbox::new("two-snapshots"), "restore data --into new");
     let expected = sandbox.json("replay data", 0);
     for (syscall, fault) in FAULTS {
-        for nth in 1.. {
+        for nth in (1..).step_by(idem_harness::env::quick_or_long(3, 1)) {
+            fs::create_dir_all(sandbox.path("new/lost+found")).unwrap();
             let status = sandbox.run_with_fault(line, syscall, fault, nth).status;
-            assert!(nth > 1 || !sandbox.path("new").exists(), "{syscall} {fault}");
-            assert_eq!(
-                sandbox.path("new.restore-tmp").exists(),
-                status.code().is_none() && !sandbox.path("new").exists()
-            );
-            if !sandbox.path("new").exists() {
+            if sandbox.path("new/unfinished").exists() {
+                sandbox.expect("replay new", 5, "/new");
+                sandbox.run(line, 0);
+            } else if !sandbox.path("new/control").exists() {
+                assert!(!sandbox.path("new/results").exists() && !sandbox.path("new/wal").exists());
                 sandbox.run(line, 0);
             }
             assert_eq!(
@@ -143,7 +157,6 @@ fn after_a_fault_at_any_sync_or_write_the_new_directory_is_absent_or_complete() 
                 expected["digest"],
                 "{syscall} {fault} {nth}"
             );
-            assert_eq!(sandbox.list("."), ["./data", "./new"]);
             sandbox.remove("new");
             if status.success() {
                 break;
@@ -153,12 +166,65 @@ fn after_a_fault_at_any_sync_or_write_the_new_directory_is_absent_or_complete() 
 }
 
 #[test]
-fn the_temporary_directory_of_a_running_restore_is_not_removed() {
+fn a_directory_that_a_server_has_locked_stays_empty() {
     let sandbox = Sandbox::new("clean");
-    fs::create_dir(sandbox.path("new.restore-tmp")).unwrap();
-    let _other_restore = sandbox.lock("new.restore-tmp");
-    sandbox.run("restore data --into new", 1);
-    assert_eq!(sandbox.list("."), ["./data", "./new.restore-tmp"]);
+    fs::create_dir(sandbox.path("new")).unwrap();
+    let _server = sandbox.lock("new");
+    sandbox.expect("restore data --into new", 1, "in use");
+    assert!(sandbox.list("new").is_empty());
+}
+
+#[test]
+fn the_newest_generation_that_reaches_the_point_is_used() {
+    let sandbox = Sandbox::new("new-empty");
+    for (name, fixture) in [
+        ("current", "begins-above-zero"),
+        ("current.previous", "two-snapshots"),
+    ] {
+        let generation = sandbox.path("backup").join(name);
+        fixtures::copy(fixture, &generation);
+        fs::write(generation.join("backup.txt"), "a marker").unwrap();
+    }
+    let dry_run =
+        |arguments: &str| stderr(&sandbox.run(&format!("restore {arguments} --into new --dry-run"), 0));
+    assert_contains(&dry_run("backup"), "reading backup/current\n");
+    for typed in ["backup", "backup/current/"] {
+        assert_contains(
+            &dry_run(&format!("{typed} --to-lsn 73")),
+            "reading backup/current.previous\n",
+        );
+    }
+    // A renewal was killed between its two renames.
+    fs::rename(sandbox.path("backup/current"), sandbox.path("backup/current.new")).unwrap();
+    assert_contains(&dry_run("backup"), "reading backup/current.new\n");
+}
+
+#[test]
+fn the_clock_offset_is_kept_and_decides_what_has_expired() {
+    const HOUR_MS: u64 = 3_600_000;
+    let (now, mut log) = (idem_cli::text::now_ms() - START_MS, TestLog::new(0));
+    for (key, hours) in [(b"a", 1), (b"b", 2), (b"c", 5)] {
+        let deadline = now + hours * HOUR_MS;
+        log.group(&[(
+            now,
+            0,
+            idem(key, deadline, IdemState::Completed, b"f", b"o", b"r"),
+        )]);
+    }
+    let sandbox = Sandbox::copy_of(&log);
+    assert_eq!(sandbox.json("restore data --into old", 0)["expired_records"], 0);
+    // The first source has its results in the log, and the second one in files.
+    for source in ["data", "old"] {
+        let mut control = sandbox.control(source);
+        control.clock_offset_ms = (3 * HOUR_MS).cast_signed();
+        fs::write(sandbox.path(source).join("control"), control.encode()).unwrap();
+        assert_eq!(
+            sandbox.json(&format!("restore {source} --into new"), 0)["expired_records"],
+            2
+        );
+        assert_eq!(sandbox.control("new").clock_offset_ms, control.clock_offset_ms);
+        sandbox.remove("new");
+    }
 }
 
 /// Root restores a directory that the server's user can write, and then gives that user the new one.
@@ -171,7 +237,7 @@ fn the_target_of_a_symlink_is_never_linked() {
     fs::create_dir_all(sandbox.path("data/index")).unwrap();
     symlink(sandbox.path("moved"), sandbox.path(&result_file)).unwrap();
     symlink(sandbox.path("secret"), sandbox.path("data/index/1.idx")).unwrap();
-    sandbox.run("restore data --into new", 0);
+    sandbox.run("restore data --into new --link", 0);
     for target in ["moved", "secret"] {
         assert_eq!(sandbox.path(target).metadata().unwrap().nlink(), 1, "{target}");
         sandbox.remove(target);

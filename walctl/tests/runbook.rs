@@ -1,11 +1,11 @@
-//! Runs every `console` block of `docs/guides/runbook.md` and compares the output.
+//! Runs every `console` block of `runbook.md` and `recovery.md` in `docs/guides`, and compares the output.
 //!
-//! * `$ walctl …`, `$ cp …` or `$ sync …` is a command. Its stdout and then its stderr follow. `? 4` is a nonzero exit code.
+//! * `$ walctl …` is a command. Its stdout and then its stderr follow. `? 4` is a nonzero exit code.
 //! * `[..]` matches any text in a line, and `...` matches any lines.
 //! * Absolute paths are mapped into a temporary directory.
 //! * `<!-- log: torn, clean at /backup/idemd -->` installs fixtures for the next block. Without such a comment, a block
 //!   continues with the files of the previous one.
-//! * The `sh` block needs a server. `idemctl/tests/idemctl/incident.rs` runs it.
+//! * The `sh` blocks need servers. `idemctl/tests/idemctl/incident.rs` and `testsuite/tests/backup` run them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,10 +17,23 @@ const DATA: &str = "/var/lib/idemd";
 
 #[test]
 fn every_runbook_command_prints_the_documented_output() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/runbook.md");
+    check_page("docs/guides/runbook.md", 5);
+}
+
+#[test]
+fn every_recovery_command_prints_the_documented_output() {
+    check_page("docs/guides/recovery.md", 1);
+}
+
+fn check_page(page: &str, blocks_min: usize) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
     let text = std::fs::read_to_string(path).unwrap();
     let blocks = parse(&text).unwrap_or_else(|error| panic!("{error}"));
-    assert!(blocks.len() > 10, "only {} blocks were found", blocks.len());
+    assert!(
+        blocks.len() >= blocks_min,
+        "only {} blocks were found",
+        blocks.len()
+    );
     let mut failures = Vec::new();
     let mut root = FakeRoot::new();
     for block in &blocks {
@@ -28,11 +41,7 @@ fn every_runbook_command_prints_the_documented_output() {
             failures.push(failure);
         }
     }
-    assert!(
-        failures.is_empty(),
-        "docs/guides/runbook.md\n{}",
-        failures.join("\n")
-    );
+    assert!(failures.is_empty(), "{page}\n{}", failures.join("\n"));
 }
 
 /// A fenced block with its fixtures and commands.
@@ -152,7 +161,6 @@ impl FakeRoot {
         let (program, arguments) = step.words.split_first().ok_or("no command")?;
         let program = match program.as_str() {
             "walctl" => env!("CARGO_BIN_EXE_walctl"),
-            "cp" | "sync" => program,
             other => return Err(format!("{other} is not run here")),
         };
         let arguments = arguments.iter().map(|word| match word.starts_with('/') {

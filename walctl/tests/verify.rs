@@ -37,7 +37,7 @@ fn junk_at_the_end(log: &TestLog) {
 }
 
 #[test]
-fn every_fixture_has_its_verdict_and_a_refusal_ends_with_the_restore_command() {
+fn every_fixture_has_its_verdict_and_a_refusal_ends_with_the_repair_command() {
     let (mut all_text, mut all_json) = (String::new(), String::new());
     for (name, _, letter, exit) in fixtures::ALL {
         let sandbox = Sandbox::new(name);
@@ -47,7 +47,7 @@ fn every_fixture_has_its_verdict_and_a_refusal_ends_with_the_restore_command() {
         );
         let verdict = objects(&json).pop().unwrap();
         assert_eq!(verdict["letter"], letter, "{name}");
-        let command = "walctl restore data --into data.restored";
+        let command = "walctl repair data";
         assert_eq!(stdout(&text).trim_end().ends_with(command), exit >= 4, "{name}");
         assert_eq!(verdict["next_command"] == command, exit >= 4, "{name}");
         all_text += &format!("== {name}\n{}{}\n", stdout(&text), stderr(&text));
@@ -85,7 +85,7 @@ fn no_command_panics_hangs_or_changes_its_source() {
             "replay data --key order:4711",
             "replay data --export keys.jsonl",
             "diff data data",
-            "rebuild-segment data 0 --from data --into new.wal",
+            "repair data --from data --dry-run",
         ] {
             let output = sandbox.try_run(line);
             assert!(code(&output) <= 9, "{name}: {line}: {}", stderr(&output));

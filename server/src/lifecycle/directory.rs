@@ -7,7 +7,8 @@ use std::path::Path;
 
 use idem_replica::BACKUP_MARKER;
 use idem_wal::lock::{DirLock, LOCK_WAIT, LockError};
-use idem_wal::recovery::restore::restore_command;
+use idem_wal::recovery::advice::restore_command;
+use idem_wal::recovery::unfinished;
 use idem_wal::storage::DiskStorage;
 
 use super::error::StartError;
@@ -29,14 +30,6 @@ pub(super) fn lock_existing(dir: &Path) -> Result<Option<DirLock>, StartError> {
                 restore_command(dir)
             ),
         }),
-        Ok(_) if is_amid_restore(dir) => Err(StartError {
-            exit: Exit::Refused,
-            message: format!(
-                "refused: a restore has moved the log of {} into old/, and an empty log would let its operations run again; nothing was changed.\n\
-                 Next: finish the steps under \"Restore\" in backup.md, or move the files of old/ back.",
-                dir.display()
-            ),
-        }),
         Ok(metadata) if metadata.is_dir() => lock(dir).map(Some),
         Ok(_) => Err(StartError::usage(format!(
             "dir: {} is not a directory; name a directory, or a path that does not exist yet",
@@ -49,13 +42,6 @@ pub(super) fn lock_existing(dir: &Path) -> Result<Option<DirLock>, StartError> {
         ))),
         Err(error) => Err(cannot("access", dir, &error)),
     }
-}
-
-/// The restore in docs/guides/backup.md moves the data into `old/`, and a reboot can start the server before the next step.
-/// That step brings a log, or creates `next/` on a node that will get a copy.
-fn is_amid_restore(dir: &Path) -> bool {
-    let has = |name| dir.join(name).exists();
-    has("old/control") && !has("control") && !has("next")
 }
 
 pub(super) fn create(dir: &Path) -> Result<(), StartError> {
@@ -81,7 +67,21 @@ pub(super) fn create(dir: &Path) -> Result<(), StartError> {
         .map_err(|error| cannot("create", dir, &error))
 }
 
+/// Locks the directory, unless `walctl restore` or `walctl repair` has left it unfinished.
 pub(super) fn lock(dir: &Path) -> Result<DirLock, StartError> {
+    let lock = lock_exclusively(dir)?;
+    // Only the lock keeps walctl from beginning after this check.
+    let storage = lock.storage().map_err(|error| cannot("open", dir, &error))?;
+    match unfinished::refusal(&storage) {
+        None => Ok(lock),
+        Some(reason) => Err(StartError {
+            exit: Exit::Refused,
+            message: format!("refused: {reason}"),
+        }),
+    }
+}
+
+fn lock_exclusively(dir: &Path) -> Result<DirLock, StartError> {
     DirLock::exclusive(dir, LOCK_WAIT).map_err(|error| match error {
         LockError::Held => StartError {
             exit: Exit::Locked,

@@ -12,7 +12,7 @@ use idem_protocol::wal::{RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
 use idem_results::Params;
 use idem_store::disk::{self, Checked};
-use idem_wal::recovery::restore::{refusal_advice, restore_command};
+use idem_wal::recovery::advice::{refusal_advice, repair_command};
 use idem_wal::recovery::{
     self, Finding, FindingKind, LogReport, RecordLocation, Sink, Verdict, VerifyOptions,
 };
@@ -170,12 +170,10 @@ pub(super) fn check_files(
         let message = format!(
             "refused: {} result files in {} have neither readable keys nor an index, \
              so their operations could run again{reasons}\n\
-             no data was changed. Copy the files back from another node or a backup, \
-             or restore a backup with --verify into an empty directory. \
-             Only if neither exists, accept the loss:\n  {} --verify --yes",
+             no data was changed.\n{}",
             unknown.len(),
             options.dir.display(),
-            restore_command(&options.dir)
+            refusal_advice(report, &options.dir)
         );
         StartError {
             exit: Exit::Refused,
@@ -195,10 +193,10 @@ pub(super) fn check_floor(report: &LogReport, options: &Options) -> Result<(), S
     }
     let message = format!(
         "refused: the log in {} is valid up to lsn {}, but was committed up to lsn {floor}; nothing was changed.\n\
-         Only if the cluster is lost, restore the directory of the node with the longest log:\n  {}",
+         Only if the cluster is lost, repair the directory of the node with the longest log:\n  {}",
         options.dir.display(),
         report.end_lsn,
-        restore_command(&options.dir)
+        repair_command(report, &options.dir)
     );
     Err(StartError {
         exit: Exit::Refused,
@@ -266,9 +264,6 @@ fn refusal(report: &LogReport, options: &Options, by_option: bool) -> String {
     reasons.dedup_by(|a, b| a.crcs.is_some() && a.location == b.location);
     for finding in reasons {
         write!(text, "\n  {}", describe(finding)).expect("a string takes every write");
-    }
-    if report.control.is_none() && options.dir.join(idem_raft::FILE_NAME).exists() {
-        text.push_str("\nthis is a cluster node; while its cluster runs, start it with an empty directory and --cluster-nodes");
     }
     write!(
         text,

@@ -278,7 +278,7 @@ fn start_empty(
     if let Some(reason) = loss.as_ref().filter(|_| must_join) {
         tracing::warn!(
             "this cluster node gets a new node id and an empty log, because {reason}. It waits to join the running \
-             cluster. If the cluster is lost, `walctl restore` makes a new one from a member's log"
+             cluster. If the cluster is lost, `walctl repair DIR --new-cluster` makes a new one from a member's directory"
         );
     }
     // Epoch 1 preserves `must_join` across restarts, and fences no primary.

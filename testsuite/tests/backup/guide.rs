@@ -1,21 +1,21 @@
-//! The deployment tutorial and the backup guide, from their own commands, with users, TLS and results on disk.
+//! The deployment tutorial and the guides to backups and recovery, from their own commands, with users, TLS and results on disk.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, channel};
 
-use idem_testsuite::files;
+use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::wait::wait_until;
 
 use super::machines::{Machines, block};
-use crate::results::support::{inodes, result_files};
+use crate::results::support::result_files;
 
 /// This machine has the CA, the backups and the gateway.
 const OUTSIDE: u8 = 5;
 const CLUSTER: [u8; 3] = [1, 2, 3];
 
 fn require_tools() {
-    for tool in ["openssl", "redis-cli", "curl", "rsync"] {
+    for tool in ["openssl", "redis-cli", "curl"] {
         idem_testsuite::require::program(tool);
     }
 }
@@ -64,32 +64,54 @@ fn wait_for_backup(machines: &mut Machines, variables: &str) {
     machines.on(OUTSIDE, &format!("{variables}\n{}", block("backup-check")));
 }
 
-/// Steps 1 to 5 of a restore. Returns the deployment id of the report.
-fn restore(machines: &mut Machines, nodes: &[u8], variables: &str) -> String {
-    nodes
-        .iter()
-        .for_each(|n| drop(machines.on(*n, &block("restore-stop"))));
-    let report = machines.on(OUTSIDE, &format!("{variables}\n{}", block("restore-make")));
-    // The restored node need not be the first one of the list.
+/// The ids that a restore or a repair has printed.
+struct Report {
+    cluster: String,
+    deployment: String,
+}
+
+/// Runs a block of the recovery guide on the last node, and then starts the others.
+fn recover(machines: &mut Machines, nodes: &[u8], variables: &str, script: &str) -> Report {
     let (first, others) = nodes.split_last().unwrap();
-    // A node that has missed step 3 must not start again on its old log.
-    for step in ["restore-first", "restore-others"] {
-        let refusal = machines.try_on(*first, &block(step)).unwrap_err();
-        assert!(refusal.ends_with("Do steps 1 and 3 first.\n"), "{refusal}");
+    machines.mount_backups(OUTSIDE, *first);
+    let output = machines.on(
+        *first,
+        &format!("{variables}\nBACKUP=/var/backups/idemd/$NAME\n{script}"),
+    );
+    for n in others {
+        machines.on(*n, "systemctl start idemd");
     }
-    nodes
-        .iter()
-        .for_each(|n| drop(machines.on(*n, &block("restore-empty"))));
+    let field = |name| {
+        let value = output.lines().find_map(|line| line.strip_prefix(name));
+        value.expect("the report has the id").trim().to_owned()
+    };
+    Report {
+        cluster: field("cluster "),
+        deployment: field("deployment "),
+    }
+}
+
+/// Leaves each node with a new file system.
+fn lose_disks(machines: &mut Machines, nodes: &[u8]) {
+    for n in nodes {
+        machines.on(
+            *n,
+            "systemctl stop idemd; rm -r /var/lib/idemd/*; mkdir /var/lib/idemd/lost+found",
+        );
+    }
+}
+
+fn restore(machines: &mut Machines, nodes: &[u8], variables: &str) -> Report {
+    lose_disks(machines, nodes);
+    recover(machines, nodes, variables, &block("restore"))
+}
+
+fn begin_new_backup(machines: &mut Machines, variables: &str, report: &Report) {
+    let cluster = &report.cluster;
     machines.on(
         OUTSIDE,
-        &format!("{variables}\nln -sfn /var/backups/idemd/$NAME/restored ../../{first}/root/remote"),
+        &format!("{variables}\nCLUSTER={cluster}\n{}", block("new-backup")),
     );
-    machines.on(*first, &format!("FROM=remote\n{}", block("restore-first")));
-    others
-        .iter()
-        .for_each(|n| drop(machines.on(*n, &block("restore-others"))));
-    let id = report.lines().find_map(|line| line.strip_prefix("deployment"));
-    id.expect("the report has the id").trim().to_owned()
 }
 
 fn deployment(machines: &mut Machines) -> String {
@@ -117,7 +139,7 @@ fn backend(address: &str) -> Receiver<()> {
 }
 
 #[test]
-#[ignore = "needs root, OpenSSL, Redis, curl and rsync"]
+#[ignore = "needs root, OpenSSL, Redis and curl"]
 fn a_cluster_is_deployed_backed_up_and_restored() {
     require_tools();
     let mut machines = deploy(&CLUSTER, |_| String::new());
@@ -151,29 +173,23 @@ fn a_cluster_is_deployed_backed_up_and_restored() {
         "for node in $A $B $C; do redis-cli $login -h $node -p 6380 SAVE; done",
     );
     wait_for_backup(&mut machines, &variables);
-    let new = restore(&mut machines, &CLUSTER, &variables);
+    let report = restore(&mut machines, &CLUSTER, &variables);
+    let new = report.deployment.clone();
     // The check needs no file of the working directory but the password.
     machines.on(
         1,
         &format!("rm node.* ca.crt\n{}{}", block("addresses"), block("connect")),
     );
     assert!(operate(&mut machines, "idemctl inspect $A:6380 $login drill:1").contains("receipt"));
-    for n in CLUSTER {
-        let [old, new] = ["var/lib/idemd/old", "var/lib/idemd"].map(|dir| inodes(&machines.path(n, dir)));
-        assert!(
-            !new.is_empty() && old == new,
-            "machine {n} has copied result files"
-        );
-    }
     machines.on(OUTSIDE, &format!("ID={new}\n{}", block("restore-gateway")));
     assert_eq!((replays(&mut machines), effects.try_iter().count()), (2, 1));
-    machines.on(OUTSIDE, &(variables.clone() + &block("restore-backup")));
+    begin_new_backup(&mut machines, &variables, &report);
     wait_for_backup(&mut machines, &variables);
     assert!(new != old && new == deployment(&mut machines), "{old} {new}");
 }
 
 #[test]
-#[ignore = "needs root, OpenSSL, Redis, curl and rsync"]
+#[ignore = "needs root, OpenSSL, Redis and curl"]
 fn shards_are_restored_after_moves_and_a_failover() {
     require_tools();
     let mut machines = deploy(&[1, 2, 3, 4], |n| {
@@ -227,20 +243,21 @@ fn shards_are_restored_after_moves_and_a_failover() {
     );
 
     wait_for_backup(&mut machines, &single);
-    let mut ids = vec![restore(&mut machines, &[4], &single)];
+    let report = restore(&mut machines, &[4], &single);
+    let mut ids = vec![report.deployment.clone()];
     operate(
         &mut machines,
         &format!("NEW=10.0.0.4:6380 LIVING=$A:6380\n{}", block("restore-adopt")),
     );
-    machines.on(OUTSIDE, &(single.clone() + &block("restore-backup")));
+    begin_new_backup(&mut machines, &single, &report);
     assert_complete(&mut machines);
 
     for variables in [&three, &single] {
         wait_for_backup(&mut machines, variables);
     }
-    machines.on(4, &(block("restore-stop") + "rm -r /var/lib/idemd/old"));
-    ids.push(restore(&mut machines, &CLUSTER, &three));
-    ids.push(restore(&mut machines, &[4], &single));
+    machines.on(4, "systemctl stop idemd");
+    ids.push(restore(&mut machines, &CLUSTER, &three).deployment);
+    ids.push(restore(&mut machines, &[4], &single).deployment);
     operate(
         &mut machines,
         &format!("NEW=$A:6380,10.0.0.4:6380\n{}", block("restore-adopt-all")),
@@ -251,8 +268,8 @@ fn shards_are_restored_after_moves_and_a_failover() {
 }
 
 #[test]
-#[ignore = "needs root, OpenSSL, Redis, curl and rsync"]
-fn a_single_server_is_restored_inside_its_directory() {
+#[ignore = "needs root, OpenSSL, Redis and curl"]
+fn a_single_server_goes_back_in_time() {
     require_tools();
     let mut machines = deploy(&[1], |_| {
         "sed -i '/^cluster-/d; /^announce/d' /etc/idemd/idemd.toml".to_owned()
@@ -266,21 +283,27 @@ fn a_single_server_is_restored_inside_its_directory() {
     for command in ["IDEM op BEGIN f o 600000", "IDEM op COMPLETE f o receipt", "SAVE"] {
         send(&mut machines, command);
     }
-    machines.on(1, &(block("restore-stop") + &block("restore-empty")));
-    let early_start = machines.on(
-        1,
-        "timeout 20 idemd --dir /var/lib/idemd --port 0 || echo exit $?",
+    let variables = block("backup-variables").replace(",10.0.0.2:6380,10.0.0.3:6380", "");
+    machines.on(
+        OUTSIDE,
+        &(variables.clone() + &block("backup-login") + &block("backup-start")),
     );
-    assert!(early_start.ends_with("exit 3\n"), "{early_start}");
-    machines.on(1, &block("restore-in-place"));
+    wait_for_backup(&mut machines, &variables);
+    let time = machines.on(1, "date -u +%FT%T.%3NZ");
+    send(&mut machines, "SET later 1");
+    wait_for_backup(&mut machines, &variables);
+
+    machines.on(1, &block("put-aside"));
+    // No terminal can confirm the loss of the later record.
+    let restore = block("restore-earlier").replace("--to-time", "--yes --to-time");
+    recover(&mut machines, &[1], &format!("{variables}TIME={time}"), &restore);
     assert!(send(&mut machines, "IDEM op BEGIN f retry 600000").contains("receipt"));
-    let [old, new] = ["var/lib/idemd/old", "var/lib/idemd"].map(|dir| inodes(&machines.path(1, dir)));
-    assert!(!new.is_empty() && old == new);
+    assert!(send(&mut machines, "EXISTS later").ends_with("0\n"));
 }
 
 #[test]
-#[ignore = "needs root, OpenSSL, Redis, curl and rsync"]
-fn the_backup_replaces_a_destroyed_file_of_the_only_surviving_disk() {
+#[ignore = "needs root, OpenSSL, Redis and curl"]
+fn the_last_directory_begins_a_new_cluster_and_gets_a_lost_file_from_the_backup() {
     require_tools();
     let mut machines = deploy(&CLUSTER, |_| {
         // A busy machine must not move the primary away from A.
@@ -297,18 +320,30 @@ fn the_backup_replaces_a_destroyed_file_of_the_only_surviving_disk() {
         &(variables.clone() + &block("backup-login") + &block("backup-start")),
     );
     wait_for_backup(&mut machines, &variables);
-    for n in [2, 3] {
-        machines.on(n, &(block("restore-stop") + "rm -r /var/lib/idemd/*"));
-    }
-    machines.on(1, &block("restore-stop"));
+    lose_disks(&mut machines, &[2, 3]);
+    machines.on(1, "systemctl stop idemd");
     let file = result_files(&machines.path(1, "var/lib/idemd")).remove(0);
-    files::overwrite(&file, 0, &vec![0; std::fs::read(&file).unwrap().len()]);
+    std::fs::remove_file(file).unwrap();
 
-    restore(&mut machines, &[2, 3, 1], &variables);
-    let name = file.file_name().unwrap().to_str().unwrap();
-    let findings = machines.try_on(1, "walctl verify /var/lib/idemd").unwrap_err();
-    assert!(findings.contains(name), "{findings}");
-    machines.on(1, &format!("FROM=remote FILE={name}\n{}", block("restore-file")));
+    recover(&mut machines, &[2, 3, 1], &variables, &block("repair-last"));
     let inspect = "idemctl status $A:6380 $login --wait; idemctl inspect $A:6380 $login op";
     assert!(operate(&mut machines, inspect).contains("receipt"));
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_replica_is_promoted() {
+    idem_testsuite::require::program("redis-cli");
+    let primary = Node::primary(options());
+    let [new, other] = [(); 2].map(|()| Node::replica(primary.address, options()));
+    primary.ask("IDEM op BEGIN f o 600000; IDEM op COMPLETE f o receipt");
+    new.catch_up(&primary);
+    primary.kill();
+    // `Machines` would replace the address 127.0.0.1.
+    let [new_port, other_port] = [&new, &other].map(|node| node.address.port());
+    let variables = format!("NEW=127.0.0.1':'{new_port} OTHER=127.0.0.1':'{other_port}\n");
+    Machines::new(1).on(1, &(variables + &block("promote")));
+    assert!(new.ask("IDEM op BEGIN f retry 600000").contains("receipt"));
+    assert_eq!(new.ask("SET after 1"), "OK");
+    other.catch_up(&new);
 }

@@ -25,6 +25,7 @@ pub(super) fn block(name: &str) -> String {
         [
             "tutorials/deployment.md",
             "guides/backup.md",
+            "guides/recovery.md",
             "guides/region-loss.md",
         ]
         .iter()
@@ -135,6 +136,15 @@ impl Machines {
     pub(super) fn on(&mut self, n: u8, script: &str) -> String {
         self.try_on(n, script)
             .unwrap_or_else(|output| panic!("machine {n} has failed:\n{output}"))
+    }
+
+    /// Shows the backups of the machine `from` on the machine `to`.
+    pub(super) fn mount_backups(&self, from: u8, to: u8) {
+        let [backups, mount] = [from, to].map(|n| self.path(n, "var/backups/idemd"));
+        if !mount.is_symlink() {
+            fs::remove_dir(&mount).unwrap();
+            std::os::unix::fs::symlink(backups, mount).unwrap();
+        }
     }
 
     /// Copies files between two working directories.

@@ -6,7 +6,7 @@ mod guide;
 mod machines;
 mod new_log;
 mod region;
-mod segment;
+mod repair;
 
 use std::path::Path;
 

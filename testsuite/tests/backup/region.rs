@@ -48,12 +48,12 @@ impl Region {
         });
     }
 
-    /// Restores the backup of a machine, and starts a server on it.
-    fn restore(&mut self, machine: u8) -> Node {
-        self.machines
-            .on(machine, &format!("NAME=payments\n{}", block("restore-make")));
+    /// Restores on a machine, after commands that set `BACKUP`, and starts a server there.
+    fn restore(&mut self, machine: u8, preparation: &str) -> Node {
+        let restore = block("restore").replace("systemctl start idemd", "");
+        self.machines.on(machine, &format!("{preparation}{restore}"));
         let mut node = Node::new("restored", options());
-        node.data = self.machines.path(machine, "var/backups/idemd/payments/restored");
+        node.data = self.machines.path(machine, "var/lib/idemd");
         node.start();
         node
     }
@@ -81,7 +81,7 @@ fn a_distant_backup_is_restored() {
     complete(&mut region.primary.client(), 100..200, HOUR_MS);
     region.primary.kill();
 
-    let restored = region.restore(BACKUP);
+    let restored = region.restore(BACKUP, &block("recovery-variables"));
     assert_replays(&restored, 0..100);
     let lost = count_lost(&restored, 100..200, created);
     println!("a distant backup: {lost} of 200 operations lost");
@@ -132,10 +132,7 @@ impl Bucket {
     }
 
     fn restore(&self, region: &mut Region, machine: u8) -> Node {
-        region
-            .machines
-            .on(machine, &(self.login.clone() + &block("offsite-download")));
-        region.restore(machine)
+        region.restore(machine, &(self.login.clone() + &block("offsite-download")))
     }
 }
 

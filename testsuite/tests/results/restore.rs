@@ -1,4 +1,4 @@
-//! The cost of `walctl restore` in bytes, and the files that it shares with its source.
+//! The cost of `walctl restore` and `walctl repair` in bytes, and the files that they share with their source.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -10,7 +10,7 @@ use std::process::Command;
 use idem_testsuite::cluster::{Cluster, Timeouts};
 
 use idem_testsuite::nodes::{Node, outrun_the_log};
-use idem_testsuite::process::{IoBytes, Strace, binaries};
+use idem_testsuite::process::{Idemd, IoBytes, Strace, binaries};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
@@ -34,15 +34,23 @@ fn stopped_source(file_count: u32) -> Node {
     node
 }
 
-/// Runs a restore behind the command `prefix`. Returns whether it has succeeded, and its cost.
+/// Runs a restore with links behind the command `prefix`. Returns whether it has succeeded, and its cost.
 fn measure(prefix: &[OsString], source: &Node, target: &Path) -> (bool, IoBytes) {
+    measure_walctl(
+        prefix,
+        &["restore", "--link", "--yes", "--into"],
+        &[target, &source.data],
+    )
+}
+
+fn measure_walctl(prefix: &[OsString], arguments: &[&str], paths: &[&Path]) -> (bool, IoBytes) {
     // The counters of a shell include the children that it has waited for.
     let output = Command::new("sh")
         .args(["-c", r#""$@"; code=$?; cat /proc/$$/io; exit $code"#, "sh"])
         .args(prefix)
         .arg(binaries::walctl())
-        .args(["restore", "--yes", "--into"])
-        .args([target, &source.data])
+        .args(arguments)
+        .args(paths)
         .output()
         .unwrap();
     let cost = IoBytes::parse(&String::from_utf8_lossy(&output.stdout));
@@ -108,6 +116,36 @@ fn on_one_file_system_the_cost_does_not_grow_with_the_results() {
     assert!(read.abs() < 0.01 && written.abs() < 0.01);
 }
 
+/// Flips a bit in the last record, which no other file has. `data` is the directory outside any mount namespace.
+fn damage_last_record(node: &mut Node, data: &Path) {
+    node.start();
+    node.ask("SET bad-record 1");
+    node.stop();
+    let segment = files::segments(data).pop().unwrap();
+    let bytes = fs::read(&segment).unwrap();
+    let offset = bytes.windows(10).position(|window| window == b"bad-record");
+    files::flip(&segment, offset.unwrap() as u64);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_cost_of_a_repair_does_not_grow_with_the_results() {
+    let cost_of = |source: &Node, keys| {
+        let mut node = Node::new("damaged", all_on_disk());
+        files::copy(&source.data, &node.data);
+        let data = node.data.clone();
+        damage_last_record(&mut node, &data);
+        let (has_succeeded, cost) = measure_walctl(&[], &["repair", "--yes"], &[&node.data]);
+        assert!(has_succeeded);
+        node.start();
+        assert_replays(&node, 0..keys);
+        cost
+    };
+    // The repair reads the filters of the index, as a start does.
+    let (read, written) = growth(cost_of);
+    assert!(read < 0.05 && written.abs() < 0.01);
+}
+
 #[test]
 #[ignore = "needs a mount namespace"]
 fn another_file_system_gets_one_copy() {
@@ -134,10 +172,16 @@ fn a_killed_copy_resumes_and_finds_damage_on_the_way() {
 
     let kill = Strace::launch(
         &source.dir.path().join("trace"),
-        &["fdatasync:signal=KILL:when=7"],
+        &["fdatasync:signal=KILL:when=8"],
     );
     assert!(!measure(&[disk.enter(), kill].concat(), &source, &restored.data).0);
-    assert!(!disk.host_path().join("data").exists());
+    let Err(refusal) = Idemd::try_start(&disk.host_path().join("data"), &all_on_disk()) else {
+        panic!("a server has started on an unfinished directory")
+    };
+    assert!(
+        refusal.code() == 3 && refusal.stderr.contains("--link --yes"),
+        "{refusal:?}"
+    );
     let cost = restore(&disk.enter(), &source, &restored.data);
     // The seventh file, the damaged one and its replacement, the segment, and the snapshot.
     assert!(cost.written < 5 * last.metadata().unwrap().len());
@@ -159,11 +203,15 @@ fn a_disk_that_is_85_percent_full_suffices() {
     fill(&node, 0..20 * KEYS_PER_FILE);
     save_twice(&node);
     node.stop();
+    damage_last_record(&mut node, &disk.host_path().join("data"));
+    let repair = || measure_walctl(&disk.enter(), &["repair", "--yes"], &[&node.data]).0;
+    disk.leave(100 << 10);
+    assert!(!repair());
+    assert_eq!(walctl::verify(&disk.host_path().join("data")).code, 4);
     // This holds the spare segments of a server, but no second copy of the results.
+    disk.remove_filler();
     disk.leave(18 << 20);
-    let restored = node.dir.path().join("restored");
-    restore(&disk.enter(), &node, &restored);
-    node.data = restored;
+    assert!(repair());
     node.start();
     assert_replays(&node, 0..20 * KEYS_PER_FILE);
     complete(&mut node.client(), 20_000..20_010, HOUR_MS);
@@ -305,7 +353,6 @@ fn a_record_after_damage_replaces_the_item_in_a_linked_file() {
     }
 }
 
-/// A plain restore would link the file again, and the server would refuse its output too.
 #[test]
 fn the_advised_command_helps_when_a_file_has_lost_its_keys() {
     let source = stopped_source(2);
@@ -319,8 +366,5 @@ fn the_advised_command_helps_when_a_file_has_lost_its_keys() {
     command.args(advice.split(' ').skip(1));
     assert_eq!(command.output().unwrap().status.code(), Some(1));
     assert!(command.arg("--yes").output().unwrap().status.success());
-    assert_eq!(
-        walctl::verify(&source.data.with_added_extension("restored")).code,
-        0
-    );
+    assert_eq!(walctl::verify(&source.data).code, 0);
 }

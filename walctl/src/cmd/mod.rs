@@ -6,7 +6,7 @@ pub(crate) mod fetch;
 pub(crate) mod history;
 pub(crate) mod merge;
 pub(crate) mod pending;
-pub(crate) mod rebuild_segment;
+pub(crate) mod repair;
 pub(crate) mod replay;
 pub(crate) mod restore;
 pub(crate) mod snapshot;

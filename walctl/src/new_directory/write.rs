@@ -7,7 +7,7 @@ use idem_protocol::snapshot::SnapshotTrailer;
 use idem_wal::control::ControlFile;
 use idem_wal::recovery::OpenParams;
 use idem_wal::recovery::restore::{Origin, Restoration};
-use idem_wal::storage::DiskStorage;
+use idem_wal::storage::Storage;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
@@ -34,8 +34,8 @@ pub(crate) fn required_bytes(state: &State) -> u64 {
 
 /// Writes the snapshot, the first segment and the control file, then shuts the log down cleanly.
 ///
-/// The state's files must be sealed, and be in the directory before it is published.
-pub(crate) fn write(storage: &DiskStorage, state: &State, origin: &Origin) -> Result<Control> {
+/// The state's files must be sealed, and be in the directory before a server starts.
+pub(crate) fn write(storage: &impl Storage, state: &State, origin: &Origin) -> Result<Control> {
     let params = OpenParams {
         now: state.time,
         segment_bytes: SEGMENT_BYTES,
@@ -71,7 +71,7 @@ pub(crate) fn write(storage: &DiskStorage, state: &State, origin: &Origin) -> Re
 }
 
 /// Stores today's date. The server would otherwise take the age of the backup for a wrong clock, and refuse to start.
-pub(crate) fn confirm_date(storage: &DiskStorage, mut control: Control) -> Result<()> {
+pub(crate) fn confirm_date(storage: &impl Storage, mut control: Control) -> Result<()> {
     let today = TimeZone::UTC.to_datetime(Timestamp::now()).date();
     (control.pending_change, control.pending_detail) = (PENDING_RESTORE, today.to_string());
     ControlFile::create(storage.clone(), control).context("writing the control file")?;

@@ -58,7 +58,9 @@ pub(crate) fn has_base(source: &Source, target: Target) -> Result<bool> {
 /// The error for a log that is missing from lsn 0 to `missing_to`, or entirely.
 pub(super) fn no_base(missing_to: Option<Lsn>) -> Error {
     let to = missing_to.map_or("the end".to_owned(), |lsn| lsn.to_string());
-    let message = format!("log lsn 0 to {to} is missing and no usable snapshot covers it; use a backup");
+    let message = format!(
+        "log lsn 0 to {to} is missing and no usable snapshot covers it; use walctl restore with a backup"
+    );
     Error::Failed(Exit::Hole, message)
 }
 

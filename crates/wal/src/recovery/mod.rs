@@ -32,8 +32,9 @@
 //!
 //! # Deliberately absent
 //!
-//! The [`Sink`] interprets the records. Recovery never repairs a refused log; the operator uses `walctl restore`.
+//! The [`Sink`] interprets the records. Recovery never repairs a refused log; the operator uses `walctl repair`.
 
+pub mod advice;
 pub mod cases;
 mod cut;
 mod dead_files;
@@ -51,6 +52,7 @@ pub mod rewind;
 mod scan;
 mod sink;
 mod tail;
+pub mod unfinished;
 mod verify;
 
 pub use cases::Row;

@@ -6,12 +6,9 @@
 //! ```
 //!
 //! Each step is synced before the next. Until the segment exists, recovery would treat the directory as new. The caller
-//! must therefore work under a temporary name.
+//! must therefore mark the directory as [unfinished](super::unfinished).
 //!
 //! The new log has its own node id and a higher epoch, so its records cannot be confused with those of the source.
-
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 
 use idem_protocol::control::{Control, Role};
 use idem_protocol::horizon::HorizonCause;
@@ -22,91 +19,11 @@ use super::epoch::{Opened, Resume, epoch_start_bytes, resume_log};
 use super::error::OpenError;
 use super::open::{create_directories, create_first_segment};
 use super::params::OpenParams;
-use super::report::{LogReport, Verdict};
 use crate::control::ControlFile;
 use crate::history::HISTORY_MAX;
 use crate::snapshot::{FinishedSnapshot, SnapshotWriter};
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
-
-/// The next steps after `dir` was refused with `report`. The last line is the [`restore_command`].
-pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
-    let advice = match report.verdict {
-        Verdict::Foreign => {
-            "use the version that wrote these files, or move the foreign files away. If damage remains"
-        }
-        Verdict::IoError => "check the permissions and the disk. If the file stays unreadable",
-        Verdict::Rot => {
-            "if a backup has the damaged records, replace the segment with walctl rebuild-segment. This loses nothing.\n\
-             Otherwise restore into a new directory. The command reports any loss first"
-        }
-        Verdict::Hole => {
-            "check the mounts. If a backup has the records of a lost segment, walctl rebuild-segment replaces it.\n\
-             Never copy a segment or the control file from a backup.\n\
-             Otherwise restore into a new directory. If this command exits with 5, restore a backup instead"
-        }
-        _ => "restore into a new directory. The command reports any loss first",
-    };
-    let is_cluster_node = report
-        .control
-        .as_ref()
-        .is_some_and(|control| control.role == Role::ClusterNode);
-    let rejoin = if is_cluster_node && matches!(report.verdict, Verdict::Rot | Verdict::Hole) {
-        "let the node run. It copies the log of a primary, and keeps these files in diverged/. If it exits, start it \
-         with an empty directory and --cluster-nodes.\nOnly if the cluster is lost: "
-    } else if is_cluster_node {
-        "keep this directory, and start the node with an empty directory and --cluster-nodes. It copies the \
-         cluster's data.\nOnly if the cluster is lost: "
-    } else {
-        ""
-    };
-    let in_place = if is_mount_point(dir) {
-        ".\nThis directory is a mount point, so follow \"Restore a server from its own directory\" in backup.md. \
-         This command would copy all results to another disk"
-    } else {
-        ""
-    };
-    format!("Next: {rejoin}{advice}{in_place}:\n  {}", restore_command(dir))
-}
-
-fn is_mount_point(dir: &Path) -> bool {
-    match (dir.metadata(), dir.join("..").metadata()) {
-        (Ok(own), Ok(parent)) => own.dev() != parent.dev(),
-        _ => false,
-    }
-}
-
-/// The shell command that repairs `dir` into an unused directory beside it. The server and `walctl verify` print it.
-pub fn restore_command(dir: &Path) -> String {
-    // Paths such as `.` have no name to extend, and a leading `-` would be parsed as an option.
-    let dir = if dir.file_name().is_none() || dir.to_string_lossy().starts_with('-') {
-        dir.canonicalize().unwrap_or_else(|_| dir.to_owned())
-    } else {
-        dir.to_owned()
-    };
-    let mut new = dir.with_added_extension("restored");
-    for number in 2..100 {
-        if new.exists() {
-            new = dir.with_added_extension(format!("restored-{number}"));
-        }
-    }
-    format!(
-        "walctl restore {} --into {}",
-        shell_quote(&dir),
-        shell_quote(&new)
-    )
-}
-
-fn shell_quote(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    if text
-        .chars()
-        .all(|c| c.is_alphanumeric() || "/._-+,:@".contains(c))
-    {
-        return text.into_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
 
 /// The identity and starting position of a restored log.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,11 +5,11 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use rustix::fs::{Mode, OFlags, RawMode, Stat, mkdirat, renameat};
+use rustix::fs::{Mode, OFlags, RawMode, Stat, mkdirat, openat, renameat};
 use rustix::io::Errno;
 
 use self::handles::Handles;
@@ -51,6 +51,8 @@ impl SyncFailed {
 pub struct DiskStorage {
     handles: Arc<Handles>,
     sync_failed: SyncFailed,
+    /// The user and the group that get each new file and directory.
+    owner: Option<(u32, u32)>,
     #[cfg(feature = "sabotage")]
     no_directory_sync: bool,
     #[cfg(feature = "sabotage")]
@@ -73,6 +75,7 @@ impl DiskStorage {
         DiskStorage {
             handles: Arc::new(Handles::new(path, root)),
             sync_failed: SyncFailed::default(),
+            owner: None,
             #[cfg(feature = "sabotage")]
             no_directory_sync: false,
             #[cfg(feature = "sabotage")]
@@ -106,6 +109,42 @@ impl DiskStorage {
     /// The present path of the directory, which may have been moved since it was opened.
     pub fn current_path(&self) -> PathBuf {
         platform::path_of(&self.handles.root).unwrap_or_else(|_| self.handles.path.clone())
+    }
+
+    /// Gives each new file and directory to this user and group. Only root can do that.
+    pub fn set_owner(&mut self, uid: u32, gid: u32) {
+        self.owner = Some((uid, gid));
+    }
+
+    /// Uses a descriptor, because the owner could replace a path with a symlink to any file of root.
+    fn give_to_owner(&self, entry: &File) -> io::Result<()> {
+        let Some((uid, gid)) = self.owner else {
+            return Ok(());
+        };
+        let metadata = entry.metadata()?;
+        if (metadata.uid(), metadata.gid()) == (uid, gid) {
+            return Ok(());
+        }
+        fchown(entry, Some(uid), Some(gid))?;
+        // A later `sync_data` need not store the owner.
+        self.sync_failed.sync(|| entry.sync_all())
+    }
+
+    /// Like [`Self::give_to_owner`], for each directory on a path below the data directory. A symlink ends the walk.
+    fn give_directories_to_owner(&self, path: &Path) -> io::Result<()> {
+        if self.owner.is_none() {
+            return Ok(());
+        }
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let mut parent = self.handles.root.try_clone()?;
+        for name in path {
+            parent = match openat(&parent, name, flags, Mode::empty()) {
+                Err(Errno::LOOP | Errno::NOTDIR) => break,
+                opened => File::from(opened?),
+            };
+            self.give_to_owner(&parent)?;
+        }
+        Ok(())
     }
 
     /// Turns `sync_dir` into a no-op. Sabotage builds use this to prove that the crash tests detect a missing sync.
@@ -184,6 +223,7 @@ impl Storage for DiskStorage {
         let made = self
             .handles
             .with(dir, |directory| regular::create_regular(directory, name, mode))?;
+        self.give_to_owner(&made.0)?;
         #[cfg(feature = "sabotage")]
         if self.no_result_sync && dir == Dir::Results {
             return Ok(DiskFile {
@@ -208,6 +248,7 @@ impl Storage for DiskStorage {
             .recursive(true)
             .mode(DIR_MODE.into())
             .create(target.with_file_name(""))?;
+        self.give_directories_to_owner(&Path::new(&Dir::Diverged.join(path)).with_file_name(""))?;
         match fs::rename(&source, &target) {
             // `wal` and `snap` may be separate mounts.
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => drop(fs::copy(&source, &target)?),
@@ -253,9 +294,10 @@ impl Storage for DiskStorage {
             Mode::from_raw_mode(RawMode::from(DIR_MODE)),
         ) {
             // Check now that the entry is a directory, instead of failing in a later write.
-            Err(Errno::EXIST) => self.handles.with(dir, |_| Ok(())),
-            other => Ok(other?),
+            Err(Errno::EXIST) => self.handles.with(dir, |_| Ok(()))?,
+            other => other?,
         }
+        self.give_directories_to_owner(Path::new(dir.path()))
     }
 
     fn is_still_linked(&self, dir: Dir, name: &str, file: &DiskFile, bytes: u64) -> io::Result<bool> {

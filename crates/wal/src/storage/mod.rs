@@ -15,8 +15,10 @@ use std::io;
 pub mod disk;
 pub mod durable;
 pub mod sim;
+mod staged;
 
 pub use disk::{DiskFile, DiskStorage};
+pub use staged::Staged;
 
 /// A directory of the log, relative to the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

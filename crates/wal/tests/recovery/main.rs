@@ -18,4 +18,5 @@ mod space;
 mod started;
 mod temporary_names;
 mod times;
+mod unfinished;
 mod warnings;

@@ -2,61 +2,91 @@
 
 use std::path::PathBuf;
 
-use crate::state::Point;
+use crate::destination::argument;
+use crate::new_directory::Request;
+use crate::state::{Point, Target};
 
 const HELP: &str = "\
-With --to-time or --to-lsn, NEW gets the exact state at that point. A data directory reaches back to the end of its \
-older snapshot, or to lsn 0 while it has all segments. A backup of walctl fetch reaches further back.
+DIR gets the last state of BACKUP, or the exact state at --to-time or --to-lsn. Restore takes the newest generation of the \
+backup that reaches back to that point. A data directory can be the source too, even while its server runs. It reaches back \
+to the end of its older snapshot.
 
-Without a point, restore recovers as much as possible. DIR may be damaged, incomplete or without a control file. \
-Restore applies every record up to the first damage, and every readable IDEM record after it. It needs the log from \
-lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the missing range.
+From a damaged source, restore applies every record up to the first damage, and every readable IDEM record after it. It needs \
+the log from lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the missing range.
 
-Restore first reports two kinds of loss. Lost ranges are missing or unreadable (lost_ranges). Records left behind \
+The preview reports two kinds of loss. Lost ranges are missing or unreadable (lost_ranges). Records left behind \
 are readable but not applied (dropped_records). A loss needs confirmation, or --yes when there is no terminal.
 
-Within one mount, NEW gets hard links to the result files and the index of DIR, so the time and the space depend only on \
-the log after the snapshot. Restore does not read the snapshot's files, and keys then includes their expired records. If such a \
-file is damaged, the server answers IOERR until it has an intact copy, or refuses to start if the keys are unreadable too. \
---verify reads all files first.
-
-On another mount, restore copies and checks each file. After an interruption, repeat the command: it keeps the finished \
-copies in NEW.restore-tmp.
-
-If restore finds a damaged or missing file, its results come from the log, if DIR still has that \
-part. Otherwise the key stays, and gets IOERR (lost_results). A lost result needs no confirmation, because the \
+Restore copies and checks each result file. The results of a damaged file come from the log, if the source still has that \
+part. Otherwise the key stays, and gets IOERR (lost_results). That needs no confirmation, because the \
 operation cannot run again. A file whose keys are missing too is a loss that needs confirmation (lost_files).
 
-DIR is never changed. NEW appears only when it is complete. It gets the owner and mode of DIR, a new node id, a new \
-cluster id and a higher epoch. A restored shard owns no slot until idemctl shards adopt.
+No server starts on DIR until restore has ended. After an interruption, repeat the command: it keeps the finished copies. \
+Run as root, restore gives the files to the owner of DIR. A new DIR gets the owner and the mode of the source.
 
-The report names the deployment that NEW will serve. It is a new one, except with --same-cluster and for a shard. Running \
-clients refuse a new deployment: restart them, and change a configured deployment id.
+DIR has a new node id, a new cluster id and a higher epoch. It is a new deployment, except with --same-cluster and for a \
+shard. The output ends with the next steps.
 
 Examples:
-  walctl restore /var/lib/idemd --into /var/lib/idemd.restored
-  walctl restore /mnt/backup/idemd --into /srv/new --to-time 2026-01-31T14:05:00+01:00";
+  walctl restore /var/backups/idemd/payments --into /var/lib/idemd
+  walctl restore /var/backups/idemd/payments --into /srv/new --to-time 2026-01-31T14:05:00+01:00";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A data directory or backup.
-    pub(super) dir: PathBuf,
-    /// The new data directory. It must not exist, or be empty.
-    #[arg(long, value_name = "NEW")]
+    /// A backup of walctl fetch, its folder, or a data directory. It is never changed.
+    pub(super) backup: PathBuf,
+    /// The new data directory. It must not exist, or be an empty directory or mount point.
+    #[arg(long, value_name = "DIR")]
     pub(super) into: PathBuf,
     #[command(flatten)]
-    pub(super) point: Point,
+    point: Point,
     /// Keep the cluster id. Use this only when the old cluster is permanently gone.
     #[arg(long)]
-    pub(super) same_cluster: bool,
-    /// Read and check every result file, and report the digest of all keys.
+    same_cluster: bool,
+    /// Make hard links to the result files instead of reading and copying them. Both directories then share the owner
+    /// and any damage of these files.
+    #[arg(long)]
+    pub(super) link: bool,
+    /// Read and check every result file before the preview, and report the digest of all keys.
     #[arg(long)]
     pub(super) verify: bool,
-    /// Print the report and write nothing.
+    /// Print the preview and write nothing.
     #[arg(long)]
     pub(super) dry_run: bool,
     /// Accept the reported loss without asking.
     #[arg(long)]
     pub(super) yes: bool,
+}
+
+impl Args {
+    pub(super) fn request(&self) -> Request {
+        Request {
+            target: self.point.target().unwrap_or(Target::Repair),
+            same_cluster: self.same_cluster,
+            verify: self.verify,
+        }
+    }
+
+    /// The command that repeats this run.
+    pub(super) fn command(&self) -> String {
+        let mut command = format!(
+            "walctl restore {} --into {}",
+            argument(&self.backup),
+            argument(&self.into)
+        );
+        match self.point.target() {
+            Some(Target::Lsn(lsn)) => command += &format!(" --to-lsn {lsn}"),
+            Some(time @ Target::Time(_)) => command += &format!(" --to-time {time}"),
+            _ => {}
+        }
+        let flags = [
+            (" --same-cluster", self.same_cluster),
+            (" --link", self.link),
+            (" --verify", self.verify),
+            (" --yes", self.yes),
+        ];
+        command.extend(flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| *flag));
+        command
+    }
 }

@@ -1,119 +1,201 @@
-//! `walctl restore`: point-in-time recovery and repair, always into a new directory.
+//! `walctl restore`: makes a data directory from a backup, or from any directory at an earlier point.
 //!
-//! The command builds the state and reports any loss. It then takes over the source's result files, writes those of the
-//! log's tail, and ends with one snapshot and a new epoch.
+//! The command writes in place, so that it works in a mount point. [`idem_wal::recovery::unfinished`] keeps servers
+//! out until it has ended.
 
 mod args;
-mod plan;
-mod prepare;
-mod rebuild;
-mod report;
 mod transfer;
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
+use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
+use idem_wal::control::CONTROL_NAME;
+use idem_wal::recovery::advice::RAFT_NAME;
+use idem_wal::recovery::unfinished::{self, JOURNAL_TEMPORARY, Step};
+use idem_wal::recovery::{NullSink, Verdict, VerifyOptions, verify_log};
+use idem_wal::storage::{Dir, Storage};
 
 pub(crate) use self::args::Args;
-use self::prepare::{Prepared, prepare};
-use self::report::Written;
 use self::transfer::Transfer;
+use crate::destination::{self, Destination};
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
-use crate::new_directory::staging::{self, Staging};
-use crate::new_directory::write;
-use crate::output::{Output, confirm, note};
+use crate::new_directory::report::{self, NextSteps};
+use crate::new_directory::{Prepared, count_keys, fill, prepare};
+use crate::output::{Output, confirm, note, object};
 use crate::source::Source;
-use crate::state::Target;
-use crate::{generations, progress};
+use crate::{generations, output_guard};
+
+/// The entries of a directory with an [unused log](has_unused_log).
+const UNUSED_LOG: [&str; 6] = [
+    CONTROL_NAME,
+    RAFT_NAME,
+    Dir::Wal.path(),
+    Dir::Snap.path(),
+    Dir::Results.path(),
+    Dir::Index.path(),
+];
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let source = generations::pick(&args.dir, args.point.target().unwrap_or(Target::Repair))?;
-    let destination = staging::check_destination(&args.into, source.path())?;
-    let mut bad_files = BTreeSet::new();
+    let source = generations::pick(&args.backup, args.request().target)?;
+    let resolved = output_guard::check(&args.into, source.path())?;
+    if !resolved.parent().is_some_and(Path::is_dir) {
+        return Err(refusal(&args.into, "its parent directory does not exist"));
+    }
+    // A mistake in the path should not wait for the preview, which can take long.
+    let mut restore = Restore {
+        args,
+        source: &source,
+        destination: args.into.exists().then(|| lock_empty(&args.into)).transpose()?,
+        bad_files: BTreeSet::new(),
+    };
     loop {
-        let attempt = retry_if_overtaken(|| restore(args, &source, &destination, &bad_files, out));
+        let attempt = retry_if_overtaken(|| restore.attempt(out));
         if attempt.is_err() {
-            staging::note_leftover(&destination);
+            restore.note_leftover();
             source.check_not_removed()?;
         }
         match attempt? {
-            Attempt::Done(()) => return Ok(Exit::Clean),
-            Attempt::FoundDamage(files) => bad_files.extend(files),
+            Attempt::Done => return Ok(Exit::Clean),
+            Attempt::FoundDamage(files) => restore.bad_files.extend(files),
         }
         note!("beginning again, to report what the damaged files have lost; the finished copies stay");
     }
 }
 
-enum Attempt<T> {
-    Done(T),
+enum Attempt {
+    Done,
     /// These files failed their check during the copy, so the reported loss was incomplete.
     FoundDamage(Vec<FileId>),
 }
 
-fn restore(
-    args: &Args,
-    source: &Source,
-    destination: &Path,
-    bad_files: &BTreeSet<FileId>,
-    out: &mut Output,
-) -> Result<Attempt<()>> {
-    let mut prepared = prepare(args, source, bad_files.clone())?;
-    // `--yes` must not accept the files that have just been removed as a loss.
-    source.check_not_removed()?;
-    progress::finish();
-    report::loss(source, &prepared);
-    let written = if args.dry_run {
-        Written {
-            rebuilt_keys: rebuild::run(&prepared.state, &prepared.plan, &prepared.damage, None)?.keys,
-            linked_bytes: 0,
+struct Restore<'a> {
+    args: &'a Args,
+    source: &'a Source,
+    /// `None` until the directory exists.
+    destination: Option<Destination>,
+    bad_files: BTreeSet<FileId>,
+}
+
+impl Restore<'_> {
+    fn attempt(&mut self, out: &mut Output) -> Result<Attempt> {
+        let (args, source) = (self.args, self.source);
+        let mut prepared = prepare(&args.request(), source, self.bad_files.clone())?;
+        // `--yes` must not accept the files that have just been removed as a loss.
+        source.check_not_removed()?;
+        report::preview(source, &prepared);
+        if args.dry_run {
+            let summary = report::summary(&prepared, count_keys(&prepared)?, true, out);
+            report::print(summary, "Next: repeat the command without --dry-run.", out)?;
+            return Ok(Attempt::Done);
         }
-    } else {
         if prepared.loses_keys() && !args.yes {
             confirm("accept this loss")?;
         }
-        let staging = Staging::create(destination)?;
-        if args.verify {
-            transfer::check_earlier_copies(&staging, &prepared.plan.kept)?;
+
+        let destination = self.create_destination()?;
+        let transfer = Transfer::begin(args, source, destination, &prepared)?;
+        let damaged = transfer.copy()?;
+        if !damaged.is_empty() {
+            return Ok(Attempt::FoundDamage(damaged));
         }
-        match fill(&staging, source, &mut prepared) {
-            Ok(Attempt::Done(written)) => staging.publish(source).map(|()| written)?,
-            Ok(Attempt::FoundDamage(files)) => return Ok(Attempt::FoundDamage(files)),
-            Err(Error::Failed(exit, message)) => {
-                return Err(Error::Failed(exit, format!("{}: {message}", args.into.display())));
+        let rebuilt_keys = fill(&destination.storage, &mut prepared)?;
+        unfinished::finish_restore(&destination.storage).context(args.into.display())?;
+
+        note!("restored into {}", args.into.display());
+        let linked_bytes = transfer.linked_bytes;
+        if !args.verify && linked_bytes > 0 {
+            note!("older result files were linked without a check; walctl verify reads them");
+        }
+        let summary = report::summary(&prepared, rebuilt_keys, false, out)
+            .and(object! { linked_bytes: (linked_bytes > 0).then_some(linked_bytes) });
+        report::print(summary, &next_steps(&args.into, &prepared), out)?;
+        Ok(Attempt::Done)
+    }
+
+    fn create_destination(&mut self) -> Result<&Destination> {
+        let into = &self.args.into;
+        let destination = match self.destination.take() {
+            Some(destination) => destination,
+            None => {
+                if !into.exists() {
+                    destination::create_like(into, self.source.path()).context(into.display())?;
+                }
+                lock_empty(into)?
             }
-            Err(overtaken) => return Err(overtaken),
+        };
+        Ok(self.destination.insert(destination))
+    }
+
+    fn note_leftover(&self) {
+        let Some(destination) = &self.destination else {
+            return;
+        };
+        if destination.journal().is_ok_and(|journal| journal.is_some()) {
+            note!(
+                "{} is unfinished, so no server starts on it. Repeat the command; it keeps the finished copies",
+                destination.path.display()
+            );
         }
-    };
-    progress::finish();
-    report::summary(args, &prepared, &written, out)?;
-    Ok(Attempt::Done(()))
+    }
 }
 
-/// Writes the new directory.
-fn fill(staging: &Staging, source: &Source, prepared: &mut Prepared) -> Result<Attempt<Written>> {
-    let Prepared {
-        state,
-        origin,
-        plan,
-        damage,
-        new_bytes,
-        ..
-    } = prepared;
-    let transfer = Transfer::link(source, staging, &plan.kept).context("linking the result files")?;
-    staging.require_space(*new_bytes + transfer.uncopied_bytes())?;
-    let damaged = transfer.copy()?;
-    if !damaged.is_empty() {
-        return Ok(Attempt::FoundDamage(damaged));
+/// Locks a directory that is empty, or that holds only the work of an interrupted restore.
+fn lock_empty(path: &Path) -> Result<Destination> {
+    if !fs::metadata(path).context(path.display())?.is_dir() {
+        return Err(refusal(path, "it is not a directory"));
     }
-    let storage = staging.storage()?;
-    let rebuilt = rebuild::run(state, plan, damage, Some(&storage))?;
-    plan.update_catalog(state, &rebuilt.replacements);
-    let control = write::write(&storage, state, origin)?;
-    write::confirm_date(&storage, control)?;
-    transfer.finish().context("moving the copied files")?;
-    Ok(Attempt::Done(Written {
-        rebuilt_keys: rebuilt.keys,
-        linked_bytes: transfer.linked_bytes,
-    }))
+    let destination = Destination::lock(path)?;
+    match destination.journal()? {
+        Some(journal) if journal.step == Step::Restoring => Ok(destination),
+        Some(journal) => Err(refusal(
+            path,
+            &format!("it has an unfinished repair; repeat `{}`", journal.command),
+        )),
+        None => {
+            let names = destination.storage.list(Dir::Root).context(path.display())?;
+            let is_unused = has_unused_log(&destination);
+            let is_harmless = |name: &str| {
+                name == "lost+found" || name == JOURNAL_TEMPORARY || (is_unused && UNUSED_LOG.contains(&name))
+            };
+            match names.iter().find(|name| !is_harmless(name)) {
+                None => Ok(destination),
+                Some(name) => Err(refusal(
+                    path,
+                    &format!(
+                        "it is not empty (it has `{name}`); choose an empty directory, or mend this one with walctl repair"
+                    ),
+                )),
+            }
+        }
+    }
+}
+
+/// A node that has started on a new disk creates a log while it waits for its cluster. A witness's log knows an epoch.
+fn has_unused_log(destination: &Destination) -> bool {
+    let report = verify_log(&destination.storage, &VerifyOptions::default(), &mut NullSink);
+    let is_empty =
+        report.verdict == Verdict::Clean && report.end_lsn == Lsn::ZERO && report.snapshot.is_none();
+    is_empty
+        && report
+            .control
+            .is_some_and(|control| control.newest_epoch.number == 0)
+}
+
+fn refusal(path: &Path, problem: &str) -> Error {
+    Error::usage(format!("cannot restore into {}: {problem}", path.display()))
+}
+
+fn next_steps(dir: &Path, prepared: &Prepared) -> String {
+    let steps = NextSteps {
+        dir,
+        cluster: prepared.origin.cluster,
+        shard: prepared.state.keyspace.ownership().map(Arc::as_ref),
+        keeps_deployment: prepared.kept_deployment.is_some(),
+        merge: None,
+    };
+    steps.text()
 }

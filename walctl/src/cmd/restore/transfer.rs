@@ -1,107 +1,113 @@
-//! Brings the source's result files into the new directory: as hard links, or else as checked copies.
+//! Brings the source's result files into the new directory: as checked copies, or as hard links with `--link`.
 //!
-//! A link is safe, because no program changes a result file or an index that has its name. A repair replaces the name.
-//! A copy gets its name only after its check and its sync, so a later restore can use it without reading it.
+//! No program changes a result file or an index that has its name, so two directories can share one. They then also share
+//! its owner and its damage, which is why a copy is the default.
+//! A copy gets its name only after its check and its sync, so a later run can use it without reading it.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::PathBuf;
+use std::io;
+use std::os::unix::fs::MetadataExt;
 
-use idem_protocol::results::{Checksum, FileId, ListedFile};
-use idem_wal::results::{self, is_lost};
-use idem_wal::storage::durable::read_exact_or_end;
-use idem_wal::storage::{Dir, Storage};
+use idem_protocol::results::{FileId, ListedFile};
+use idem_wal::recovery::unfinished;
+use idem_wal::results::{self, are_present};
+use idem_wal::storage::{Dir, Storage, StorageFile};
 
-use super::plan::total_bytes;
+use super::args::Args;
+use crate::destination::Destination;
 use crate::exit::{Context, Error, Result};
-use crate::new_directory::staging::Staging;
+use crate::file_writer::FileWriter;
+use crate::new_directory::Prepared;
+use crate::new_directory::plan::total_bytes;
 use crate::output::note;
 use crate::progress;
-use crate::source::{Source, SourceFile};
+use crate::source::Source;
 
-const CHUNK_BYTES: usize = 1 << 20;
 const PARTIAL_NAME: &str = "partial.tmp";
 
 pub(super) struct Transfer<'a> {
     source: &'a Source,
-    copies: PathBuf,
-    results: PathBuf,
-    /// The files that could not be linked.
-    unlinked: Vec<ListedFile>,
+    destination: &'a Destination,
+    /// The files that the directory still lacks.
+    missing: Vec<ListedFile>,
     pub(super) linked_bytes: u64,
 }
 
 impl<'a> Transfer<'a> {
-    /// Links as many of `files` as possible, and the source's index.
-    pub(super) fn link(source: &'a Source, staging: &Staging, files: &[ListedFile]) -> io::Result<Self> {
-        let results = staging.path.join(Dir::Results.path());
-        if !files.is_empty() {
-            fs::create_dir(&results)?;
-            let index = staging.path.join(Dir::Index.path());
-            fs::create_dir(&index)?;
-            let names = source.list(Dir::Index).unwrap_or_default();
-            for name in names.iter().filter(|name| name.ends_with(".idx")) {
-                // The index is a cache. The server's start writes the part that is missing.
-                let _ = source.link(Dir::Index, name, &index);
-            }
-        }
-        let mut unlinked = Vec::new();
-        for file in files {
-            if let Err(error) = source.link(Dir::Results, &file.id.name(), &results) {
-                if unlinked.is_empty() && error.kind() != io::ErrorKind::NotFound {
-                    note!("copying result files, because a hard link is not possible: {error}");
-                }
-                unlinked.push(*file);
-            }
-        }
-        let transfer = Transfer {
+    /// Marks the directory as unfinished, makes the links, and checks the space for the rest.
+    pub(super) fn begin(
+        args: &Args,
+        source: &'a Source,
+        destination: &'a Destination,
+        prepared: &Prepared,
+    ) -> Result<Self> {
+        let (storage, path) = (&destination.storage, destination.path.display());
+        let (copied, missing): (Vec<ListedFile>, Vec<ListedFile>) = prepared
+            .plan
+            .kept
+            .iter()
+            .partition(|file| has_copy(storage, file, args.verify));
+        let copied = BTreeSet::from_iter(copied.iter().map(|file| file.id.name()));
+        let mut transfer = Transfer {
             source,
-            copies: staging.copies(),
-            results,
-            linked_bytes: total_bytes(files) - total_bytes(&unlinked),
-            unlinked,
+            destination,
+            missing,
+            linked_bytes: 0,
         };
-        transfer.remove_unwanted_copies()?;
+        // A disk that is too small should stay empty. Links, and the leftovers of an earlier run, change the sum.
+        if !args.link && destination.journal()?.is_none() {
+            destination.require_space(prepared.new_bytes + total_bytes(&transfer.missing))?;
+        }
+        unfinished::begin_restore(storage, &args.command(), |name| copied.contains(name)).context(&path)?;
+        if !transfer.missing.is_empty() {
+            storage.create_dir(Dir::Results).context(&path)?;
+            if args.link {
+                transfer.link_all().context(&path)?;
+            }
+        }
+        destination.require_space(prepared.new_bytes + total_bytes(&transfer.missing))?;
         Ok(transfer)
     }
 
-    /// An interrupted restore may have had another source or point.
-    fn remove_unwanted_copies(&self) -> io::Result<()> {
-        fs::create_dir_all(&self.copies)?;
-        let wanted = BTreeSet::from_iter(
-            self.unlinked
-                .iter()
-                .map(|file| (self.copy_path(file), file.bytes)),
-        );
-        for entry in fs::read_dir(&self.copies)? {
-            let entry = entry?;
-            if !wanted.contains(&(entry.path(), entry.metadata()?.len())) {
-                fs::remove_file(entry.path())?;
+    /// Links as many of the missing files as possible, and the source's index.
+    fn link_all(&mut self) -> io::Result<()> {
+        self.destination.storage.create_dir(Dir::Index)?;
+        let names = self.source.list(Dir::Index).unwrap_or_default();
+        for name in names.iter().filter(|name| name.ends_with(".idx")) {
+            // The index is a cache. The server's start writes the part that is missing.
+            let _ = self.link(Dir::Index, name);
+        }
+        for file in std::mem::take(&mut self.missing) {
+            match self.link(Dir::Results, &file.id.name()) {
+                Ok(()) => self.linked_bytes += file.bytes,
+                Err(error) => {
+                    if self.missing.is_empty() && error.kind() != io::ErrorKind::NotFound {
+                        note!("copying result files, because a hard link is not possible: {error}");
+                    }
+                    self.missing.push(file);
+                }
             }
         }
         Ok(())
     }
 
-    fn copy_path(&self, file: &ListedFile) -> PathBuf {
-        self.copies.join(file.id.name())
+    fn link(&self, dir: Dir, name: &str) -> io::Result<()> {
+        let into = self.destination.path.join(dir.path());
+        self.source.link(dir, name, &into)?;
+        // The new server could not read the file, and a `chown` would take it from the source's server.
+        if into.join(name).symlink_metadata()?.uid() != self.destination.owner {
+            self.destination.storage.remove(dir, name)?;
+            return Err(io::Error::other("the two directories have different owners"));
+        }
+        Ok(())
     }
 
-    fn uncopied(&self) -> impl Iterator<Item = &ListedFile> {
-        self.unlinked.iter().filter(|file| !self.copy_path(file).exists())
-    }
-
-    /// The disk space that [`Transfer::copy`] needs.
-    pub(super) fn uncopied_bytes(&self) -> u64 {
-        self.uncopied().map(|file| file.bytes).sum()
-    }
-
-    /// Copies the remaining files. Returns the damaged ones, which have no copy.
+    /// Copies the missing files. Returns the damaged ones, which have no copy.
     pub(super) fn copy(&self) -> Result<Vec<FileId>> {
-        progress::begin("copying result files", self.uncopied_bytes());
+        progress::begin("copying result files", total_bytes(&self.missing));
         let mut damaged = Vec::new();
         let mut is_overtaken = false;
-        for file in self.uncopied() {
+        for file in &self.missing {
             if self
                 .copy_if_intact(file)
                 .context(format_args!("copying results/{}", file.id))?
@@ -124,46 +130,28 @@ impl<'a> Transfer<'a> {
     }
 
     fn copy_if_intact(&self, listed: &ListedFile) -> io::Result<bool> {
-        let original = match self.source.open(Dir::Results, &listed.id.name()) {
-            Err(error) if is_lost(&error) => return Ok(false),
-            opened => opened?,
-        };
-        let partial = self.copies.join(PARTIAL_NAME);
-        let mut copy = File::create(&partial)?;
-        let mut checksum = Checksum::new();
-        let mut chunk = vec![0; CHUNK_BYTES];
-        for offset in (0..listed.bytes).step_by(CHUNK_BYTES) {
-            let count = match read_exact_or_end(&original, offset, &mut chunk) {
-                Err(error) if is_lost(&error) => return Ok(false),
-                read => read?,
-            };
-            checksum.update(&chunk[..count]);
-            copy.write_all(&chunk[..count])?;
-        }
-        if checksum.digest() != listed.checksum {
+        let storage = &self.destination.storage;
+        let partial = storage.create(Dir::Results, PARTIAL_NAME)?;
+        if !self
+            .source
+            .copy_result_file(listed, &mut FileWriter::new(&partial))?
+        {
             return Ok(false);
         }
-        copy.sync_data()?;
-        fs::rename(partial, self.copy_path(listed))?;
+        partial.sync_data()?;
+        storage.rename(Dir::Results, PARTIAL_NAME, &listed.id.name())?;
         Ok(true)
-    }
-
-    /// Moves the copies into `results/`. An interrupted restore cannot resume after this call.
-    pub(super) fn finish(&self) -> io::Result<()> {
-        for file in &self.unlinked {
-            fs::rename(self.copy_path(file), self.results.join(file.id.name()))?;
-        }
-        fs::remove_dir_all(&self.copies)
     }
 }
 
-/// Reads the copies that an interrupted restore has left, and removes the damaged ones.
-pub(super) fn check_earlier_copies(staging: &Staging, files: &[ListedFile]) -> Result<()> {
-    for listed in files {
-        let path = staging.copies().join(listed.id.name());
-        if path.exists() && results::check(SourceFile::at(&path)?, listed, &mut || {}).is_err() {
-            fs::remove_file(&path).context(path.display())?;
-        }
-    }
-    Ok(())
+/// Whether an interrupted run has copied this file. That run may have had `--link`, so a link does not count.
+fn has_copy(storage: &impl Storage, file: &ListedFile, verify: bool) -> bool {
+    let name = file.id.name();
+    let is_intact = || {
+        let copy = storage.open(Dir::Results, &name);
+        copy.is_ok_and(|copy| results::check(copy, file, &mut || {}).is_ok())
+    };
+    are_present(storage, &[*file])
+        && storage.is_unshared(Dir::Results, &name).unwrap_or(false)
+        && (!verify || is_intact())
 }

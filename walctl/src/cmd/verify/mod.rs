@@ -8,7 +8,7 @@ mod transition;
 
 use std::path::PathBuf;
 
-use idem_wal::recovery::{Finding, FindingKind, Verdict, VerifyOptions};
+use idem_wal::recovery::{Finding, FindingKind, Verdict, VerifyOptions, unfinished};
 use idem_wal::storage::Storage;
 
 use self::results::ResultsReport;
@@ -27,7 +27,7 @@ Verdicts and exit codes:
   6  FOREIGN        a file has another format, or belongs to another node or cluster
   8  BUG            checksums are valid, but the contents contradict each other
   9  IO_ERROR       a read failed
-The server refuses to start from code 4 up. The output then ends with the restore command.
+The server refuses to start from code 4 up. The output then ends with the command that helps.
 
 verify also reads every live result file, and names the keys of damaged results. They give exit code 4, \
 although the server starts: only these keys get IOERR. The verdict can then be CLEAN, and deep.findings counts the files. \
@@ -69,6 +69,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         )));
     }
     let source = Source::of_any_version(&args.dir)?;
+    if let Some(reason) = unfinished::refusal(&source) {
+        return report::print_unfinished(&source, &reason, out).map(|()| Exit::Hole);
+    }
     // The age comes first, because the check of a large backup takes long.
     let staleness = args
         .max_age

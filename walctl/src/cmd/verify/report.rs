@@ -2,19 +2,32 @@
 
 use idem_cli::text::Time;
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::recovery::restore::restore_command;
-use idem_wal::recovery::{Finding, FindingKind, Location, LogReport, Row};
+use idem_wal::recovery::advice::{repair_command, restore_command, shell_quote};
+use idem_wal::recovery::unfinished::Journal;
+use idem_wal::recovery::{Finding, FindingKind, Location, LogReport, Row, Verdict};
 use idem_wal::storage::Dir;
 
 use super::deep::DeepReport;
 use super::results::ResultsReport;
 use crate::exit::Result;
+use crate::marker;
 use crate::output::{Object, Output, object};
 use crate::source::Source;
 use crate::verdict::next_step;
 
 fn only_deep_fails(report: &LogReport, deep: Option<&DeepReport>) -> bool {
     !report.row.refuses() && deep.is_some_and(|deep| !deep.findings.is_empty())
+}
+
+/// The files of an unfinished directory belong to no single log, so their findings would mislead.
+pub(super) fn print_unfinished(source: &Source, reason: &str, out: &mut Output) -> Result<()> {
+    let json = object! {
+        verdict: Verdict::Hole.word(),
+        letter: Row::G.letter(),
+        reason: reason.lines().next(),
+        next_command: Journal::read(source).ok().flatten().map(|journal| journal.command),
+    };
+    out.json_or_text(&json, format_args!("HOLE (row G): {reason}"))
 }
 
 pub(super) fn print_findings(
@@ -62,14 +75,15 @@ pub(super) fn print_summary(
     results: &ResultsReport,
     out: &mut Output,
 ) -> Result<()> {
-    let next = if results.has_damage() && !report.row.refuses() {
-        "Next: the server can start, but the affected keys can get IOERR. They are not acquired again before their deadline.\n\
-         To get their results back, copy the damaged files from another node, or restore a backup."
-            .to_owned()
-    } else if has_lost_keys(report) {
+    let has_damaged_results = has_lost_keys(report) || (results.has_damage() && !report.row.refuses());
+    let next = if has_damaged_results && marker::exists(source.path()) {
+        "Next: this backup has damaged result files. Check its disk, and begin a new backup.".to_owned()
+    } else if has_damaged_results && !report.row.refuses() {
         format!(
-            "Next: copy these files from another node or a backup. Otherwise accept the loss of their keys:\n  {}",
-            next_command(source, report)
+            "Next: the server can start, but the affected keys can get IOERR. They are not acquired again before their deadline.\n\
+             To get their results back, stop the server, and add --from with a backup or another node's directory to:\n  \
+             walctl repair {} --verify",
+            shell_quote(source.path())
         )
     } else if only_deep_fails(report, deep) {
         "Next: keep a copy and investigate the deep findings. They do not prevent a start.\n\
@@ -281,10 +295,9 @@ fn has_lost_keys(report: &LogReport) -> bool {
 
 /// The command that makes a usable directory from a refused one.
 fn next_command(source: &Source, report: &LogReport) -> String {
-    if has_lost_keys(report) {
-        // Without the flag, restore would link the damaged file.
-        format!("{} --verify", restore_command(source.path()))
-    } else {
+    if marker::exists(source.path()) {
         restore_command(source.path())
+    } else {
+        repair_command(report, source.path())
     }
 }

@@ -14,7 +14,7 @@ use idem_wal::storage::{Dir, Storage};
 use crate::exit::Result;
 use crate::output::{Output, object};
 use crate::source::Source;
-use crate::{marker, progress};
+use crate::{marker, progress, verdict};
 
 /// Refuses the directory as a start does, if a live file has neither readable keys nor an index.
 pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
@@ -41,13 +41,7 @@ pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
 
 /// The live files. A backup also needs its dead files, because a restore to an earlier point reads them.
 fn needed_files(source: &Source, log: &LogReport) -> BTreeSet<ListedFile> {
-    let mut files = BTreeSet::from_iter(log.live_files());
-    // The verdict falls back to an older snapshot if a file of the newest one is missing.
-    let base = log.snapshot.as_ref().map(|base| base.header.start_lsn);
-    let newest = source.newest_file_list().into_iter().flatten();
-    files.extend(
-        newest.filter(|file| Some(file.id.seal) >= base && !file.last_deadline.has_expired(log.log_time)),
-    );
+    let mut files = verdict::live_files(source, log);
     if marker::exists(source.path()) {
         let starts = source.snapshots().into_iter().flatten();
         let listed = starts.flat_map(|start| results::listed_by(source, start).unwrap_or_default());

@@ -124,22 +124,6 @@ fn check_complete(disk: &SimDisk, origin: &Origin) {
 }
 
 #[test]
-fn the_restore_command_is_quoted_and_names_an_unused_sibling() {
-    for (dir, arguments) in [
-        ("/no/data/", "/no/data/ --into /no/data.restored"),
-        ("it's here", r"'it'\''s here' --into 'it'\''s here.restored'"),
-    ] {
-        assert_eq!(
-            restore_command(Path::new(dir)),
-            format!("walctl restore {arguments}")
-        );
-    }
-    let parent = tempfile::tempdir().unwrap();
-    std::fs::create_dir(parent.path().join("data.restored")).unwrap();
-    assert!(restore_command(&parent.path().join("data")).ends_with("/data.restored-2"));
-}
-
-#[test]
 fn a_restored_log_is_clean_and_has_a_new_epoch() {
     for lsn in [0, 1000] {
         let disk = SimDisk::new();

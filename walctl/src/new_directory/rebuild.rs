@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use idem_protocol::results::{FileBuilder, FileId, FileOp, Item, ListedFile, Stored, Value};
 use idem_protocol::{Lsn, UnixMs};
 use idem_results::Writer;
-use idem_wal::storage::DiskStorage;
+use idem_wal::storage::Storage;
 
 use super::plan::{Plan, total_bytes};
 use crate::exit::{Context, Result};
@@ -23,11 +23,11 @@ pub(super) struct Rebuilt {
 /// Writes and syncs the replayed and the rewritten files of `plan`. Without `storage`, it only counts their keys.
 ///
 /// `reported` are the totals of the damaged files, whose loss the operator has accepted.
-pub(super) fn run(
+pub(super) fn run<S: Storage>(
     state: &State,
     plan: &Plan,
     reported: &Totals,
-    storage: Option<&DiskStorage>,
+    storage: Option<&S>,
 ) -> Result<Rebuilt> {
     let draft = |file: &ListedFile, is_replayed| {
         (
@@ -70,15 +70,15 @@ struct Draft {
     builder: FileBuilder,
 }
 
-struct Files<'a> {
+struct Files<'a, S: Storage> {
     state: &'a State,
     /// The unfinished files. Only the first one of each class has items, which bounds the memory.
     drafts: BTreeMap<FileId, Draft>,
-    writer: Option<Writer<DiskStorage>>,
+    writer: Option<Writer<S>>,
     rebuilt: Rebuilt,
 }
 
-impl Files<'_> {
+impl<S: Storage> Files<'_, S> {
     /// Adds an item to its file, unless that file is kept or dead. The items of a class must come in order.
     fn push(&mut self, item: &Stored, time: UnixMs) -> Result<()> {
         let position = item.place.position;

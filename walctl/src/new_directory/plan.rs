@@ -18,9 +18,9 @@ use crate::state::State;
 
 /// The live files of a state.
 #[derive(Default)]
-pub(super) struct Plan {
-    /// The source has these files. They are linked or copied.
-    pub(super) kept: Vec<ListedFile>,
+pub(crate) struct Plan {
+    /// The source has these files. A repair leaves them in place, and a restore copies or links them.
+    pub(crate) kept: Vec<ListedFile>,
     /// The source has these files only as log, which gives the same bytes again.
     pub(super) replayed: Vec<ListedFile>,
     /// Each of these files is replaced by a new one with its visible items.
@@ -138,7 +138,7 @@ pub(super) fn find_damaged(source: &Source, state: &State) -> Vec<FileId> {
     Vec::from_iter(files.iter().map(|file| file.id))
 }
 
-pub(super) fn total_bytes(files: &[ListedFile]) -> u64 {
+pub(crate) fn total_bytes(files: &[ListedFile]) -> u64 {
     files.iter().map(|file| file.bytes).sum()
 }
 

@@ -1,4 +1,4 @@
-//! The runbook's repair of a segment, from a backup that has other segments and lags behind.
+//! The guide's repair of a segment, from a backup that has other segments and lags behind.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,22 +6,8 @@ use std::path::{Path, PathBuf};
 use idem_testsuite::nodes::{Node, options, write_kib};
 use idem_testsuite::{files, walctl};
 
-use super::machines::Machines;
+use super::machines::{Machines, block};
 use crate::results::support::{HOUR_MS, assert_replays, complete};
-
-const RUNBOOK: &str = include_str!("../../../docs/guides/runbook.md");
-
-fn runbook_commands(segment: &Path) -> String {
-    let (_, section) = RUNBOOK.split_once("### Replace a segment from a backup").unwrap();
-    let lines = section.lines().take_while(|line| !line.starts_with('#'));
-    Vec::from_iter(lines.filter_map(|line| line.strip_prefix("$ ")))
-        .join("\n")
-        .replace(
-            "00000000000000000000.wal",
-            segment.file_name().unwrap().to_str().unwrap(),
-        )
-        .replace("/backup/idemd", "/var/backups/idemd")
-}
 
 /// Flips a bit of `text` in the log, and returns that segment.
 fn damage(data: &Path, text: &[u8]) -> PathBuf {
@@ -36,7 +22,7 @@ fn damage(data: &Path, text: &[u8]) -> PathBuf {
 }
 
 #[test]
-fn the_runbook_replaces_a_segment_without_loss() {
+fn the_guide_replaces_a_segment_without_loss() {
     for (later_kib, is_newest) in [(0, true), (1024, false)] {
         let mut machines = Machines::new(1);
         // After another snapshot, a start would not need the damaged segment.
@@ -51,7 +37,7 @@ fn the_runbook_replaces_a_segment_without_loss() {
         node.save();
         node.ask("IDEM victim BEGIN f o 600000; IDEM victim COMPLETE f o its-receipt");
         let (address, lsn) = (node.address, node.info("wal_lsn"));
-        let backup = machines.path(1, "var/backups/idemd");
+        let backup = machines.path(1, "var/backups/idemd/payments/current");
         let flags = ["--into", backup.to_str().unwrap(), "--until-lsn", &lsn];
         assert_eq!(walctl::run("fetch", address.to_string(), &flags).code, 0);
         complete(&mut node.client(), 10..20, HOUR_MS);
@@ -63,7 +49,9 @@ fn the_runbook_replaces_a_segment_without_loss() {
         let segment = damage(&node.data, b"its-receipt");
         assert_eq!(files::segments(&node.data).last() == Some(&segment), is_newest);
         assert_eq!(walctl::verify(&node.data).code, 4);
-        machines.on(1, &runbook_commands(&segment));
+        // The test starts the server itself.
+        let repair = block("repair").replace("systemctl start idemd", "");
+        machines.on(1, &(block("recovery-variables") + &repair));
         let diff = walctl::run("diff", &node.data, &[intact.to_str().unwrap(), "--exact"]);
         assert_eq!(diff.code, 0, "{diff:?}");
 

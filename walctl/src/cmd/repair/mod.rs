@@ -1,0 +1,180 @@
+//! `walctl repair`: mends the data directory of a stopped server, in place.
+//!
+//! The first way replaces single [segments](segment) and [result files](results) with exact equivalents. It loses nothing,
+//! so it asks no question, and the log keeps its history. Only if the server would still refuse the directory does
+//! the command begin a [new log](new_log). The first way runs even then, because each mended file makes the loss smaller.
+
+mod args;
+mod new_log;
+mod results;
+mod segment;
+mod site;
+
+use idem_protocol::control::{PENDING_RESTORE, Role};
+use idem_wal::control::CONTROL_NAME;
+use idem_wal::recovery::advice::{has_other_nodes, shell_quote};
+use idem_wal::recovery::{LogReport, Verdict};
+
+pub(crate) use self::args::Args;
+use self::results::{Search, Unmended};
+use self::site::Site;
+use crate::exit::{Error, Exit, Result};
+use crate::new_directory::report;
+use crate::output::{Output, note, object};
+use crate::source::Source;
+use crate::state::{self, Target};
+use crate::{generations, marker, verdict};
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    check_kind(args)?;
+    let mut site = Site::open(args)?;
+    let own = site.own.clone();
+    let mut report = verdict::check(&own);
+    match report.verdict {
+        Verdict::New => return Err(own.no_log()),
+        Verdict::Foreign => return Err(verdict::refusal(&own, &report)),
+        _ => {}
+    }
+    let backups = args.from.as_deref().map(generations::open_all).transpose()?;
+    let backups = backups.unwrap_or_default();
+    // A run that was killed after its commit has not printed the next steps, and the backup is that of the old log.
+    let is_new_log = is_unused_new_log(&report);
+    if !is_new_log {
+        check_backup(&own, &backups)?;
+    }
+
+    let could_start = can_start(&report);
+    let obstacles = segment::mend(&mut site, if is_new_log { &[] } else { &backups }, &report)?;
+    let has_mended_log = !site.replaced.is_empty();
+    if has_mended_log && !args.dry_run {
+        report = verdict::check(&own);
+    }
+    let is_log_usable = can_start(&report) || (args.dry_run && has_mended_log && obstacles.is_empty());
+
+    let search = if args.verify {
+        Search::All
+    } else if could_start && !has_mended_log && !args.new_cluster && !is_new_log {
+        Search::UntilFound
+    } else {
+        Search::Suspects
+    };
+    let unmended = results::mend(&mut site, &backups, &report, search)?;
+    if is_log_usable && !unmended.has_lost_keys && (is_new_log || !args.new_cluster) {
+        return finish(args, &site, &backups, &report, &unmended, out);
+    }
+
+    if !is_log_usable {
+        obstacles.iter().for_each(|obstacle| note!("{obstacle}"));
+    }
+    if has_other_nodes(&report, &args.dir) && !args.new_cluster {
+        return Err(Error::usage(format!(
+            "{} cannot be repaired without loss, and other nodes have its data. Start this node with an empty directory. \
+             Only if all other nodes are lost for good, add --new-cluster",
+            args.dir.display()
+        )));
+    }
+    new_log::run(args, &site, &unmended.files, out)?;
+    Ok(Exit::Clean)
+}
+
+/// Refuses the directories that another program must mend.
+fn check_kind(args: &Args) -> Result<()> {
+    let dir = args.dir.display();
+    if marker::exists(&args.dir) {
+        return Err(Error::usage(format!(
+            "{dir} is a backup; walctl restore makes a data directory from it, and walctl fetch a new backup"
+        )));
+    }
+    if args.dir.join("next").join(CONTROL_NAME).exists() {
+        return Err(Error::usage(format!(
+            "{dir} has a complete copy in next/; start the server once, so that it installs the copy"
+        )));
+    }
+    Ok(())
+}
+
+fn check_backup(own: &Source, backups: &[Source]) -> Result<()> {
+    let Some(backup) = backups.first() else {
+        return Ok(());
+    };
+    let (cluster, _) = backup.identity().ok_or_else(|| backup.no_log())?;
+    match own.identity() {
+        Some((own_cluster, _)) if own_cluster != cluster => {
+            let message = format!(
+                "{} belongs to another cluster ({cluster}); nothing was changed. Use a backup of {} ({own_cluster})",
+                backup.path().display(),
+                own.path().display()
+            );
+            Err(Error::Failed(Exit::Foreign, message))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A cluster node also refuses a log that ends before its committed records.
+fn can_start(report: &LogReport) -> bool {
+    let committed = report.control.as_ref().map(|control| control.committed);
+    report.verdict.starts() && Some(report.end_lsn) >= committed
+}
+
+/// Whether a restore or a repair has written this log, and no server has opened it yet.
+fn is_unused_new_log(report: &LogReport) -> bool {
+    let control = report.control.as_ref();
+    report.verdict.starts() && control.is_some_and(|control| control.pending_change == PENDING_RESTORE)
+}
+
+/// Reports a directory that keeps its log.
+fn finish(
+    args: &Args,
+    site: &Site,
+    backups: &[Source],
+    report: &LogReport,
+    unmended: &Unmended,
+    out: &mut Output,
+) -> Result<Exit> {
+    let control = report.control.as_ref().expect("a usable log has a control file");
+    for file in &unmended.files {
+        note!(
+            "results/{} is damaged, and no backup or log has an intact copy",
+            file.id
+        );
+    }
+    if site.replaced.is_empty() && unmended.files.is_empty() {
+        note!("{} needs no repair", args.dir.display());
+    }
+    let next = if args.dry_run && !site.replaced.is_empty() {
+        "Next: repeat the command without --dry-run.".to_owned()
+    } else if !unmended.files.is_empty() {
+        "Next: the server can start, but some keys get IOERR. Their operations do not run again.\n\
+         Repeat the command --from another backup or node, or store the results again with idemctl replace. \
+         walctl verify lists the keys."
+            .to_owned()
+    } else if is_unused_new_log(report) {
+        let state = state::build(&site.own, Target::End)?.state;
+        let old_cluster = backups.first().and_then(Source::identity).map(|(id, _)| id);
+        new_log::next_steps(args, &state, control.cluster, old_cluster)
+    } else if let Some(backup) = &args.from
+        && control.role == Role::Primary
+        && segment::has_later_records(backups, control, report.end_lsn)?
+    {
+        format!(
+            "Next: start the server. The backup has records after the end of its log, so add them:\n  walctl merge {} --to ADDR",
+            shell_quote(backup)
+        )
+    } else {
+        "Next: start the server. It keeps its deployment id, so its clients and its backup continue."
+            .to_owned()
+    };
+    let summary = object! {
+        replaced: site.replaced,
+        damaged_files: (!unmended.files.is_empty()).then_some(unmended.files.len()),
+        old_files: site.used_folder(),
+        dry_run: args.dry_run.then_some(true),
+    };
+    report::print(summary, &next, out)?;
+    Ok(if unmended.files.is_empty() {
+        Exit::Clean
+    } else {
+        Exit::Rot
+    })
+}

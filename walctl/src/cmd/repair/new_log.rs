@@ -1,0 +1,103 @@
+//! The second way of a repair: a new log with everything that is readable, beside the result files of the old one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use idem_protocol::ClusterId;
+use idem_protocol::results::ListedFile;
+use idem_wal::control::CONTROL_NAME;
+use idem_wal::recovery::advice::{RAFT_NAME, shell_quote};
+use idem_wal::storage::{Dir, Storage};
+
+use super::args::Args;
+use super::site::Site;
+use crate::exit::{Context, Error, Result};
+use crate::new_directory::report::{self, NextSteps};
+use crate::new_directory::{Request, count_keys, fill, prepare};
+use crate::output::{Output, confirm, note, object};
+use crate::source::Source;
+use crate::state::{State, Target};
+
+/// Previews the loss, asks, and replaces the log. `damaged` are the result files without an intact copy.
+pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Output) -> Result<()> {
+    let own = &site.own;
+    let request = Request {
+        target: Target::Repair,
+        same_cluster: false,
+        verify: false,
+    };
+    let old_cluster = own.identity().map(|(cluster, _)| cluster);
+    let mut prepared = prepare(&request, own, damaged.iter().map(|file| file.id).collect())?;
+    if prepared.state.history.is_empty() && prepared.state.lsn.get() == 0 {
+        return Err(Error::usage(format!(
+            "{} has no records, so it may be that of a witness; use the directory of a data node, or walctl restore",
+            args.dir.display()
+        )));
+    }
+    report::preview(own, &prepared);
+    if args.from.is_none() && prepared.loses_keys() {
+        note!("with --from BACKUP, the repair may lose nothing");
+    }
+    if args.dry_run {
+        let summary = report::summary(&prepared, count_keys(&prepared)?, true, out);
+        return report::print(summary, "Next: repeat the command without --dry-run.", out);
+    }
+    site.destination.require_space(prepared.new_bytes)?;
+    if prepared.loses_keys() && !args.yes {
+        confirm("accept this loss")?;
+    }
+
+    let old = old_files(own, &prepared.plan.kept)?;
+    let rebuilt_keys = site.change(old, |staged| fill(staged, &mut prepared))?;
+    if let Err(error) = site.link_into_folder(&prepared.plan.kept) {
+        note!("the saved old log lacks the result files that the new log has kept: {error}");
+    }
+    let summary = report::summary(&prepared, rebuilt_keys, false, out).and(object! {
+        replaced: (!site.replaced.is_empty()).then_some(&site.replaced),
+        old_files: site.used_folder(),
+    });
+    let next = next_steps(args, &prepared.state, prepared.origin.cluster, old_cluster);
+    report::print(summary, &next, out)
+}
+
+/// The files that belong only to the old log. Spares and the index serve the new one too.
+fn old_files(own: &Source, kept: &[ListedFile]) -> Result<Vec<(Dir, String)>> {
+    let kept = BTreeSet::from_iter(kept.iter().map(|file| file.id.name()));
+    let mut old = Vec::new();
+    for dir in [Dir::Root, Dir::Wal, Dir::Snap, Dir::Results] {
+        let mut names = own.list(dir).context(own.describe(dir, ""))?;
+        names.retain(|name| match dir {
+            Dir::Root => name == CONTROL_NAME || name == RAFT_NAME,
+            Dir::Wal => name.ends_with(".wal"),
+            Dir::Snap => name.ends_with(".snap"),
+            _ => !kept.contains(name) && (name.ends_with(".res") || name.ends_with(".damaged")),
+        });
+        old.extend(names.into_iter().map(|name| (dir, name)));
+    }
+    Ok(old)
+}
+
+/// `state` and `cluster` are those of the new log.
+pub(super) fn next_steps(
+    args: &Args,
+    state: &State,
+    cluster: ClusterId,
+    old_cluster: Option<ClusterId>,
+) -> String {
+    let shard = state.keyspace.ownership().map(Arc::as_ref);
+    let backup = args.from.as_deref().map_or("BACKUP".to_owned(), shell_quote);
+    let mut merge = format!("walctl merge {backup} --to ADDR");
+    // A shard keeps its deployment id. Any other log's id is that of its cluster.
+    if shard.is_none() {
+        let old = old_cluster.map_or("ID".to_owned(), |id| id.to_string());
+        merge += &format!(" --source-deployment {old}");
+    }
+    let steps = NextSteps {
+        dir: &args.dir,
+        cluster,
+        shard,
+        keeps_deployment: shard.is_some(),
+        merge: Some(merge),
+    };
+    steps.text()
+}

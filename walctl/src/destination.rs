@@ -1,0 +1,84 @@
+//! The locked data directory into which `restore` or `repair` writes.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+
+use idem_wal::lock::{DirLock, LOCK_WAIT, LockError};
+use idem_wal::recovery::advice::shell_quote;
+use idem_wal::recovery::unfinished::{JOURNAL_NAME, Journal};
+use idem_wal::storage::{Dir, DiskStorage, Storage};
+use rustix::process::geteuid;
+
+use crate::exit::{Context, Error, Result};
+
+/// No server or other command can use the directory while this value exists.
+pub(crate) struct Destination {
+    pub(crate) path: PathBuf,
+    /// Gives new files to the directory's owner, if walctl runs as root.
+    pub(crate) storage: DiskStorage,
+    pub(crate) owner: u32,
+}
+
+impl Destination {
+    /// Takes the lock that a server holds.
+    pub(crate) fn lock(path: &Path) -> Result<Destination> {
+        let lock = DirLock::exclusive(path, LOCK_WAIT).map_err(|error| match error {
+            LockError::Held => Error::usage(format!(
+                "{} is in use by a server or another walctl; nothing was changed. \
+                 Check the path, or stop that program. A running server replaces damaged files by itself",
+                path.display()
+            )),
+            LockError::Io(error) => Error::usage(format!("{}: {error}; check the path", path.display())),
+        })?;
+        let metadata = fs::metadata(path).context(path.display())?;
+        let mut storage = lock.storage().context(path.display())?;
+        if geteuid().is_root() {
+            storage.set_owner(metadata.uid(), metadata.gid());
+        }
+        Ok(Destination {
+            path: path.to_owned(),
+            storage,
+            owner: metadata.uid(),
+        })
+    }
+
+    /// The journal of an interrupted command.
+    pub(crate) fn journal(&self) -> Result<Option<Journal>> {
+        Journal::read(&self.storage).context(self.storage.describe(Dir::Root, JOURNAL_NAME))
+    }
+
+    /// Fails unless `bytes` are free.
+    pub(crate) fn require_space(&self, bytes: u64) -> Result<()> {
+        let free = self.storage.available_bytes_in(Dir::Root);
+        let free = free.context("measuring the free space")?;
+        if free < bytes {
+            return Err(Error::usage(format!(
+                "{}: {bytes} bytes are needed, but only {free} are free; add space, and repeat the command",
+                self.path.display()
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Creates a directory with the mode of `model`, and as root also with its owner.
+pub(crate) fn create_like(path: &Path, model: &Path) -> io::Result<()> {
+    let model = fs::metadata(model)?;
+    DiskStorage::create(path)?;
+    if geteuid().is_root() {
+        match chown(path, Some(model.uid()), Some(model.gid())) {
+            // The owner is not mapped in this user namespace.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+            other => other?,
+        }
+    }
+    // The model may be a read-only backup.
+    fs::set_permissions(path, Permissions::from_mode(model.mode() & 0o7777 | 0o700))
+}
+
+/// A path for a command that the operator may repeat in another working directory.
+pub(crate) fn argument(path: &Path) -> String {
+    shell_quote(&std::path::absolute(path).unwrap_or_else(|_| path.to_owned()))
+}
