@@ -8,7 +8,7 @@ network=127.$((RANDOM % 200 + 1)).$((RANDOM % 200)).
 tokens="$(printf 'f%.0s' {1..64}) $(printf 'o%.0s' {1..32})"
 nodes=${network}1:6380,${network}2:6380,${network}3:6380
 cluster_flags=()
-NAME=payments FROM=$work/backups/payments/restored
+NAME=payments BACKUP=$work/backups/payments
 
 # stop UNIT kills a process of this script, and waits for its end.
 stop() {
@@ -33,21 +33,19 @@ cd "$work"
 trap 'for file in *.pid; do stop "${file%.pid}"; done; rm -r "$work"' EXIT
 trap 'tail -n 5 "$work"/*.log >&2' ERR
 
-# The guide's commands call these two.
-chown() { :; }
+# The guide's commands call this.
 systemctl() {
     case "$*" in
     "start idemd") start "$machine" idemd --dir "$work/$machine" --bind "$network$machine" --port 6380 "${cluster_flags[@]}" ;;
     "stop idemd") stop "$machine" ;;
-    "stop idemd-backup@$NAME") stop backup ;;
     *) return 1 ;;
     esac
 }
 
-# block MACHINE BLOCK prints a marked block of the guides. No terminal can confirm a loss, so restore gets --yes.
+# block MACHINE BLOCK prints a marked block of the guides. No terminal can confirm a loss, so walctl gets --yes.
 block() {
-    sed -n "/<!-- check: $2 -->/,/^\`\`\`\$/p" "$here"/../../docs/guides/{backup,region-loss}.md |
-        sed -e '1,2d;$d' -e 's/-o idemd -g idemd//; s/walctl restore/& --yes/' \
+    sed -n "/<!-- check: $2 -->/,/^\`\`\`\$/p" "$here"/../../docs/guides/{recovery,region-loss}.md |
+        sed -e '1,2d;$d' -e 's/walctl \(restore\|repair\)/& --yes/' \
             -e "s|/var/lib/idemd|$work/$1|g; s|/var/backups/idemd|$work/backups|g; s|/etc/idemd|$work/etc|g"
 }
 

@@ -42,7 +42,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has several primaries, so operations can run twice."
-          description: Stop the old primary, then follow "After a failure" in docs/guides/replication.md.
+          description: Stop the old primary, then follow "Promote a replica" in docs/guides/recovery.md.
 
       # With key-prefixes, the label `prefix` lets Alertmanager route this alert and the next two to a team.
       # Forgotten operations are left to IdemOperationsInDoubt.

@@ -74,7 +74,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
                 "{} are all primaries, so an operation can run on each.",
                 addresses.join(" and ")
             );
-            let next = "Check that ADDR names one deployment. If it does, stop the old primary, and see \"After a failure\" in replication.md.";
+            let next = "Check that ADDR names one deployment. If it does, stop the old primary, and see \"Promote a replica\" in recovery.md.";
             vec![problem(Critical, Kind::SeveralPrimaries, cause, next)]
         }
     };

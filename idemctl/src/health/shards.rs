@@ -269,7 +269,7 @@ fn shard_problems(
                         Some("NEW"),
                     ),
                     (None, _) => (
-                        "Start its nodes. If it runs at a new address, run `idemctl shards add`, which loses nothing. Only if its data is lost, follow \"A shard is lost\" in runbook.md.",
+                        "Start its nodes. If it runs at a new address, run `idemctl shards add`, which loses nothing. Only if its data is lost, follow \"A shard is lost\" in recovery.md.",
                         Some("NEW"),
                     ),
                 };

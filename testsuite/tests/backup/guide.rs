@@ -110,7 +110,7 @@ fn begin_new_backup(machines: &mut Machines, variables: &str, report: &Report) {
     let cluster = &report.cluster;
     machines.on(
         OUTSIDE,
-        &format!("{variables}\nCLUSTER={cluster}\n{}", block("new-backup")),
+        &format!("{variables}\nLOG={cluster}\n{}", block("backup-new-log")),
     );
 }
 
