@@ -39,6 +39,7 @@ mod key_file;
 mod operation;
 mod output;
 mod primary;
+mod result;
 mod scan;
 mod shards;
 mod steps;

@@ -150,7 +150,7 @@ fn the_server_has_every_info_field_that_idemctl_reads() {
         "health/resources.rs",
         "survey/mod.rs",
         "survey/info.rs",
-        "cmd/failover.rs",
+        "cmd/failover/mod.rs",
         "cmd/nodes.rs",
         "console/api.rs",
         "horizon.rs",

@@ -4,12 +4,12 @@ use idem_client::Encryption;
 use idem_client::redis::Cmd;
 use serde::Serialize;
 
-use super::result;
 use crate::description::describe;
 use crate::exit::Result;
 use crate::operation::{Name, Operation, State, db_flag};
 use crate::output::{Output, duration, key_word, to_json, word};
 use crate::primary::Primary;
+use crate::result;
 
 #[derive(Debug)]
 pub(super) enum Action {

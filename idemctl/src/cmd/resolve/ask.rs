@@ -13,10 +13,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
 use super::action::{Action, Decision};
-use super::result;
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::output::escaped;
+use crate::result;
 
 /// The limit for one answer.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);

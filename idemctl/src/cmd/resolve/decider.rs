@@ -5,10 +5,10 @@ use tokio::sync::Mutex;
 use super::action::{Action, Decision};
 use super::args::Args;
 use super::ask::{Program, TIMEOUT};
-use super::result;
 use super::stream::{Settings, StreamProgram};
 use crate::exit::Result;
 use crate::operation::Operation;
+use crate::result;
 
 const PROGRAMS_AT_ONCE: usize = 8;
 

@@ -14,13 +14,13 @@ use super::args::Args;
 use super::batch::Applier;
 use super::decider::Decider;
 use super::preview::preview;
-use super::result;
 use crate::confirm::confirm;
 use crate::deployment::Deployment;
 use crate::exit::{Error, Exit, Result};
 use crate::operation::Operation;
 use crate::output::{Output, counted, key_word, note};
 use crate::primary::Primary;
+use crate::result;
 use crate::scan::{Found, Query, scan};
 use crate::steps::{Parents, may_be_step};
 

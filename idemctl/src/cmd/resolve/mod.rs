@@ -7,7 +7,6 @@ mod batch;
 mod decider;
 mod many;
 mod preview;
-mod result;
 mod stream;
 
 use std::io::IsTerminal;
@@ -21,6 +20,7 @@ use crate::exit::{Error, Exit, Result};
 use crate::operation::{Operation, State};
 use crate::output::{Output, note};
 use crate::primary::Primary;
+use crate::result;
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     match (&args.operation, &args.prefix) {

@@ -16,10 +16,10 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::action::{Action, Decision};
-use super::result;
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::output::{escaped, key_word, note, to_json};
+use crate::result;
 
 /// JSON can spend six bytes on each byte of a result.
 const ANSWER_BYTES_MAX: usize = 8 * RESULT_BYTES_MAX;

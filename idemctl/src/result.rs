@@ -15,7 +15,7 @@ use crate::exit::{Error, Result};
 use crate::operation::Operation;
 
 /// Reads a file or stdin, up to one byte beyond the largest result.
-pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
     let source: io::Result<Box<dyn Read>> = if path == Path::new("-") {
         Ok(Box::new(io::stdin()))
     } else {
@@ -29,7 +29,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
     )))
 }
 
-pub(super) fn check_size(bytes: &[u8]) -> std::result::Result<(), String> {
+pub(crate) fn check_size(bytes: &[u8]) -> std::result::Result<(), String> {
     if bytes.len() > RESULT_BYTES_MAX {
         return Err(format!("the result has more than {RESULT_BYTES_MAX} bytes"));
     }
@@ -37,7 +37,7 @@ pub(super) fn check_size(bytes: &[u8]) -> std::result::Result<(), String> {
 }
 
 /// The result for `operation`. With a status and a content type, `bytes` is the body of a response.
-pub(super) fn encode(
+pub(crate) fn encode(
     operation: &Operation,
     bytes: Vec<u8>,
     response: Option<(u16, Option<&str>)>,
@@ -60,7 +60,7 @@ pub(super) fn encode(
 }
 
 /// Like [`encode`]. Without `accepts_raw`, it also rejects an empty result, and one that the packages cannot replay.
-pub(super) fn encode_checked(
+pub(crate) fn encode_checked(
     operation: &Operation,
     bytes: Vec<u8>,
     response: Option<(u16, Option<&str>)>,
@@ -77,7 +77,7 @@ pub(super) fn encode_checked(
 }
 
 /// The bytes for COMPLETE. Without `encryption`, they are `result` itself.
-pub(super) async fn encrypt(
+pub(crate) async fn encrypt(
     operation: &Operation,
     result: &[u8],
     encryption: Option<&Encryption>,
@@ -105,12 +105,12 @@ pub(super) async fn encrypt(
 }
 
 /// Whether `bytes` is empty although `status` allows a body. A command that has failed leaves its output empty.
-pub(super) fn is_missing(bytes: &[u8], status: Option<u16>) -> bool {
+pub(crate) fn is_missing(bytes: &[u8], status: Option<u16>) -> bool {
     bytes.is_empty() && !matches!(status, Some(204 | 205 | 304))
 }
 
 /// Whether the default settings of the packages can replay `result`.
-pub(super) fn is_readable(operation: &Operation, result: &[u8]) -> bool {
+pub(crate) fn is_readable(operation: &Operation, result: &[u8]) -> bool {
     if operation.is_http() {
         decode_response(result.to_vec()).is_some()
     } else {
