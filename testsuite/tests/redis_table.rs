@@ -52,6 +52,7 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
     ("cluster|myshardid entry", "added in 7.2"),
     ("command|getkeys arity", "7.2 takes a command without arguments"),
     ("config|resetstat tips", "7.2 routes it to all nodes"),
+    ("replicaof arity", "only idemd has AT"),
     ("scan tips", "7.2 says how answers are merged"),
     ("waitaof entry", "added in 7.2"),
 ];

@@ -1,7 +1,7 @@
 //! The state of `CLIENT PAUSE`, which holds back writes.
 //!
-//! A paused command has no effect yet. It stays in the query buffer and runs at the first tick after the pause. Keys
-//! still expire during a pause.
+//! A paused command has no effect yet. It stays in the query buffer and runs at the first tick after the pause. Expired
+//! keys are absent for reads as usual, but the server removes them only after the pause.
 
 use idem_engine::Session;
 use idem_protocol::UnixMs;

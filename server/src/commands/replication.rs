@@ -1,15 +1,16 @@
 //! `REPLICAOF`, `ROLE`, `REPLICAS`, `WAIT`, `WAITAOF` and `IDEMREPL`.
 
-use idem_cluster::role::{ConnectedReplica, LinkState, Upstream};
+use idem_cluster::role::{ConnectedReplica, ControlChange, LinkState, RoleMachine, Upstream};
 use idem_engine::{Node, Request};
 use idem_protocol::command::args::is;
+use idem_protocol::command::errors;
 use idem_protocol::resp::encode::Reply;
 use idem_replica::Address;
 
 use super::context::Context;
 use super::reply::{CommandResult, int, text};
 use super::wait::parse_wait;
-use crate::core::figures::{replication_offset, shown_primary};
+use crate::core::figures::{log_position, replication_offset, shown_primary};
 use crate::core::{LongDowntime, ServerAction, State};
 use crate::os::clock::boot_time;
 use crate::replication::is_own_address;
@@ -46,6 +47,14 @@ pub(super) fn replicaof<'a>(
         }
         Some(address)
     };
+    let is_switch = match request.args.len() {
+        3 => false,
+        5 if is(request.arg(3), "AT") => true,
+        _ => return Err(errors::syntax()),
+    };
+    if is_switch {
+        check_switch(request.arg(4), primary.is_none(), &context.state.role, node)?;
+    }
     if primary.is_none() {
         check_clock(context.state, node)?;
     }
@@ -55,13 +64,39 @@ pub(super) fn replicaof<'a>(
             "MISCONF Log disk is full; the replica was not promoted. Free disk space and retry.".into(),
         );
     }
-    control
-        .store(&role.replica_of(primary.as_ref()))
-        .map_err(|error| {
-            format!("ERR cannot store the role: {error}; repeat the command before the next restart")
-        })?;
-    context.defer(ServerAction::SetPrimary(primary));
+    let (change, action) = match primary {
+        None if is_switch => (ControlChange::LosslessPromotion, ServerAction::PromoteWithoutLoss),
+        primary => (
+            role.replica_of(primary.as_ref()),
+            ServerAction::SetPrimary(primary),
+        ),
+    };
+    control.store(&change).map_err(|error| {
+        format!("ERR cannot store the role: {error}; repeat the command before the next restart")
+    })?;
+    context.defer(action);
     Ok(Reply::Ok)
+}
+
+/// The conditions of `AT position`. `idemctl/src/cmd/failover/pair.rs` gives the reason for each.
+fn check_switch(position: &[u8], is_promotion: bool, role: &RoleMachine, node: &Node) -> Result<(), String> {
+    let own = log_position(node);
+    let problem = if position != own.as_bytes() {
+        format!("the log ends at {own}")
+    } else if node.synced() < node.appended() {
+        "the end of the log is not synced yet".to_owned()
+    } else if !is_promotion && node.is_replica() {
+        "this server is not a primary".to_owned()
+    } else if is_promotion && role.upstream().is_none() {
+        "this server is not a replica".to_owned()
+    } else if is_promotion && role.has_begun(node.epoch()) {
+        "this server was the last primary, and its successor may have been promoted".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(format!(
+        "ERR The role was not changed: {problem}. Use `idemctl failover` for a switch."
+    ))
 }
 
 /// Refuses a promotion if the clock is implausible, and no primary has set it since the start.

@@ -57,6 +57,11 @@ impl Connection {
                     // The next command must find the new role.
                     core.serving().tick_role();
                 }
+                ServerAction::PromoteWithoutLoss => {
+                    tracing::info!(id = self.client.id, "promoting this replica without a loss");
+                    core.serving().drive(RoleEvent::LosslessPromotion);
+                    core.serving().tick_role();
+                }
                 ServerAction::StartLink => {
                     self.becomes_link = true;
                     result = Err(Stopped::Closing);

@@ -33,6 +33,8 @@ pub enum ServerAction {
     },
     /// Follow this primary, or become one.
     SetPrimary(Option<Address>),
+    /// Become the primary, and keep the horizon.
+    PromoteWithoutLoss,
     /// Change the primary or the voters of the cluster, and reply with the outcome.
     ChangeCluster(Change),
     /// Change this shard's slots or its layout, and reply with the outcome.

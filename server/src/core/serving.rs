@@ -186,8 +186,8 @@ impl Serving<'_> {
             let mut has_more = false;
             let is_waiting = self.log.waits_for_spare() || self.node.waits_for_files();
             self.state.stats.note_space_wait(is_waiting, now);
-            // The tick can append a Clock record.
-            if !role.is_paused() {
+            // The tick can append a Clock record, and a switch of the roles needs a log that stands still.
+            if !role.is_paused() && self.state.pause.left_ms(time) == 0 {
                 self.node.set_has_replicas(role.has_incoming_links());
                 has_more = self.node.tick(time, self.log);
             }

@@ -9,6 +9,8 @@ use idem_protocol::horizon::HorizonCause;
 pub enum ControlChange {
     /// REPLICAOF. The text is the primary's address with the known voters. Naming a primary also permits a full resync.
     ReplicaOf(Option<String>),
+    /// `REPLICAOF NO ONE AT`. Unlike any other promotion, it makes no horizon due.
+    LosslessPromotion,
     /// The voters of the followed cluster have changed. The text has the same form.
     PrimaryAddress(String),
     /// The node belongs to a cluster.
@@ -43,6 +45,11 @@ impl ControlChange {
                     None => (Role::Primary, 0),
                 };
                 control.primary_address = primary.clone().unwrap_or_default();
+                control.pending_detail.clear();
+            }
+            ControlChange::LosslessPromotion => {
+                (control.role, control.pending_change) = (Role::Primary, 0);
+                control.primary_address.clear();
                 control.pending_detail.clear();
             }
             ControlChange::PrimaryAddress(field) => control.primary_address.clone_from(field),

@@ -37,6 +37,8 @@ pub enum Event {
     Link(LinkId, LinkEvent),
     /// REPLICAOF has stored this primary, or no primary.
     ReplicaOf(Option<Address>),
+    /// `REPLICAOF NO ONE AT` has stored that this replica is the primary. It has the old primary's whole log.
+    LosslessPromotion,
     /// The login for links has changed, so a failed link may work now.
     LoginChanged,
     /// An operator has sent FAILOVER or NODES. [`Effect::Answer`](super::Effect::Answer) follows.

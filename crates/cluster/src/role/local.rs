@@ -21,6 +21,8 @@ pub(super) struct Local {
     /// The inputs of the current event.
     pub(super) inputs: Inputs,
     pub(super) newest_epoch: Epoch,
+    /// The last epoch that this node has begun as the primary, if no other one had followed it at the start.
+    pub(super) own_epoch: Option<Epoch>,
     /// The log is about to close, so the role must not change any more.
     pub(super) is_closing: bool,
     /// The next epoch of this node must set the horizon. The control file says so too.
@@ -36,8 +38,10 @@ pub(super) struct Local {
 
 impl Local {
     pub(super) fn new(control: &Control) -> Local {
+        let own = control.history.last().filter(|entry| entry.node == control.node);
         Local {
             id: control.node,
+            own_epoch: own.map(|entry| entry.epoch),
             newest_epoch: control.newest_epoch,
             clock_offset_ms: control.clock_offset_ms,
             horizon_due: control.horizon_due,

@@ -123,6 +123,7 @@ impl RoleMachine {
             Event::Incoming { link, peer } => self.accept(link, peer),
             Event::Link(link, event) => self.link_event(link, event),
             Event::ReplicaOf(primary) => self.set_primary(primary),
+            Event::LosslessPromotion => self.promote(),
             Event::EpochStarted => self.epoch_started(),
             Event::LoginChanged => self.with_upstream(|upstream, _| upstream.retry_now()),
             Event::Stored(change, result) => {
@@ -216,7 +217,7 @@ impl RoleMachine {
                     .number
                     .saturating_add(1),
                 awaits_members: false,
-                horizon_due: Some(HorizonCause::Promotion),
+                horizon_due: local.horizon_due,
             }),
         }
     }
@@ -229,6 +230,7 @@ impl RoleMachine {
             format!("this node is now the primary of epoch {epoch}"),
         );
         local.newest_epoch = epoch;
+        local.own_epoch = Some(epoch);
         local.horizon_due = None;
         self.downstream
             .close("its hello named the previous epoch", local, |_| true);
@@ -245,10 +247,9 @@ impl RoleMachine {
         match (primary, &mut self.role) {
             (_, Role::ClusterNode(_)) | (None, Role::Primary | Role::Promoting) => {}
             (None, Role::Replica(upstream)) => {
-                upstream.abandon(local);
-                // REPLICAOF has checked the clock against the log's time.
-                local.doubts_clock = false;
-                self.role = Role::Promoting;
+                upstream.log_possible_loss(local);
+                local.horizon_due = Some(HorizonCause::Promotion);
+                self.promote();
             }
             (Some(address), Role::Replica(upstream)) if *upstream.address() == address => {
                 upstream.set_terms(terms);
@@ -271,6 +272,16 @@ impl RoleMachine {
                 local.emit(Effect::WakeReplicaWaiters);
             }
         }
+    }
+
+    fn promote(&mut self) {
+        let Role::Replica(upstream) = &mut self.role else {
+            return;
+        };
+        upstream.close(&mut self.local);
+        // REPLICAOF has checked the clock against the log's time.
+        self.local.doubts_clock = false;
+        self.role = Role::Promoting;
     }
 
     fn accept(&mut self, link: LinkId, peer: Option<NodeId>) {

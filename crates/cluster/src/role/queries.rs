@@ -1,7 +1,7 @@
 //! The questions that commands and connections ask the state machine. Only a required read index changes it.
 
 use idem_link::NodeList;
-use idem_protocol::{Address, Lsn, NodeId, UnixMs};
+use idem_protocol::{Address, Epoch, Lsn, NodeId, UnixMs};
 
 use super::cluster_node::WrongClocks;
 use super::cluster_node::{Access, Admission, ClusterNode, Overview};
@@ -27,6 +27,11 @@ impl RoleMachine {
     /// The id of this node's data directory.
     pub fn node_id(&self) -> NodeId {
         self.local.id
+    }
+
+    /// Whether this node has begun `epoch`, the last one of its log, as the primary.
+    pub fn has_begun(&self, epoch: Epoch) -> bool {
+        self.local.own_epoch == Some(epoch)
     }
 
     /// Whether the register decides this node's role.

@@ -359,8 +359,8 @@ impl Upstream {
         self.error = text;
     }
 
-    /// Closes the link for a promotion, and logs how much the node may lack.
-    pub(super) fn abandon(&mut self, local: &mut Local) {
+    /// Logs how much the node may lack at its promotion.
+    pub(super) fn log_possible_loss(&self, local: &mut Local) {
         let address = &self.address;
         let end = local.inputs.log.appended;
         let loss = if self.primary_end == Lsn::ZERO {
@@ -380,6 +380,5 @@ impl Upstream {
             Level::Warn,
             format!("promoting this replica at lsn {end}; {loss}"),
         );
-        self.close(local);
     }
 }

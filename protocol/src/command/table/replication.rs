@@ -16,9 +16,9 @@ pub(super) const IDEMREPL: CommandSpec = CommandSpec {
 pub(super) const REPLICAOF: CommandSpec = CommandSpec {
     id: CommandId::Replicaof,
     name: "replicaof",
-    arity: 3,
-    summary: "Makes the server a replica of another one. NO ONE promotes it to a primary.",
-    syntax: "host port",
+    arity: -3,
+    summary: "Makes the server a replica of another one. NO ONE promotes it to a primary. AT is for a switch without a loss.",
+    syntax: "host port [AT position]",
     ..ADMIN_BASE
 };
 
@@ -33,7 +33,9 @@ pub(super) const REPLICAS: CommandSpec = CommandSpec {
 pub(super) const SLAVEOF: CommandSpec = CommandSpec {
     id: CommandId::Slaveof,
     name: "slaveof",
+    arity: 3,
     summary: "An older name of REPLICAOF.",
+    syntax: "host port",
     ..REPLICAOF
 };
 

@@ -211,6 +211,8 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
         .gauge("idem_wal_synced_lsn", "The end of the synced log.");
     page.field("wal_epoch", node.epoch().number)
         .gauge("idem_wal_epoch", "The epoch of the last EpochStart.");
+    page.field("wal_epoch_is_own", u8::from(state.role.has_begun(node.epoch())));
+    page.lazy("wal_position", || super::log_position(node));
     page.field("wal_time_ms", node.log_time());
     state.stats.write_log(page);
     page.field("wal_last_snapshot_lsn", snapshot);

@@ -15,7 +15,9 @@ mod shards;
 use idem_engine::Node;
 
 pub(crate) use self::process::{REDIS_VERSION, SERVER_NAME};
-pub(crate) use self::replication::{ROLES, ShownRole, replica_lag, replication_offset, role, shown_primary};
+pub(crate) use self::replication::{
+    ROLES, ShownRole, log_position, replica_lag, replication_offset, role, shown_primary,
+};
 use super::{Core, State};
 use crate::stats::Page;
 

@@ -66,6 +66,11 @@ pub(crate) fn replication_offset(node: &Node, lsn: Lsn) -> u64 {
     offset(node.epoch().number, lsn)
 }
 
+/// The end of the log, for INFO and `REPLICAOF … AT`. It has the epoch's nonce, so equal positions mean equal logs.
+pub(crate) fn log_position(node: &Node) -> String {
+    format!("{}/{}", node.epoch(), node.appended())
+}
+
 pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
     let (machine, own_offset) = (&state.role, replication_offset(node, node.appended()));
     own_role(page, state, node);
