@@ -58,6 +58,8 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
                 "Fix the problems of the nodes. The primary may be a node that rejects idemctl, so promote no other."
             } else if survey.cluster.is_some() {
                 "Fix the problems of the nodes. A primary needs a majority of the voters, including a member."
+            } else if survey.answering().any(|(_, info)| info.is_demoted()) {
+                "If `idemctl failover` was interrupted, run it again with the same --to. Otherwise start the primary, or promote a replica with REPLICAOF NO ONE if it is lost for good."
             } else {
                 "Start the primary, or wait until it has loaded. If it is lost for good, promote a replica with REPLICAOF NO ONE."
             };

@@ -100,6 +100,11 @@ impl Info {
         Some(join(host, self.get("master_port")?.parse().ok()?))
     }
 
+    /// Whether this replica was the last primary that its log knows of.
+    pub(crate) fn is_demoted(&self) -> bool {
+        self.upstream().is_some() && self.is("wal_epoch_is_own", "1")
+    }
+
     pub(crate) fn replicas(&self) -> impl Iterator<Item = Replica> {
         (0..)
             .map_while(|index| self.get(&format!("slave{index}")))

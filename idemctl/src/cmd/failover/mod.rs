@@ -1,4 +1,6 @@
-//! `idemctl failover`: makes another member the primary.
+//! `idemctl failover`: makes another member of a cluster the primary. [`pair`] does that for a replica outside a cluster.
+
+mod pair;
 
 use idem_client::redis;
 use idem_transport::Address;
@@ -11,9 +13,14 @@ use crate::health::between_nodes;
 use crate::output::{Output, note};
 use crate::survey::Survey;
 
+const HELP: &str = "\
+Outside a cluster, --to names a replica by the address at which both idemctl and the primary reach it. The two servers \
+swap their roles without a loss, and the horizon stays. If the command is interrupted, run it again.";
+
 #[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// The new primary, by its address or id. The default is the most current healthy member.
+    /// The new primary, by its address or id. In a cluster, the default is the most current healthy member.
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
     /// Make a restarted member the primary although it waits for another member. This can lose acknowledged writes.
@@ -25,6 +32,17 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let mut deployment = Deployment::new(&args.target)?;
+    if is_outside_cluster(&mut deployment).await? {
+        return match (&args.to, args.force) {
+            (Some(to), false) => pair::switch(&mut deployment, to, out).await,
+            (None, false) => Err(Error::new(
+                "the server is not a cluster node, so name its replica with --to HOST:PORT; `idemctl status` lists the replicas",
+            )),
+            (_, true) => Err(Error::new(
+                "--force needs a cluster; if a replica's primary is lost, follow \"After a failure\" in replication.md",
+            )),
+        };
+    }
     let survey = if args.force {
         one_cluster(&mut deployment, args.to.as_deref()).await?
     } else {
@@ -78,6 +96,23 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         format!("{primary} is the primary of epoch {epoch}"),
     )?;
     Ok(Exit::Fine)
+}
+
+/// Only a server that has loaded its data can rule out that it belongs to a cluster.
+async fn is_outside_cluster(deployment: &mut Deployment) -> Result<bool> {
+    let judge = |survey: Survey| {
+        if survey.shard_node().is_some() || survey.answering().any(|(_, info)| info.is_cluster_node()) {
+            Ok(false)
+        } else if survey.answering().any(|(_, info)| !info.is_loading()) {
+            Ok(true)
+        } else {
+            Err(Error::unresolved("the server is loading its data"))
+        }
+    };
+    match judge(deployment.reach().await?) {
+        Ok(is_outside) => Ok(is_outside),
+        Err(_) => deployment.wait_for(Some(deployment.patience()), judge).await,
+    }
 }
 
 /// The shown and the dialed address of the member that `--force` applies to.

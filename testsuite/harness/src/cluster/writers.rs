@@ -9,24 +9,29 @@
 use std::time::Duration;
 
 use super::deployment::Cluster;
+use crate::nodes::Node;
 use crate::writers::{Role, Writers};
 
 impl Writers {
     /// Starts the writers of a cluster and waits for their first completions.
     #[track_caller]
     pub fn start(cluster: &Cluster) -> Writers {
-        let roles = (0..9)
-            .zip(cluster.nodes.iter().cycle())
-            .map(|(index, node)| Role {
-                nodes: vec![node.address],
-                options: node.options.clone(),
-                pause: Duration::from_millis(15),
-                only_writes: index < 3,
-                inspects: index >= 3,
-                old_keys_percent: 0,
-                pending_max: 0,
-            });
-        Writers::spawn(roles.collect(), cluster[0].dir.seed(), 15)
+        Writers::on(&cluster.nodes)
+    }
+
+    /// Like [`Writers::start`], for any three nodes of which one is the primary.
+    #[track_caller]
+    pub fn on(nodes: &[Node; 3]) -> Writers {
+        let roles = (0..9).zip(nodes.iter().cycle()).map(|(index, node)| Role {
+            nodes: vec![node.address],
+            options: node.options.clone(),
+            pause: Duration::from_millis(15),
+            only_writes: index < 3,
+            inspects: index >= 3,
+            old_keys_percent: 0,
+            pending_max: 0,
+        });
+        Writers::spawn(roles.collect(), nodes[0].dir.seed(), 15)
     }
 
     /// Ends a test: waits until the cluster is whole, checks every reply against the primary, and compares the nodes.
