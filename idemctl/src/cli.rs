@@ -42,9 +42,11 @@ pub(crate) enum Command {
     Pending(cmd::pending::Args),
     /// Complete, abort or keep abandoned operations.
     Resolve(cmd::resolve::Args),
+    /// Change the stored result of one operation.
+    Replace(cmd::replace::Args),
     /// Print or change the time before which the log may be incomplete.
     Horizon(cmd::horizon::Args),
-    /// Make another member of a cluster the primary.
+    /// Make a replica, or another member of a cluster, the primary.
     Failover(cmd::failover::Args),
     /// Add a node to a cluster, or remove one.
     #[command(subcommand)]

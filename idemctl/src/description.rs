@@ -235,25 +235,7 @@ impl Description {
             };
             return vec![("result", format!("{}; {reason}", counted(bytes, "byte")))];
         };
-        match self
-            .operation
-            .as_ref()
-            .is_some_and(Operation::is_http)
-            .then(|| decode_response(result.clone()))
-            .flatten()
-        {
-            Some(response) => {
-                let headers = response.headers().iter();
-                let headers = headers.map(|(name, value)| ("header", format!("{name}: {}", escaped(value))));
-                let status = ("status", response.status().as_u16().to_string());
-                [status]
-                    .into_iter()
-                    .chain(headers)
-                    .chain([("body", excerpt(response.body()))])
-                    .collect()
-            }
-            None => vec![("result", excerpt(result))],
-        }
+        rows_of_result(result, self.operation.as_ref().is_some_and(Operation::is_http))
     }
 
     pub(crate) fn json(&self) -> impl Serialize {
@@ -276,6 +258,23 @@ impl Description {
                 derived_id: self.derived_id(),
             },
         }
+    }
+}
+
+/// A decrypted result in words. That of an HTTP request is a response.
+pub(crate) fn rows_of_result(result: &[u8], is_http: bool) -> Vec<(&'static str, String)> {
+    match is_http.then(|| decode_response(result.to_vec())).flatten() {
+        Some(response) => {
+            let headers = response.headers().iter();
+            let headers = headers.map(|(name, value)| ("header", format!("{name}: {}", escaped(value))));
+            let status = ("status", response.status().as_u16().to_string());
+            [status]
+                .into_iter()
+                .chain(headers)
+                .chain([("body", excerpt(response.body()))])
+                .collect()
+        }
+        None => vec![("result", excerpt(result))],
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! deployment ─▶ survey ──▶ health ─────────▶ status, console
 //! (connects)    (asks every  (problems and next steps; no I/O)
-//!                node)  └──▶ primary ──────▶ inspect, pending, resolve, horizon, console
+//!                node)  └──▶ primary ──────▶ inspect, pending, resolve, replace, horizon, console
 //!                            (retries through a failover)
 //! ```
 //!
@@ -96,6 +96,7 @@ async fn run(cli: Cli) -> Result<Exit> {
         Command::Inspect(args) => cmd::inspect::run(args, out).await,
         Command::Pending(args) => cmd::pending::run(args, out).await,
         Command::Resolve(args) => cmd::resolve::run(args, out).await,
+        Command::Replace(args) => cmd::replace::run(args, out).await,
         Command::Horizon(args) => cmd::horizon::run(args, out).await,
         Command::Failover(args) => cmd::failover::run(args, out).await,
         Command::Nodes(NodesCommand::Add(args)) => cmd::nodes::add(args, out).await,

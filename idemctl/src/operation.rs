@@ -19,6 +19,32 @@ pub(crate) struct Operation {
     pub(crate) source: Rc<Source>,
 }
 
+/// The parts of a record that decide the form of its result.
+#[derive(Clone, Copy)]
+pub(crate) struct Attempt<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) fingerprint: &'a [u8],
+    pub(crate) owner: &'a [u8],
+}
+
+impl<'a> Attempt<'a> {
+    pub(crate) fn marks(self) -> OwnerMarks<'a> {
+        OwnerMarks::of(self.owner)
+    }
+
+    /// Whether an HTTP adapter has begun the operation. Its key then contains a hash, and its result must be an envelope.
+    pub(crate) fn is_http(self) -> bool {
+        matches!(self.marks().kind, OwnerKind::Http | OwnerKind::Gateway) || self.is_unmarked_http()
+    }
+
+    /// The adapters of version 0.2.0 had one prefix, and no mark. A handler's step has that prefix too.
+    fn is_unmarked_http(self) -> bool {
+        self.marks().kind == OwnerKind::Plain
+            && self.key.starts_with(STORAGE_PREFIX.as_bytes())
+            && split_step_key(self.key).is_none()
+    }
+}
+
 /// The server that has described an operation.
 #[derive(Debug)]
 pub(crate) struct Source {
@@ -165,7 +191,7 @@ impl Operation {
     }
 
     pub(crate) fn marks(&self) -> OwnerMarks<'_> {
-        OwnerMarks::of(&self.record.owner)
+        self.attempt().marks()
     }
 
     /// The hold in words.
@@ -182,16 +208,16 @@ impl Operation {
         self.marks().kind == OwnerKind::Resumable
     }
 
-    /// Whether an HTTP adapter has begun the operation. Its key then contains a hash, and its result must be an envelope.
     pub(crate) fn is_http(&self) -> bool {
-        matches!(self.marks().kind, OwnerKind::Http | OwnerKind::Gateway) || self.is_unmarked_http()
+        self.attempt().is_http()
     }
 
-    /// The adapters of version 0.2.0 had one prefix, and no mark. A handler's step has that prefix too.
-    fn is_unmarked_http(&self) -> bool {
-        self.marks().kind == OwnerKind::Plain
-            && self.key.starts_with(STORAGE_PREFIX.as_bytes())
-            && split_step_key(&self.key).is_none()
+    pub(crate) fn attempt(&self) -> Attempt<'_> {
+        Attempt {
+            key: &self.key,
+            fingerprint: &self.record.fingerprint,
+            owner: &self.record.owner,
+        }
     }
 
     /// The key that the work got from `derive(name)`. The gateway has one such key, which needs no name.
@@ -200,7 +226,7 @@ impl Operation {
         match self.marks().kind {
             OwnerKind::Gateway => derive_for_request(GATEWAY_NAME, key, fingerprint).ok(),
             OwnerKind::Http => derive_for_request(name?, key, fingerprint).ok(),
-            _ if self.is_unmarked_http() => Some(derive_in_version_0_2(
+            _ if self.attempt().is_unmarked_http() => Some(derive_in_version_0_2(
                 key,
                 fingerprint,
                 name.unwrap_or(GATEWAY_NAME),

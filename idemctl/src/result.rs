@@ -1,4 +1,4 @@
-//! Builds the result to store. A stored result is final, so these checks come before COMPLETE.
+//! Builds the result to store. Every retry gets it, so these checks come before the write.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -12,7 +12,7 @@ use idem_protocol::idem::RESULT_BYTES_MAX;
 use serde::de::IgnoredAny;
 
 use crate::exit::{Error, Result};
-use crate::operation::Operation;
+use crate::operation::Attempt;
 
 /// Reads a file or stdin, up to one byte beyond the largest result.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
@@ -36,17 +36,17 @@ pub(crate) fn check_size(bytes: &[u8]) -> std::result::Result<(), String> {
     Ok(())
 }
 
-/// The result for `operation`. With a status and a content type, `bytes` is the body of a response.
+/// The result for `attempt`. With a status and a content type, `bytes` is the body of a response.
 pub(crate) fn encode(
-    operation: &Operation,
+    attempt: Attempt<'_>,
     bytes: Vec<u8>,
     response: Option<(u16, Option<&str>)>,
 ) -> std::result::Result<Vec<u8>, String> {
     check_size(&bytes)?;
-    match (operation.is_http(), response) {
+    match (attempt.is_http(), response) {
         (false, None) => Ok(bytes),
         (false, Some(_)) => Err("only the operation of an HTTP adapter takes a status".into()),
-        (true, None) if is_readable(operation, &bytes) => Ok(bytes),
+        (true, None) if is_readable(attempt, &bytes) => Ok(bytes),
         (true, None) => Err("the operation is an HTTP request, so its result needs a status (--http-status, or `done STATUS`)".into()),
         (true, Some((status, content_type))) => {
             let mut response = Response::builder().status(status);
@@ -61,7 +61,7 @@ pub(crate) fn encode(
 
 /// Like [`encode`]. Without `accepts_raw`, it also rejects an empty result, and one that the packages cannot replay.
 pub(crate) fn encode_checked(
-    operation: &Operation,
+    attempt: Attempt<'_>,
     bytes: Vec<u8>,
     response: Option<(u16, Option<&str>)>,
     accepts_raw: bool,
@@ -69,21 +69,21 @@ pub(crate) fn encode_checked(
     if !accepts_raw && is_missing(&bytes, response.map(|(status, _)| status)) {
         return Err("the result is empty; pass --raw to store it".into());
     }
-    let result = encode(operation, bytes, response)?;
-    if !accepts_raw && !is_readable(operation, &result) {
+    let result = encode(attempt, bytes, response)?;
+    if !accepts_raw && !is_readable(attempt, &result) {
         return Err("the result is not JSON; quote a string, or pass --raw".into());
     }
     Ok(result)
 }
 
-/// The bytes for COMPLETE. Without `encryption`, they are `result` itself.
+/// The bytes to store. Without `encryption`, they are `result` itself.
 pub(crate) async fn encrypt(
-    operation: &Operation,
+    attempt: Attempt<'_>,
     result: &[u8],
     encryption: Option<&Encryption>,
 ) -> std::result::Result<Vec<u8>, String> {
-    // A stored result is final, so it must be one that the worker can read.
-    let encryption = match (encryption, operation.marks().ring) {
+    // The worker must be able to read the result.
+    let encryption = match (encryption, attempt.marks().ring) {
         (None, None) => return Ok(result.to_vec()),
         (Some(encryption), Some(ring)) if encryption.mark() == ring => encryption,
         (Some(_), Some(_)) => {
@@ -94,8 +94,8 @@ pub(crate) async fn encrypt(
             return Err("its worker does not encrypt results; omit --encryption-key-file".to_owned());
         }
     };
-    let key = encryption.current_key(&operation.key).await;
-    match key.and_then(|key| key.encrypt(&operation.key, &operation.record.fingerprint, result)) {
+    let key = encryption.current_key(attempt.key).await;
+    match key.and_then(|key| key.encrypt(attempt.key, attempt.fingerprint, result)) {
         Ok(stored) if stored.len() <= RESULT_BYTES_MAX => Ok(stored),
         Ok(_) => Err(format!(
             "the encrypted result has more than {RESULT_BYTES_MAX} bytes"
@@ -110,8 +110,8 @@ pub(crate) fn is_missing(bytes: &[u8], status: Option<u16>) -> bool {
 }
 
 /// Whether the default settings of the packages can replay `result`.
-pub(crate) fn is_readable(operation: &Operation, result: &[u8]) -> bool {
-    if operation.is_http() {
+pub(crate) fn is_readable(attempt: Attempt<'_>, result: &[u8]) -> bool {
+    if attempt.is_http() {
         decode_response(result.to_vec()).is_some()
     } else {
         str::from_utf8(result).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())

@@ -102,12 +102,13 @@ impl<'a> OwnerMarks<'a> {
         OwnerMarks { ring, kind }
     }
 
-    pub(crate) fn before(self, token: OwnerToken) -> Vec<u8> {
+    /// The owner that has these marks, and then `token`.
+    pub fn before(self, token: impl AsRef<[u8]>) -> Vec<u8> {
         let mut owner = self
             .ring
             .map_or(Vec::new(), |ring| [b"enc-", ring, b"-"].concat());
         owner.extend(self.kind.mark());
-        owner.extend(token.as_bytes());
+        owner.extend(token.as_ref());
         owner
     }
 }

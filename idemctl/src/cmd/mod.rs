@@ -5,6 +5,7 @@ pub(crate) mod horizon;
 pub(crate) mod inspect;
 pub(crate) mod nodes;
 pub(crate) mod pending;
+pub(crate) mod replace;
 pub(crate) mod resolve;
 pub(crate) mod shards;
 pub(crate) mod status;

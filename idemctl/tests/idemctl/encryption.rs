@@ -1,4 +1,4 @@
-//! `--encryption-key-file` of `resolve` and `inspect`.
+//! `--encryption-key-file` of `resolve`, `replace` and `inspect`.
 
 use std::fs;
 use std::time::Duration;
@@ -36,7 +36,7 @@ fn abandon_encrypting(node: &Node, key: &str, fingerprint: &str) {
 }
 
 #[tokio::test]
-async fn a_worker_replays_the_results_that_resolve_has_encrypted() {
+async fn a_worker_replays_the_results_that_resolve_and_replace_have_encrypted() {
     let node = server();
     let encryption = Encryption::new(KeyFile::read(node.dir.path().join("keys")).unwrap());
     let fingerprint = String::from_utf8(encryption.fingerprint(b"request")).unwrap();
@@ -78,6 +78,27 @@ async fn a_worker_replays_the_results_that_resolve_has_encrypted() {
         });
         assert_eq!(again.await.unwrap(), "receipt");
     }
+
+    fs::write(node.dir.path().join("erased"), "\"erased\"").unwrap();
+    let replace = |flags| {
+        idemctl(
+            &node,
+            &format!("replace ADDR pay:1 --completed erased --yes {flags}"),
+        )
+    };
+    check(&replace(""), 2, "pass --encryption-key-file");
+    check(&replace("--encryption-key-file rotated"), 0, "key was destroyed");
+    check(&replace("--encryption-key-file keys"), 0, "replaced");
+    check(
+        &replace("--encryption-key-file keys"),
+        0,
+        "old result   \"erased\"",
+    );
+    assert!(!node.ask("GET pay:1").contains("erased"));
+    let again = once.run_once("1", "request", None, async || {
+        Ok::<_, ()>("a second run".to_owned())
+    });
+    assert_eq!(again.await.unwrap(), "erased");
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
         run(shell(site.dir.path())
             .env("REDISCLI_AUTH", "CHANGE-operator")
             .env("ADDR", target)
-            .arg(line))
+            .arg(line.replace("--ask", "--rate 1000 --ask")))
     };
     let [other, _] = cluster.others(old);
     // On a busy machine, a node can miss one survey.

@@ -230,3 +230,24 @@ fn a_dead_or_confused_program_leaves_the_remaining_operations_pending() {
         assert_eq!(pending_keys(&node), json!(["second", "third"]), "{fault}");
     }
 }
+
+/// A busy machine can only lengthen a run, so the lower bound is safe.
+#[test]
+fn the_questions_keep_to_their_rate() {
+    let node = without_horizon(Node::primary(options()));
+    let keys = Vec::from_iter((0..9).map(|number| format!("p:{number}")));
+    abandon_kept(&node, keys.iter().map(|key| (&**key, 0)));
+    install(&node.dir.path().join("ask"), "echo not-done");
+    let script = format!(r#"{READ_KEY}; echo "{{\"key\":\"$key\",\"answer\":\"not-done\"}}"; done"#);
+    install(&node.dir.path().join("stream"), &script);
+    for (flags, least_ms) in [("--ask ./ask", 800), ("--ask ./stream --stream --rate 5", 1600)] {
+        let began = std::time::Instant::now();
+        let output = idemctl(&node, &format!("resolve ADDR --prefix p: {flags} --dry-run"));
+        check(&output, 0, "9 would-abort");
+        assert!(
+            began.elapsed().as_millis() >= least_ms,
+            "{flags}: {:?}",
+            began.elapsed()
+        );
+    }
+}

@@ -35,7 +35,7 @@ fn a_lost_result_stays_ioerr_in_copies_until_an_operator_stores_it_again() {
     replica.promote();
     let mut client = replica.client();
     assert_eq!(unreadable(&mut client, 0..300), [0].into());
-    // docs/guides/runbook.md stores a result again in this way.
+    // DEL also works on a lost result. The tests of idemctl cover `idemctl replace`.
     let count = send(
         &mut client,
         &format!(

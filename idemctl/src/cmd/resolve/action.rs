@@ -127,7 +127,7 @@ pub(super) async fn prepare(
         return Prepared::Finished(Outcome::resolved("kept", Some(detail)));
     }
     let (command, planned) = match action {
-        Action::Complete(result) => match result::encrypt(operation, result, encryption).await {
+        Action::Complete(result) => match result::encrypt(operation.attempt(), result, encryption).await {
             Ok(stored) => (
                 operation.as_owner("COMPLETE").arg(stored).clone(),
                 "would-complete",

@@ -22,7 +22,7 @@ worker, so abort only if that worker can no longer act, or if the provider dedup
 
 With --prefix, idemctl shows a preview and asks before it changes anything. It prints one line per operation.
 
-PROGRAM runs once per abandoned operation, eight at a time. IDEM_KEY has the whole key, and IDEM_DB its \
+PROGRAM runs once per abandoned operation, eight at a time, and at most --rate times a second. IDEM_KEY has the whole key, and IDEM_DB its \
 database. stdin has the key without --prefix. For an HTTP request, IDEM_HASHED is 1, because its key contains a hash and tells a \
 provider nothing. IDEM_OPERATION has the id of --derive, or the gateway's header Idempotency-Operation. PROGRAM exits with 0 \
 within 30 seconds, and its first line decides:
@@ -86,6 +86,11 @@ pub(crate) struct Args {
     /// Start PROGRAM once, and exchange one line of JSON per operation.
     #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
     pub(super) stream: bool,
+    /// Ask PROGRAM about at most this many operations per second, 1 to 1000000. Stay well below the provider's limit,
+    /// because your workers share it.
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(conflicts_with_all = ["completed", "abort", "keep"])]
+    pub(super) rate: u32,
     /// Accept an empty result, or one that is not JSON.
     #[arg(long)]
     pub(super) raw: bool,

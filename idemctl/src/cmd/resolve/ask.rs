@@ -96,7 +96,8 @@ impl Program<'_> {
             (Some("done"), Some(status)) => Some((status.parse().map_err(|_| unknown())?, words.next())),
             _ => return Err(unknown()),
         };
-        result::encode_checked(operation, bytes.to_vec(), response, self.accepts_raw).map(Action::Complete)
+        result::encode_checked(operation.attempt(), bytes.to_vec(), response, self.accepts_raw)
+            .map(Action::Complete)
     }
 }
 

@@ -5,6 +5,7 @@ use tokio::sync::Mutex;
 use super::action::{Action, Decision};
 use super::args::Args;
 use super::ask::{Program, TIMEOUT};
+use super::pace::Pace;
 use super::stream::{Settings, StreamProgram};
 use crate::exit::Result;
 use crate::operation::Operation;
@@ -19,8 +20,8 @@ pub(super) enum Decider<'a> {
     },
     /// The bytes of `--completed`. Each key gets them in the form that it needs.
     Complete(&'a Args, &'a [u8]),
-    Program(Program<'a>),
-    Stream(Box<Mutex<StreamProgram>>),
+    Program(Program<'a>, Pace),
+    Stream(Box<Mutex<StreamProgram>>, Pace),
 }
 
 impl<'a> Decider<'a> {
@@ -33,14 +34,18 @@ impl<'a> Decider<'a> {
                     reads_binary_keys: args.binary_keys,
                     timeout: TIMEOUT,
                 };
-                Decider::Stream(Box::new(Mutex::new(StreamProgram::start(path, settings)?)))
+                let program = StreamProgram::start(path, settings)?;
+                Decider::Stream(Box::new(Mutex::new(program)), Pace::new(args.rate))
             }
-            (Some(path), ..) => Decider::Program(Program {
-                path,
-                prefix_bytes: prefix.len(),
-                accepts_raw: args.raw,
-                reads_binary_keys: args.binary_keys,
-            }),
+            (Some(path), ..) => {
+                let program = Program {
+                    path,
+                    prefix_bytes: prefix.len(),
+                    accepts_raw: args.raw,
+                    reads_binary_keys: args.binary_keys,
+                };
+                Decider::Program(program, Pace::new(args.rate))
+            }
             (_, Some(result), _) => Decider::Complete(args, result),
             (.., Some(ms)) => Decider::Keep { ms },
             (None, None, None) => Decider::Abort,
@@ -50,7 +55,7 @@ impl<'a> Decider<'a> {
     /// The number of calls of [`Decider::decide`] that may run at a time.
     pub(super) fn concurrency(&self) -> usize {
         match self {
-            Decider::Program(_) => PROGRAMS_AT_ONCE,
+            Decider::Program(..) => PROGRAMS_AT_ONCE,
             _ => 1,
         }
     }
@@ -61,16 +66,23 @@ impl<'a> Decider<'a> {
             Decider::Abort => Ok(Ok(Action::Abort)),
             Decider::Keep { ms } => Ok(Ok(Action::Keep { ms: *ms })),
             Decider::Complete(args, bytes) => {
-                let result = result::encode_checked(operation, bytes.to_vec(), args.response(), args.raw);
+                let result =
+                    result::encode_checked(operation.attempt(), bytes.to_vec(), args.response(), args.raw);
                 Ok(result.map(Action::Complete))
             }
-            Decider::Program(program) => program.ask(operation, id).await,
-            Decider::Stream(program) => program.lock().await.ask(operation, id).await,
+            Decider::Program(program, pace) => {
+                pace.wait().await;
+                program.ask(operation, id).await
+            }
+            Decider::Stream(program, pace) => {
+                pace.wait().await;
+                program.lock().await.ask(operation, id).await
+            }
         }
     }
 
     pub(super) async fn finish(self) {
-        if let Decider::Stream(program) = self {
+        if let Decider::Stream(program, _) = self {
             program.into_inner().finish().await;
         }
     }

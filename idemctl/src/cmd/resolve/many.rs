@@ -18,7 +18,7 @@ use crate::confirm::confirm;
 use crate::deployment::Deployment;
 use crate::exit::{Error, Exit, Result};
 use crate::operation::Operation;
-use crate::output::{Output, counted, key_word, note};
+use crate::output::{Output, counted, duration, key_word, note};
 use crate::primary::Primary;
 use crate::result;
 use crate::scan::{Found, Query, scan};
@@ -31,6 +31,8 @@ const BATCH_OPERATIONS_MAX: usize = 1000;
 const BATCH_BYTES: usize = 1 << 20;
 /// A decision waits this long for others, so that a slow program's answers take effect soon.
 const BATCH_DELAY_MAX: Duration = Duration::from_millis(100);
+/// The preview mentions `--rate` if it makes the run take this long.
+const NOTABLE_ASKING_MS: u64 = 10_000;
 
 pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
     // With the prefix `order:1`, stdin would have `23`, and the answer for that order would abort `order:123`.
@@ -66,7 +68,8 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
         }
     }
     if let (Some(bytes), Some(first)) = (&result, selected.first()) {
-        result::encode_checked(first, bytes.clone(), args.response(), args.raw).map_err(Error::new)?;
+        result::encode_checked(first.attempt(), bytes.clone(), args.response(), args.raw)
+            .map_err(Error::new)?;
     }
     // `--keep` cannot cause a second run.
     if args.keep.is_none() && !selected.is_empty() {
@@ -75,6 +78,14 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
             let count = skipped.len();
             note(format!(
                 "{count} steps and operations with steps are not selected; they need --steps, and a decision for each step"
+            ));
+        }
+        let asking_ms = selected.len() as u64 * 1000 / u64::from(args.rate);
+        if args.ask.is_some() && asking_ms >= NOTABLE_ASKING_MS {
+            note(format!(
+                "the questions take at least {} at --rate {}",
+                duration(asking_ms),
+                args.rate
             ));
         }
         if let Some(gap) = &found.gap {

@@ -6,6 +6,7 @@ mod ask;
 mod batch;
 mod decider;
 mod many;
+mod pace;
 mod preview;
 mod stream;
 
@@ -89,9 +90,9 @@ fn read_input(args: &Args, path: &Path) -> Result<Vec<u8>> {
 
 /// Only the record shows whether the result must be a response.
 fn encode_input(args: &Args, operation: &Operation, bytes: Vec<u8>) -> Result<Vec<u8>> {
-    let result = result::encode(operation, bytes, args.response()).map_err(Error::new)?;
+    let result = result::encode(operation.attempt(), bytes, args.response()).map_err(Error::new)?;
     // A person gets a second chance. A script may store any bytes, and gets a warning.
-    if !args.raw && !result::is_readable(operation, &result) {
+    if !args.raw && !result::is_readable(operation.attempt(), &result) {
         let problem = "the result is not JSON, so an executor needs another codec to read it";
         if std::io::stderr().is_terminal() {
             return Err(Error::new(format!("{problem}; quote a string, or pass --raw")));

@@ -126,7 +126,7 @@ impl StreamProgram {
                 let response = answer
                     .status
                     .map(|status| (status, answer.content_type.as_deref()));
-                result::encode_checked(operation, bytes, response, self.settings.accepts_raw)
+                result::encode_checked(operation.attempt(), bytes, response, self.settings.accepts_raw)
                     .map(Action::Complete)
             }
             Verdict::NotDone => Ok(Action::Abort),
