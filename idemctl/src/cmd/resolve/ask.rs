@@ -13,10 +13,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
 use super::action::{Action, Decision};
-use super::result;
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::output::escaped;
+use crate::result;
 
 /// The limit for one answer.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -96,7 +96,8 @@ impl Program<'_> {
             (Some("done"), Some(status)) => Some((status.parse().map_err(|_| unknown())?, words.next())),
             _ => return Err(unknown()),
         };
-        result::encode_checked(operation, bytes.to_vec(), response, self.accepts_raw).map(Action::Complete)
+        result::encode_checked(operation.attempt(), bytes.to_vec(), response, self.accepts_raw)
+            .map(Action::Complete)
     }
 }
 

@@ -16,10 +16,10 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::action::{Action, Decision};
-use super::result;
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::output::{escaped, key_word, note, to_json};
+use crate::result;
 
 /// JSON can spend six bytes on each byte of a result.
 const ANSWER_BYTES_MAX: usize = 8 * RESULT_BYTES_MAX;
@@ -126,7 +126,7 @@ impl StreamProgram {
                 let response = answer
                     .status
                     .map(|status| (status, answer.content_type.as_deref()));
-                result::encode_checked(operation, bytes, response, self.settings.accepts_raw)
+                result::encode_checked(operation.attempt(), bytes, response, self.settings.accepts_raw)
                     .map(Action::Complete)
             }
             Verdict::NotDone => Ok(Action::Abort),
