@@ -1,4 +1,4 @@
-//! The locked data directory into which `restore` or `repair` writes.
+//! The locked data directory into which `init`, `restore` or `repair` writes.
 
 use std::fs::{self, Permissions};
 use std::io;

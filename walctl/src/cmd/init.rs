@@ -1,19 +1,15 @@
 //! `walctl init`: begins the log of a new deployment, for servers whose `auto-init` is off.
 
-use std::os::unix::fs::{MetadataExt, lchown};
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::path::PathBuf;
 
 use idem_cli::text::now_ms;
-use idem_protocol::wal::segment_name;
-use idem_protocol::{Lsn, UnixMs};
+use idem_protocol::UnixMs;
 use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
 use idem_wal::control::{CONTROL_NAME, CONTROL_TEMPORARY};
-use idem_wal::lock::{DirLock, LOCK_WAIT, LockError};
 use idem_wal::recovery::{self, LogReport, NullSink, OpenParams, VerifyOptions};
 use idem_wal::storage::{Dir, DiskStorage, Storage};
-use rustix::process::geteuid;
 
+use crate::destination::Destination;
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::{Output, note, object};
 use crate::output_guard;
@@ -55,15 +51,11 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         args.dir.display(),
     );
     DiskStorage::create(&path).context(&dir)?;
-    let lock = match DirLock::exclusive(&path, LOCK_WAIT) {
-        Err(LockError::Held) => return Err(refusal(args, "is in use by a running server; stop it first")),
-        locked => locked.context(&dir)?,
-    };
-    let storage = lock.storage().context(&dir)?;
+    let storage = Destination::lock(&path)?.storage;
     let report = recovery::verify_log(&storage, &VerifyOptions::default(), &mut NullSink);
     check_unused(args, &storage, &report)?;
     recovery::remove_unused_log(&storage, &report).context(&dir)?;
-    recovery::create_initial_log(&storage, open_params(), || give_to_owner(&path)).context(&dir)?;
+    recovery::create_initial_log(&storage, open_params()).context(&dir)?;
 
     let control = Source::directory(&path)?.control();
     let cluster = control
@@ -106,19 +98,6 @@ fn check_unused(args: &Args, storage: &DiskStorage, report: &LogReport) -> Resul
         )),
         None => Ok(()),
     }
-}
-
-/// The server's user could not open the files of root.
-fn give_to_owner(dir: &Path) -> io::Result<()> {
-    if !geteuid().is_root() {
-        return Ok(());
-    }
-    let (owner, segment) = (fs::metadata(dir)?, Dir::Wal.join(&segment_name(Lsn::ZERO)));
-    for name in [CONTROL_NAME, Dir::Snap.path(), Dir::Wal.path(), &segment] {
-        lchown(dir.join(name), Some(owner.uid()), Some(owner.gid()))?;
-        fs::File::open(dir.join(name))?.sync_all()?;
-    }
-    Ok(())
 }
 
 fn open_params() -> OpenParams {

@@ -5,8 +5,6 @@
 //!
 //! Until that record is written, the directory [is unused](is_unused), so an interrupted creation can be repeated.
 
-use std::io;
-
 use idem_protocol::Lsn;
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::wal::{EpochReason, SEGMENT_HEADER_BYTES, segment_name};
@@ -55,17 +53,10 @@ pub fn remove_unused_log<S: Storage>(storage: &S, report: &LogReport) -> Result<
 }
 
 /// Gives a locked directory whose verdict is NEW its first log, and closes that log.
-///
-/// `on_created` runs when all files exist, and the directory is still unused.
-pub fn create_initial_log<S: Storage>(
-    storage: &S,
-    mut params: OpenParams,
-    on_created: impl FnOnce() -> io::Result<()>,
-) -> Result<(), OpenError> {
+pub fn create_initial_log<S: Storage>(storage: &S, mut params: OpenParams) -> Result<(), OpenError> {
     create_directories(storage)?;
     params.segment_bytes = params.segment_bytes.min(EMPTY_SEGMENT_BYTES);
     let (control, resume) = create_log(storage, &mut params, &mut Vec::new(), |_| ())?;
-    on_created().map_err(|error| OpenError::io("preparing the new files", error))?;
     let mut opened = resume_log(storage, control, resume, EpochReason::Restore, params, Vec::new())?;
     // Another server may run these operations until this log's first start, so that start must set the horizon again.
     opened

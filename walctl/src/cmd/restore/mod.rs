@@ -11,12 +11,11 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::advice::RAFT_NAME;
 use idem_wal::recovery::unfinished::{self, JOURNAL_TEMPORARY, Step};
-use idem_wal::recovery::{NullSink, Verdict, VerifyOptions, verify_log};
+use idem_wal::recovery::{NullSink, Verdict, VerifyOptions, is_unused, verify_log};
 use idem_wal::storage::{Dir, Storage};
 
 pub(crate) use self::args::Args;
@@ -174,15 +173,10 @@ fn lock_empty(path: &Path) -> Result<Destination> {
     }
 }
 
-/// A node that has started on a new disk creates a log while it waits for its cluster. A witness's log knows an epoch.
+/// A node that has started on a new disk creates a log while it waits for its cluster.
 fn has_unused_log(destination: &Destination) -> bool {
     let report = verify_log(&destination.storage, &VerifyOptions::default(), &mut NullSink);
-    let is_empty =
-        report.verdict == Verdict::Clean && report.end_lsn == Lsn::ZERO && report.snapshot.is_none();
-    is_empty
-        && report
-            .control
-            .is_some_and(|control| control.newest_epoch.number == 0)
+    report.verdict == Verdict::Clean && is_unused(&report)
 }
 
 fn refusal(path: &Path, problem: &str) -> Error {
