@@ -8,7 +8,7 @@ use idem_cli::text::now_ms;
 use idem_protocol::control::Control;
 use idem_protocol::results::{Checksum, ListedFile};
 use idem_protocol::wal::{HeaderError, SegmentHeader, segment_name, snapshot_name};
-use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
+use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs, clock};
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::is_locked;
 use idem_wal::reader::HeaderPage;
@@ -314,9 +314,9 @@ impl Source {
         self.control().map_or(0, |control| control.clock_offset_ms)
     }
 
-    /// The time that the source's clock would show now, which decides what has expired. `log_time` is that of its last record.
+    /// The time that a server would assume if it started on the source now, which decides what has expired. `log_time` is that of its last record.
     pub(crate) fn present_time(&self, log_time: UnixMs) -> UnixMs {
-        UnixMs::new(now_ms().saturating_add_signed(self.clock_offset_ms())).max(log_time)
+        clock::after_start(UnixMs::new(now_ms()), self.clock_offset_ms()).max(log_time)
     }
 
     /// A missing or unreadable file counts as damaged.
