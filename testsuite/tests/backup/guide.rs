@@ -269,10 +269,11 @@ fn shards_are_restored_after_moves_and_a_failover() {
 
 #[test]
 #[ignore = "needs root, OpenSSL, Redis and curl"]
-fn a_single_server_goes_back_in_time() {
+fn a_flush_is_undone_by_a_merge_and_by_going_back_in_time() {
     require_tools();
     let mut machines = deploy(&[1], |_| {
-        "sed -i '/^cluster-/d; /^announce/d' /etc/idemd/idemd.toml".to_owned()
+        // The guides' operator cannot flush.
+        "sed -i '/^cluster-/d; /^announce/d' /etc/idemd/idemd.toml; sed -i 's/-@write/& +flushall/' /etc/idemd/users.acl".to_owned()
     });
     let send = |machines: &mut Machines, command: &str| {
         operate(
@@ -290,8 +291,24 @@ fn a_single_server_goes_back_in_time() {
     );
     wait_for_backup(&mut machines, &variables);
     let time = machines.on(1, "date -u +%FT%T.%3NZ");
-    send(&mut machines, "SET later 1");
+    for command in [
+        "FLUSHALL",
+        "IDEM later BEGIN f o 600000",
+        "IDEM later COMPLETE f o receipt",
+    ] {
+        send(&mut machines, command);
+    }
     wait_for_backup(&mut machines, &variables);
+    machines.mount_backups(OUTSIDE, 1);
+    let merge = |machines: &mut Machines, name: &str, flags: &str| {
+        let command = block(name).replace("$login", &format!("$login --yes {flags}"));
+        let paths = "ADDR=$A:6380 BACKUP=/var/backups/idemd/$NAME SOURCE=/var/lib/idemd.old";
+        operate(machines, &format!("{variables}{paths} TIME={time}\n{command}"))
+    };
+    assert!(send(&mut machines, "EXISTS op").ends_with("0\n"));
+    merge(&mut machines, "merge-undelete", "");
+    assert!(send(&mut machines, "IDEM op BEGIN f retry 600000").contains("receipt"));
+    let old = deployment(&mut machines);
 
     machines.on(1, &block("put-aside"));
     // No terminal can confirm the loss of the later record.
@@ -299,6 +316,12 @@ fn a_single_server_goes_back_in_time() {
     recover(&mut machines, &[1], &format!("{variables}TIME={time}"), &restore);
     assert!(send(&mut machines, "IDEM op BEGIN f retry 600000").contains("receipt"));
     assert!(send(&mut machines, "EXISTS later").ends_with("0\n"));
+    merge(
+        &mut machines,
+        "merge",
+        &format!("--no-undelete --source-deployment {old}"),
+    );
+    assert!(send(&mut machines, "IDEM later BEGIN f retry 600000").contains("receipt"));
 }
 
 #[test]
