@@ -1,8 +1,8 @@
-//! Keeps the files of a live directory readable for a command that takes hours.
+//! Keeps the files of a directory readable for a command that takes hours.
 //!
 //! After a flush, the server removes the very files that a merge needs, and the merge's own writes hasten that. A backup's
-//! renewal removes a whole generation. An open file outlasts its name, so this module opens all files at once. Their space
-//! stays in use until the command ends.
+//! renewal removes a whole generation, and a server that lacks space empties `diverged/`. Neither of those two is locked. An open
+//! file outlasts its name, so this module opens all files at once. Their space stays in use until the command ends.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +22,8 @@ const ORDER: [Dir; 3] = [Dir::Snap, Dir::Results, Dir::Wal];
 
 #[derive(Debug)]
 pub(crate) struct Pinned {
-    files: BTreeMap<Dir, BTreeMap<String, Arc<DiskFile>>>,
+    /// `None` for a file that cannot be opened. Its reader tries again, and reports the error.
+    files: BTreeMap<Dir, BTreeMap<String, Option<Arc<DiskFile>>>>,
 }
 
 impl Pinned {
@@ -63,14 +64,19 @@ impl Pinned {
     /// A file that has just been removed is left out.
     fn add(&mut self, disk: &DiskStorage, dir: Dir, name: String) -> Result<()> {
         match disk.open(dir, &name) {
-            Ok(file) => _ = self.files.entry(dir).or_default().insert(name, Arc::new(file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => {
                 return Err(Error::usage(
-                    "the source has more files than walctl may open; raise the hard limit of `ulimit -n`, or stop the program that writes the source",
+                    "the source has more files than walctl may open; raise the hard limit of `ulimit -n`",
                 ));
             }
-            Err(error) => return Err(error).context(disk.describe(dir, &name)),
+            opened => {
+                _ = self
+                    .files
+                    .entry(dir)
+                    .or_default()
+                    .insert(name, opened.ok().map(Arc::new))
+            }
         }
         Ok(())
     }
@@ -89,7 +95,7 @@ impl Pinned {
     }
 
     pub(crate) fn get(&self, dir: Dir, name: &str) -> Option<Arc<DiskFile>> {
-        self.files.get(&dir)?.get(name).cloned()
+        self.files.get(&dir)?.get(name)?.clone()
     }
 }
 

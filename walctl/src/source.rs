@@ -162,12 +162,10 @@ impl Source {
         source
     }
 
-    /// This directory with the files that it has now, even if its server or its fetch removes them later.
+    /// This directory with the files that it has now, even if a server or a fetch removes them later.
     pub(crate) fn pin(&self) -> Result<Source> {
         let mut source = self.clone();
-        if self.is_live() {
-            source.pinned = Some(Arc::new(Pinned::open(&self.disk)?));
-        }
+        source.pinned = Some(Arc::new(Pinned::open(&self.disk)?));
         Ok(source)
     }
 

@@ -123,6 +123,25 @@ fn a_merge_keeps_the_files_that_its_source_removes() {
     assert_replays(&target, 0..OPERATIONS);
 }
 
+/// A renewal removes the previous generation of a backup, which no process has locked.
+#[test]
+fn a_merge_keeps_the_files_of_a_stopped_source() {
+    let node = Node::primary(all_on_disk());
+    fill(&node, 0..OPERATIONS / 2);
+    save_twice(&node);
+    fill(&node, OPERATIONS / 2..OPERATIONS);
+    let consent = consent(&node);
+    node.stop();
+    let target = Node::primary(options());
+    limit_memory(&target);
+    let merge = start_merge(&node.data, &target, &consent);
+    wait_until_stuck(&merge, &target);
+    fs::remove_dir_all(&node.data).unwrap();
+    assert_eq!(target.ask("CONFIG SET maxmemory 0"), "OK");
+    assert_succeeds(&merge);
+    assert_replays(&target, 0..OPERATIONS);
+}
+
 /// The killed run has replaced attempts that the second run can no longer find on the server.
 #[test]
 fn the_run_after_a_kill_still_lists_every_second_attempt() {
