@@ -3,6 +3,7 @@
 //! `fetch --renew-after` keeps two *generations* of a backup: `DIR`, and `DIR.previous`, which ends where `DIR` begins or
 //! a little later. In an incident, the operator should not have to know which one has the wanted moment.
 
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use idem_wal::control::CONTROL_NAME;
@@ -47,6 +48,20 @@ pub(crate) fn pick(path: &Path, target: Target) -> Result<Source> {
         note!("reading {}", source.path().display());
     }
     Ok(source)
+}
+
+/// The backups that `fetch --new-log` has put aside when it began `current`.
+pub(crate) fn of_earlier_logs(current: &Path) -> Vec<PathBuf> {
+    let prefix = current.with_added_extension("until-");
+    let siblings = current.parent().and_then(|folder| folder.read_dir().ok());
+    let mut found = Vec::from_iter(siblings.into_iter().flatten().flatten().map(|entry| entry.path()));
+    found.retain(|path| {
+        path.as_os_str()
+            .as_bytes()
+            .starts_with(prefix.as_os_str().as_bytes())
+    });
+    found.sort();
+    found
 }
 
 fn paths(typed: &Path) -> Vec<PathBuf> {

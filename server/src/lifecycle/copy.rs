@@ -110,7 +110,7 @@ pub(super) fn finish_rewind(storage: &DiskStorage, dir: &Path) -> Result<(), Sta
     if let Some(rewind) = finished {
         let tail = dir.join(Dir::Diverged.join(&rewind.name));
         tracing::warn!(
-            "truncated the log at lsn {}; `walctl dump {}` shows the removed records",
+            "truncated the log at lsn {}; `walctl merge {} --to ADDR` brings back any lost operations",
             rewind.lsn,
             tail.display()
         );

@@ -156,9 +156,13 @@ impl Audit {
     }
 
     fn hash(&self, entry: &Entry) -> u64 {
-        let server_owner = entry.server.as_ref().map(|attempt| &attempt.owner);
+        // An attempt that completes before its replacement stays, so the list needs a second entry.
+        let server = entry
+            .server
+            .as_ref()
+            .map(|attempt| (&attempt.owner, &attempt.state));
         self.hasher
-            .hash_one((entry.db, &entry.key, &entry.source.owner, server_owner))
+            .hash_one((entry.db, &entry.key, &entry.source.owner, server))
     }
 
     /// Visits the entries up to the first incomplete one, and returns their length in bytes.

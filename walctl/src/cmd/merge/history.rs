@@ -41,8 +41,8 @@ impl History {
         &self.generations[0]
     }
 
-    /// The time of the oldest flush in the logs that has removed IDEM records.
-    pub(super) fn first_flush(&self) -> Result<Option<UnixMs>> {
+    /// The lsn and the time of the oldest flush in the logs that has removed IDEM records.
+    pub(super) fn first_flush(&self) -> Result<Option<(Lsn, UnixMs)>> {
         for generation in self.generations.iter().rev() {
             let mut log = Log::open(&generation.source, Lsn::ZERO..generation.end)?.salvage(true);
             while let Some(next) = log.next_record()? {
@@ -57,7 +57,7 @@ impl History {
                     }
                 }
                 if has_flush && has_horizon {
-                    return Ok(Some(entry.raw.time));
+                    return Ok(Some((entry.raw.lsn, entry.raw.time)));
                 }
             }
         }

@@ -92,10 +92,10 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let history = History::open(&args.source)?;
-    let mut target = Target::find(&args.to, &args.connect)?;
     if args.undelete_since.is_none() && !args.no_undelete {
         refuse_flush(&history)?;
     }
+    let mut target = Target::find(&args.to, &args.connect)?;
     let prefix = args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0);
     let offers = Offers::read(&history, prefix, args.undelete_since, target.system_time()?)?;
     let preview = Preview::make(&offers, &mut target, args.undelete_since, args.source_deployment)?;
@@ -123,12 +123,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 
 /// After a flush, the source's last records are only the few since then. A merge of those would look like a repair.
 fn refuse_flush(history: &History) -> Result<()> {
-    let Some(time) = history.first_flush()? else {
+    let Some((lsn, time)) = history.first_flush()? else {
         return Ok(());
     };
     let time = Time::from(time);
     Err(Error::usage(format!(
-        "the source has a flush at {time}; nothing was changed. Add --undelete-since {time} to bring back the records that \
+        "the source has a flush at {time}, with the lsn {lsn}; nothing was changed. Add --undelete-since {time} to bring back the records that \
          it has removed, or --no-undelete to leave them out"
     )))
 }
@@ -166,10 +166,10 @@ fn report(totals: &Totals, audit: Audit, unreadable: &[String], out: &mut Output
     note!(
         "Next: repeat any erasure of a result that came after the source had it. Callers that you have stopped can continue."
     );
-    Ok(if !unreadable.is_empty() {
-        Exit::Rot
-    } else if list.is_some() {
+    Ok(if list.is_some() {
         Exit::MayHaveRunTwice
+    } else if !unreadable.is_empty() {
+        Exit::Rot
     } else {
         Exit::Clean
     })

@@ -10,6 +10,7 @@ use super::connection::Failure;
 use super::offers::{Counts, Offers};
 use super::target::Target;
 use crate::exit::{Error, Exit, Result};
+use crate::generations;
 use crate::output::note;
 
 pub(super) struct Preview {
@@ -110,6 +111,12 @@ impl Preview {
             note!(
                 "the logs in {} are not included; merge each one by itself",
                 source.describe(Dir::Diverged, "")
+            );
+        }
+        for older in generations::of_earlier_logs(source.path()) {
+            note!(
+                "{} is the backup of an earlier log, and is not included",
+                older.display()
             );
         }
         if let Some(horizon) = self.horizon {
