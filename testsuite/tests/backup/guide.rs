@@ -292,6 +292,8 @@ fn a_flush_is_undone_by_a_merge_and_by_going_back_in_time() {
     wait_for_backup(&mut machines, &variables);
     let time = machines.on(1, "date -u +%FT%T.%3NZ");
     for command in [
+        "IDEM last BEGIN f o 600000",
+        "IDEM last COMPLETE f o receipt",
         "FLUSHALL",
         "IDEM later BEGIN f o 600000",
         "IDEM later COMPLETE f o receipt",
@@ -312,9 +314,10 @@ fn a_flush_is_undone_by_a_merge_and_by_going_back_in_time() {
 
     machines.on(1, &block("put-aside"));
     // No terminal can confirm the loss of the later record.
-    let restore = block("restore-earlier").replace("--to-time", "--yes --to-time");
-    recover(&mut machines, &[1], &format!("{variables}TIME={time}"), &restore);
-    assert!(send(&mut machines, "IDEM op BEGIN f retry 600000").contains("receipt"));
+    let restore = block("restore-earlier").replace("--to-lsn", "--yes --to-lsn");
+    let lsn = "LSN=$(walctl merge /var/lib/idemd.old --to a:1 2>&1 | grep -oP 'the lsn \\K[0-9]+' || true)";
+    recover(&mut machines, &[1], &format!("{variables}{lsn}"), &restore);
+    assert!(send(&mut machines, "IDEM last BEGIN f retry 600000").contains("receipt"));
     assert!(send(&mut machines, "EXISTS later").ends_with("0\n"));
     merge(
         &mut machines,
