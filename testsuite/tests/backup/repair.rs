@@ -7,6 +7,7 @@ use idem_testsuite::nodes::{Node, options, write_kib};
 use idem_testsuite::{files, walctl};
 
 use super::machines::{Machines, block};
+use crate::merge::support::{assert_stored, consent, merge};
 use crate::results::support::{HOUR_MS, assert_replays, complete};
 
 /// Flips a bit of `text` in the log, and returns that segment.
@@ -71,5 +72,41 @@ fn the_guide_replaces_a_segment_without_loss() {
             walctl::run("verify", &node.data, &["--deep"]).last()["deep"]["findings"],
             0
         );
+    }
+}
+
+/// An operator has put back a copy of the directory. It is intact, so only the backup can tell that it lacks operations.
+#[test]
+fn an_old_copy_gets_a_new_log_and_a_horizon() {
+    for is_same_epoch in [true, false] {
+        let mut node = Node::primary(options());
+        complete(&mut node.client(), 0..10, HOUR_MS);
+        let (copy, consent) = (node.dir.path().join("copy"), consent(&node));
+        if is_same_epoch {
+            files::copy(&node.data, &copy);
+        } else {
+            node.stop();
+            files::copy(&node.data, &copy);
+            node.start();
+        }
+        complete(&mut node.client(), 10..20, HOUR_MS);
+        node.stop();
+        let newer = std::mem::replace(&mut node.data, copy);
+
+        let refusal = walctl::run("repair", &node.data, &["--from", newer.to_str().unwrap()]);
+        assert!(
+            refusal.code == 1 && refusal.stderr.contains("old copy"),
+            "{refusal:?}"
+        );
+        let report = walctl::run(
+            "repair",
+            &node.data,
+            &["--from", newer.to_str().unwrap(), "--yes"],
+        );
+        assert_eq!(report.code, 0, "{report:?}");
+        node.start();
+        assert!(node.ask("HORIZON").contains("restore"));
+        assert_stored(&merge(&newer, &node, &consent), 0, 10, 0);
+        assert_replays(&node, 0..20);
     }
 }

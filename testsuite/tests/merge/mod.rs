@@ -4,5 +4,5 @@ mod clocks;
 mod faults;
 mod refusals;
 mod sources;
-mod support;
+pub(crate) mod support;
 mod undelete;

@@ -8,12 +8,12 @@ const HELP: &str = "\
 Repair first tries without loss. It writes each damaged segment and result file again, from the readable records of DIR \
 and from BACKUP, which may lag behind DIR. The server then keeps its deployment id, and its clients and its backup continue.
 
-If damage remains, repair previews the loss and asks. It then begins a new log with every record before the damage, and every \
+If damage remains, or BACKUP shows that DIR is an old copy, repair previews the loss and asks. It then begins a new log with every record before the damage, and every \
 readable IDEM record after it. That is a new deployment, and the output names the next steps. A node of a working cluster \
 needs only an empty directory, so a cluster node or a replica gets a new log only with --new-cluster.
 
 The result files stay in place, so the time and the space depend only on the log. Repair reads them all only with --verify, or \
-if it finds no other damage. The replaced files are kept in diverged/repair-DATE. Run as root, repair gives the new files to the \
+if it finds no other damage. The replaced files go to diverged/repair-DATE, where the server later removes the result files. Run as root, repair gives the new files to the \
 owner of DIR. No server starts on a directory whose repair was interrupted; repeat the command.
 
 Exit codes:

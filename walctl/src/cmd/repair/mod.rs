@@ -12,7 +12,7 @@ mod site;
 
 use idem_protocol::control::{PENDING_RESTORE, Role};
 use idem_wal::control::CONTROL_NAME;
-use idem_wal::recovery::advice::{has_other_nodes, shell_quote};
+use idem_wal::recovery::advice::has_other_nodes;
 use idem_wal::recovery::{LogReport, Verdict};
 
 pub(crate) use self::args::Args;
@@ -59,7 +59,15 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         Search::Suspects
     };
     let unmended = results::mend(&mut site, &backups, &report, search)?;
-    if is_log_usable && !unmended.has_lost_keys && (is_new_log || !args.new_cluster) {
+    let is_behind = !is_new_log && can_start(&report) && is_behind_backup(&report, &backups)?;
+    if is_behind {
+        note!(
+            "{} ends at lsn {}, but the backup has later records, so this is an old copy",
+            args.dir.display(),
+            report.end_lsn
+        );
+    }
+    if is_log_usable && !is_behind && !unmended.has_lost_keys && (is_new_log || !args.new_cluster) {
         return finish(args, &site, &backups, &report, &unmended, out);
     }
 
@@ -117,6 +125,24 @@ fn can_start(report: &LogReport) -> bool {
     report.verdict.starts() && Some(report.end_lsn) >= committed
 }
 
+/// A primary that continued such a log would run the later operations again, and no horizon would mark them. Other nodes
+/// get their missing records from the primary.
+fn is_behind_backup(report: &LogReport, backups: &[Source]) -> Result<bool> {
+    let Some(control) = report
+        .control
+        .as_ref()
+        .filter(|control| control.role == Role::Primary)
+    else {
+        return Ok(false);
+    };
+    let is_newer = |backup: &Source| {
+        backup
+            .control()
+            .is_some_and(|theirs| theirs.newest_epoch.number > control.newest_epoch.number)
+    };
+    Ok(backups.iter().any(is_newer) || segment::has_later_records(backups, control, report.end_lsn)?)
+}
+
 /// Whether a restore or a repair has written this log, and no server has opened it yet.
 fn is_unused_new_log(report: &LogReport) -> bool {
     let control = report.control.as_ref();
@@ -153,14 +179,6 @@ fn finish(
         let state = state::build(&site.own, Target::End)?.state;
         let old_cluster = backups.first().and_then(Source::identity).map(|(id, _)| id);
         new_log::next_steps(args, &state, control.cluster, old_cluster)
-    } else if let Some(backup) = &args.from
-        && control.role == Role::Primary
-        && segment::has_later_records(backups, control, report.end_lsn)?
-    {
-        format!(
-            "Next: start the server. The backup has records after the end of its log, so add them:\n  walctl merge {} --to ADDR",
-            shell_quote(backup)
-        )
     } else {
         "Next: start the server. It keeps its deployment id, so its clients and its backup continue."
             .to_owned()

@@ -45,6 +45,8 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
     site.destination.require_space(prepared.new_bytes)?;
     if prepared.loses_keys() && !args.yes {
         confirm("accept this loss")?;
+    } else if !args.new_cluster && !args.yes {
+        confirm("begin a new log, which may lack the last records")?;
     }
 
     let old = old_files(own, &prepared.plan.kept)?;
