@@ -27,7 +27,7 @@ impl Destination {
         let lock = DirLock::exclusive(path, LOCK_WAIT).map_err(|error| match error {
             LockError::Held => Error::usage(format!(
                 "{} is in use by a server or another walctl; nothing was changed. \
-                 Check the path, or stop that program. A running server replaces damaged files by itself",
+                 Check the path, or stop the running server",
                 path.display()
             )),
             LockError::Io(error) => Error::usage(format!("{}: {error}; check the path", path.display())),

@@ -6,6 +6,7 @@ use idem_cli::text::now_ms;
 use idem_protocol::UnixMs;
 use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
 use idem_wal::control::{CONTROL_NAME, CONTROL_TEMPORARY};
+use idem_wal::recovery::advice::RAFT_NAME;
 use idem_wal::recovery::{self, LogReport, NullSink, OpenParams, VerifyOptions};
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 
@@ -34,7 +35,7 @@ const HARMLESS_NAMES: [&str; 9] = [
     Dir::Snap.path(),
     Dir::Results.path(),
     Dir::Index.path(),
-    "raft",
+    RAFT_NAME,
     "raft.tmp",
 ];
 
@@ -67,7 +68,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         format_args!("{dir} has a new log with the cluster id {cluster}"),
     )?;
     note!(
-        "next: start idemd on {dir}. Start its replicas, or the other nodes of its cluster, with empty directories"
+        "Next: start idemd on {dir}. Start its replicas, or the other nodes of its cluster, with empty directories"
     );
     Ok(Exit::Clean)
 }

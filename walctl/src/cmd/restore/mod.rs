@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use idem_protocol::results::FileId;
-use idem_wal::control::CONTROL_NAME;
+use idem_wal::control::{CONTROL_NAME, CONTROL_TEMPORARY};
 use idem_wal::recovery::advice::RAFT_NAME;
 use idem_wal::recovery::unfinished::{self, JOURNAL_TEMPORARY, Step};
 use idem_wal::recovery::{NullSink, Verdict, VerifyOptions, is_unused, verify_log};
@@ -29,9 +29,11 @@ use crate::source::Source;
 use crate::{generations, output_guard};
 
 /// The entries of a directory with an [unused log](has_unused_log).
-const UNUSED_LOG: [&str; 6] = [
+const UNUSED_LOG: [&str; 8] = [
     CONTROL_NAME,
+    CONTROL_TEMPORARY,
     RAFT_NAME,
+    "raft.tmp",
     Dir::Wal.path(),
     Dir::Snap.path(),
     Dir::Results.path(),
