@@ -7,7 +7,7 @@ use idem_protocol::repl::{Hello, HelloEpoch, LinkKind};
 use idem_protocol::wal::FORMAT_VERSION;
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId};
 use idem_wal::batch::Batch;
-use idem_wal::recovery::epoch_start_bytes;
+use idem_wal::recovery::may_have_client_records;
 
 /// The relation of a replica's log to the primary's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +82,9 @@ pub fn newest_epoch(hello: &Hello) -> Epoch {
     hello.history.last().map_or(Epoch::default(), |entry| entry.epoch)
 }
 
-/// Whether a log has any record besides EpochStart. A log with a truncated history counts as having one.
+/// Whether a log [may have a record besides EpochStart](may_have_client_records).
 pub fn has_client_records(hello: &Hello) -> bool {
-    hello.durable.get() > hello.history.len() as u64 * epoch_start_bytes()
+    may_have_client_records(hello.durable, hello.history.len())
 }
 
 /// The hello of a node with `log`, or without a log. An `address` of the form `:PORT` lets the primary add the host.

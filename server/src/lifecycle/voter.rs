@@ -24,7 +24,7 @@ use idem_raft::{Config, Consensus, FILE_NAME, Identity};
 use idem_replica::install;
 use idem_transport::{NodeAddress, PeerAuth, Secrets};
 use idem_wal::control::CONTROL_NAME;
-use idem_wal::recovery::{LogReport, create_cluster_log, epoch_start_bytes};
+use idem_wal::recovery::{LogReport, create_cluster_log, may_have_client_records};
 use idem_wal::storage::DiskStorage;
 
 use super::directory;
@@ -256,10 +256,9 @@ pub(super) fn reject_cluster_options(options: &Options) -> Result<(), StartError
     }
 }
 
-/// Whether the log has any record besides EpochStart. A log with a truncated history counts as having one.
 fn has_client_records(report: &LogReport) -> bool {
     let stored = report.control.as_ref().map_or(0, |control| control.history.len());
-    report.end_lsn.get() > stored.max(report.epochs.len()) as u64 * epoch_start_bytes()
+    may_have_client_records(report.end_lsn, stored.max(report.epochs.len()))
 }
 
 /// A node that knows of an epoch must not help to form an empty cluster. Every operation could run again there.

@@ -8,7 +8,7 @@
 
 use idem_protocol::control::Control;
 use idem_protocol::horizon::{Horizon, HorizonCause, Loss};
-use idem_protocol::wal::{EpochReason, Record, Salt};
+use idem_protocol::wal::{EpochReason, RECORD_HEADER_BYTES, Record, Salt};
 use idem_protocol::{Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
 use super::error::OpenError;
@@ -63,6 +63,13 @@ fn eight_bytes(entropy: &mut dyn FnMut() -> [u8; 16]) -> [u8; 8] {
 /// The encoded length of an EpochStart record that marks no loss.
 pub fn epoch_start_bytes() -> u64 {
     epoch_start_len(None)
+}
+
+/// Whether a log that ends at `end` has room for any record besides the EpochStart of its `epochs`.
+///
+/// The answer errs only towards yes: with a truncated history, or with many epochs that mark a loss, and are thus longer.
+pub fn may_have_client_records(end: Lsn, epochs: usize) -> bool {
+    end.get() >= epochs as u64 * epoch_start_bytes() + RECORD_HEADER_BYTES as u64
 }
 
 /// The encoded length of an EpochStart record that marks a loss.
