@@ -36,8 +36,10 @@ mod latency;
 mod libraries;
 mod load;
 mod machine;
+mod merge;
 mod million;
 mod only;
+mod open_loop;
 mod options;
 mod pair;
 mod parts;
@@ -93,7 +95,7 @@ struct Flags {
     /// Number of rounds; the report shows medians.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Number of pending records for the parts insert, snapshot, replication, shards and kept, and of log records for restart.
+    /// Number of pending records for the parts insert, snapshot, replication, shards and kept, of log records for restart, and of results for merge.
     #[arg(long, default_value_t = 1_000_000)]
     records: u64,
     /// Number of completed operations for the parts capacity and abandoned.
@@ -105,7 +107,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, kept, prefixes, shared, arrivals, restart, outages, slow; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, kept, prefixes, shared, arrivals, restart, merge, outages, slow; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -178,6 +180,7 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         "shared",
         "arrivals",
         "restart",
+        "merge",
         "libraries",
     ]
     .iter()

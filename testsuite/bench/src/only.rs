@@ -9,7 +9,7 @@ use super::load::Shape;
 use super::wire::Phase;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 30] = [
+const WORDS: [(&str, Kind); 31] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
@@ -30,6 +30,7 @@ const WORDS: [(&str, Kind); 30] = [
     ("shared", Kind::Part),
     ("arrivals", Kind::Part),
     ("restart", Kind::Part),
+    ("merge", Kind::Part),
     ("always", Kind::Policy),
     ("everysec", Kind::Policy),
     ("c1", Kind::Connections),
@@ -75,7 +76,7 @@ impl Filter {
         self.has(Kind::Part, word)
     }
 
-    /// Whether the filter has this word. Only then do `capacity`, `replicated`, `abandoned`, `kept`, `prefixes`, `shared`, `arrivals`, `restart`, `outages`, `slow`, `clients` and `libraries` run. They need gigabytes of disk,
+    /// Whether the filter has this word. Only then do `capacity`, `replicated`, `abandoned`, `kept`, `prefixes`, `shared`, `arrivals`, `restart`, `merge`, `outages`, `slow`, `clients` and `libraries` run. They need gigabytes of disk,
     /// mounts, and other languages.
     pub(crate) fn names(&self, word: &str) -> bool {
         self.0.contains(&word)

@@ -10,7 +10,7 @@ use super::only::Filter;
 pub(crate) struct Options {
     /// The number of rounds; at least one.
     pub rounds: usize,
-    /// Pending records for memory, pauses, recovery, snapshots, full copies, moves and the part `kept`.
+    /// Pending records for memory, pauses, recovery, snapshots, full copies, moves and the part `kept`. Results for the part `merge`.
     pub records: u64,
     /// Completed operations for the parts `capacity` and `abandoned`.
     pub operations: u64,

@@ -4,8 +4,8 @@ use idem_harness::require::is_installed;
 
 use crate::server::{System, Testbed};
 use crate::{
-    Failure, Options, Results, abandoned, capacity, cluster, gateway, kept, latency, libraries, million, pin,
-    prefixes, rates, replication, restart, shards, shared,
+    Failure, Options, Results, abandoned, capacity, cluster, gateway, kept, latency, libraries, merge,
+    million, pin, prefixes, rates, replication, restart, shards, shared,
 };
 
 /// Runs the benchmark. Calls `after_round` with the results so far, so that an interrupted run still has a report.
@@ -103,6 +103,9 @@ pub(crate) fn run(
         }
         if options.only.names("restart") {
             results.restarts.push(restart::round(testbed, options, round)?);
+        }
+        if options.only.names("merge") {
+            results.merges.push(merge::round(testbed, options, round)?);
         }
         after_round(&results)?;
     }

@@ -187,13 +187,22 @@ fn read_in_each(dir: &str, file: &str) -> Result<Vec<String>, Failure> {
 
 /// Resident bytes of a process.
 pub(crate) fn resident_bytes(pid: u32) -> Result<u64, Failure> {
+    status_bytes(pid, "VmRSS:")
+}
+
+/// The highest resident bytes of a running process so far.
+pub(crate) fn peak_resident_bytes(pid: u32) -> Result<u64, Failure> {
+    status_bytes(pid, "VmHWM:")
+}
+
+fn status_bytes(pid: u32, field: &str) -> Result<u64, Failure> {
     let path = format!("/proc/{pid}/status");
     let status = std::fs::read_to_string(&path).map_err(Failure::io(&path))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
     line.and_then(|rest| rest.split_whitespace().next())
         .and_then(|number| number.parse::<u64>().ok())
         .map(|kilobytes| kilobytes * 1024)
-        .ok_or_else(|| Failure::new(format!("{path} has no VmRSS line")))
+        .ok_or_else(|| Failure::new(format!("{path} has no {field} line")))
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use super::gateway::Proxying;
 use super::kept::KeptRound;
 use super::latency::Latency;
 use super::libraries::LibraryRates;
+use super::merge::MergeRound;
 use super::million::{Insert, Snapshot};
 use super::pair::Comparison;
 use super::rates::Run;
@@ -55,6 +56,8 @@ pub(crate) struct Results {
     pub arrivals: Vec<Arrivals>,
     /// Part `restart`.
     pub restarts: Vec<Restart>,
+    /// Part `merge`.
+    pub merges: Vec<MergeRound>,
     /// Part `kept`.
     pub kept: Vec<KeptRound>,
     /// Part `prefixes`.

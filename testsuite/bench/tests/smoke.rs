@@ -110,6 +110,12 @@ fn the_parts_arrivals_and_restart_run() {
 }
 
 #[test]
+fn the_part_merge_runs() {
+    let (report, _) = quick_run("merge");
+    assert!(report.contains("peak memory with 300 results"), "{report}");
+}
+
+#[test]
 fn the_part_shared_runs() {
     let (report, _) = quick_run("shared");
     assert!(

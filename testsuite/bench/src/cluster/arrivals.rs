@@ -1,27 +1,17 @@
 //! The part `arrivals`: the latency of an operation at a fixed arrival rate, on three nodes of idemd and of PostgreSQL.
-//!
-//! A closed loop stops sending during a stall, and thus hides it. Here, operations arrive at random times whatever the
-//! server does, and their latency includes the wait for a free connection. `pgbench --rate` measures in the same way.
 
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
 
 use hdrhistogram::Histogram;
-use idem_harness::nodes::text;
-use idem_harness::process::Client;
-use idem_harness::rng::Rng;
 
 use super::replicated::{Setup, Standbys, register_version, start_idemd, take_latencies};
-use crate::convert::to_f64;
 use crate::failure::Failure;
-use crate::load::latency_histogram;
+use crate::open_loop::{self, CONNECTIONS, PER_SECOND, ask};
 use crate::options::Options;
 use crate::postgres::{FILL, Postgres};
 use crate::server::{Server, Testbed, info};
 
-const PER_SECOND: u64 = 1000;
-const CONNECTIONS: u64 = 50;
 /// A run lasts this many phases: ten minutes by default.
 const PHASES: u32 = 600;
 /// With the default options, ten minutes would have three Seals, no merge and no scrub.
@@ -63,25 +53,6 @@ pub(crate) fn round(testbed: &Testbed, options: &Options, round: usize) -> Resul
     })
 }
 
-/// A Poisson process.
-struct Schedule {
-    rng: Rng,
-    number: u64,
-    at: Instant,
-    end: Instant,
-}
-
-impl Schedule {
-    /// The number and the arrival time of the next operation.
-    fn next_arrival(&mut self) -> Option<(u64, Instant)> {
-        const STEPS: u64 = 1 << 32;
-        let uniform = to_f64(self.rng.below(STEPS) + 1) / to_f64(STEPS);
-        self.at += Duration::from_secs_f64(uniform.ln().abs() / to_f64(PER_SECOND));
-        self.number += 1;
-        (self.at < self.end).then_some((self.number, self.at))
-    }
-}
-
 fn measure_idemd(
     testbed: &Testbed,
     options: &Options,
@@ -96,28 +67,20 @@ fn measure_idemd(
         },
     )?;
     for server in &servers {
-        expect(&mut server.client()?, MORE_MAINTENANCE, "OK")?;
+        let reply = ask(&mut server.client()?, MORE_MAINTENANCE)?;
+        if reply != "OK" {
+            return Err(Failure::new(format!("{MORE_MAINTENANCE}: {reply}")));
+        }
     }
     let primary = &servers[0];
     let version = register_version(primary)?;
-    let clients: Vec<Client> = (0..CONNECTIONS)
-        .map(|_| primary.client())
-        .collect::<Result<_, _>>()?;
-    let began = Instant::now();
-    let schedule = Mutex::new(Schedule {
-        rng: Rng::new(1),
-        number: 0,
-        at: began,
-        end: began + duration,
-    });
-    let latency = thread::scope(|scope| {
-        let spawn = |client| scope.spawn(|| call(client, &schedule, options.result_bytes));
-        let mut all = latency_histogram();
-        for caller in Vec::from_iter(clients.into_iter().map(spawn)) {
-            all += caller.join().expect("a caller does not panic")?;
-        }
-        Ok::<_, Failure>(all)
+    let served = open_loop::beside(primary, options.result_bytes, || {
+        thread::sleep(duration);
+        Ok(())
     })?;
+    if served.errors > 0 {
+        return Err(Failure::new(format!("{} operations have failed", served.errors)));
+    }
     if register_version(primary)? != version {
         return Err(Failure::new(
             "the run is invalid: the cluster's register changed; repeat it on an idle machine",
@@ -131,38 +94,7 @@ fn measure_idemd(
         );
     }
     servers.into_iter().try_for_each(Server::kill_and_remove)?;
-    Ok(latency)
-}
-
-/// Runs the next operation of the schedule whenever this connection is free.
-fn call(
-    mut client: Client,
-    schedule: &Mutex<Schedule>,
-    result_bytes: usize,
-) -> Result<Histogram<u64>, Failure> {
-    let tokens = format!("{} {}", "f".repeat(64), "o".repeat(32));
-    let result = "r".repeat(result_bytes);
-    let next_arrival = || schedule.lock().expect("a caller does not panic").next_arrival();
-    let mut latency = latency_histogram();
-    while let Some((number, arrival)) = next_arrival() {
-        let begin = format!("IDEM order:{number:014x} BEGIN {tokens} 86400000");
-        let complete = format!("IDEM order:{number:014x} COMPLETE {tokens} {result}");
-        thread::sleep(arrival.saturating_duration_since(Instant::now()));
-        expect(&mut client, &begin, "[acquired]")?;
-        expect(&mut client, &complete, ":1")?;
-        latency.saturating_record(u64::try_from(arrival.elapsed().as_nanos()).unwrap_or(u64::MAX));
-    }
-    Ok(latency)
-}
-
-fn expect(client: &mut Client, command: &str, expected: &str) -> Result<(), Failure> {
-    let words = Vec::from_iter(command.split(' ').map(str::as_bytes));
-    match client.call(&words).map(|reply| text(&reply)) {
-        Ok(reply) if reply == expected => Ok(()),
-        other => Err(Failure::new(format!(
-            "{command:.60}: expected {expected}, got {other:?}"
-        ))),
-    }
+    Ok(served.latency)
 }
 
 fn measure_postgres(

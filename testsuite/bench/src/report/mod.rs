@@ -7,6 +7,7 @@ mod cluster;
 mod gateway;
 mod kept;
 mod libraries;
+mod merge;
 mod numbers;
 mod pair;
 mod parts;
@@ -60,6 +61,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         replicated::render(&results.costs),
         arrivals::render(&results.arrivals),
         restart::render(&results.restarts),
+        merge::render(&results.merges),
         abandoned::render(&results.searches),
         kept::render(&results.kept),
         prefixes::render(&results.prefixes),

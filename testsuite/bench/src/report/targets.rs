@@ -78,6 +78,10 @@ pub(crate) fn all(results: &Results) -> Vec<Target> {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::abandoned::targets(largest));
     }
+    if !results.merges.is_empty() {
+        targets.retain(|target| target.ok.is_some());
+        targets.extend(super::merge::targets(&results.merges));
+    }
     if !results.kept.is_empty() {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::kept::targets(&results.kept));
