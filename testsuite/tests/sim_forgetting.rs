@@ -20,13 +20,25 @@ fn no_seed_repeats_an_operation_or_leaves_one_unfinished() {
         reached.losses,
     ];
     assert!(counts.iter().all(|count| *count > seeds), "{reached:?}");
+    let merges = [
+        reached.merged_results,
+        reached.merged_pending,
+        reached.merges_across_clocks,
+        reached.superseded,
+    ];
+    assert!(merges.iter().all(|count| *count > seeds / 4), "{reached:?}");
 }
 
 #[test]
 fn each_missing_safeguard_breaks_its_check() {
     for safeguard in Safeguard::ALL {
         let check = match safeguard {
-            Safeguard::KeepPending => "kept_stays",
+            Safeguard::KeepPending | Safeguard::KeepOwnAttempt => "kept_stays",
+            Safeguard::KeepResult => "result_stays",
+            Safeguard::SkipKnownRecord => "repeat_writes_nothing",
+            Safeguard::Supersede | Safeguard::ConvertMergedDeadline => "merged_replays",
+            Safeguard::ConvertMergedCreation => "never_younger",
+            Safeguard::ConvertMergedBegin => "one_effect",
             Safeguard::Release | Safeguard::LiftDoubt => "operations_end",
             Safeguard::RenameForgottenOwner | Safeguard::HoldForgotten => "one_effect",
             Safeguard::DropUnusedHorizon => "no_needless_doubt",
@@ -34,6 +46,7 @@ fn each_missing_safeguard_breaks_its_check() {
             | Safeguard::DistrustOldRelease
             | Safeguard::HorizonAfterLoss
             | Safeguard::HorizonAfterFlush
+            | Safeguard::HorizonAfterDelete
             | Safeguard::MoveHorizon
             | Safeguard::ConvertHorizon => "grant_follows_abort",
         };

@@ -5,7 +5,7 @@ use idem_protocol::horizon::HorizonCause;
 use super::operation::{Behaviour, Operation};
 use super::reached::Reached;
 use super::shard::Shards;
-use crate::sim::invariants::{Violation, named};
+use crate::sim::invariants::{Violation, require};
 
 /// The lowered horizon is this long after the start of the outage. That exceeds the error of the ages.
 const MARGIN_MS: u64 = 100;
@@ -31,8 +31,5 @@ pub(super) fn outage(shards: &mut Shards, reached: &mut Reached) -> Result<(), V
     waiting.deliver(shards, Behaviour::Reliable, reached)?;
     let is_completed = waiting.deliver(shards, Behaviour::Reliable, reached)?;
     let detail = "the lowered horizon has not freed the waiting operation";
-    named(
-        "no_needless_doubt",
-        is_completed.then_some(()).ok_or(detail.to_owned()),
-    )
+    require("no_needless_doubt", is_completed, detail.to_owned())
 }

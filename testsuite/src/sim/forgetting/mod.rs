@@ -1,26 +1,33 @@
 //! Operations with KEEP and AGE on two shards that lose records. The same seed gives the same trace.
 //!
 //! The cluster simulation proves that no acknowledged record is lost. This one loses them on purpose: records expire,
-//! a shard returns to an earlier state of its log, and a client flushes it. Slots move between shards whose clocks differ
-//! by an hour. Workers die, lose replies and fail without effect, and ABORTs arrive late and repeatedly.
+//! a shard returns to an earlier state of its log, and a client flushes it or deletes a key. Slots move between shards whose
+//! clocks differ by an hour. Workers die, lose replies and fail without effect, and ABORTs arrive late and repeatedly.
+//! In every other seed, an operator merges copies of any earlier moment, at any time.
 //!
 //! | check | property |
 //! |---|---|
 //! | `one_effect` | No operation has two effects. |
 //! | `grant_follows_abort` | A second owner acquires a key only after an ABORT. |
-//! | `kept_stays` | A kept record ends only by COMPLETE, ABORT or an injected loss. |
+//! | `kept_stays` | A kept record ends only by a result, ABORT or an injected loss. |
 //! | `no_needless_doubt` | A young operation that was created after the last loss is never in doubt. |
 //! | `age_is_true` | The age in `acquired` is that of the operation, on whichever shard. |
 //! | `operations_end` | Each operation completes once the faults have stopped. |
+//! | `merged_replays` | After the merge of a live result, a BEGIN without AGE gets that result. |
+//! | `result_stays` | A merge changes no result. |
+//! | `never_younger` | A merged operation is as old as its copy says, and as old as the record that it replaces. |
+//! | `repeat_writes_nothing` | The same merge again appends nothing to the log. |
 //!
 //! The engine is real, with its export and import of keys. The log is a byte vector, and a move is atomic.
 //! `testsuite/tests/horizon.rs` checks with real processes that each kind of loss sets the horizon.
 
 mod lowering;
+mod merge;
 mod operation;
 mod reached;
 mod safeguard;
 mod shard;
+mod stale;
 
 use idem_protocol::horizon::HorizonCause;
 
@@ -47,6 +54,7 @@ pub fn simulate(seed: u64, missing: Option<Safeguard>, reached: &mut Reached) ->
         rng: Rng::new(seed),
         shards: Shards::new(missing),
         operations: Vec::new(),
+        has_merges: seed.is_multiple_of(2),
     };
     world.run(reached).map_err(|violation| Violation {
         detail: format!("{}\n{}", violation.detail, world.shards.trace.join("\n")),
@@ -58,6 +66,7 @@ struct World {
     rng: Rng,
     shards: Shards,
     operations: Vec<Operation>,
+    has_merges: bool,
 }
 
 impl World {
@@ -74,8 +83,11 @@ impl World {
                     .map(drop)
                     .ok_or_else(|| format!("{} never ends", operation.key));
                 named("operations_end", outcome)?;
-                self.shards.now += HOLD_MS;
+                self.shards.now = operation.held_until(&self.shards).max(self.shards.now + HOLD_MS);
             }
+        }
+        if self.has_merges {
+            stale::attempt(&mut self.shards, reached)?;
         }
         lowering::outage(&mut self.shards, reached)
     }
@@ -94,6 +106,10 @@ impl World {
             14..16 => shards.move_part(rng.index(PARTS), rng.below(5)),
             16..18 => {
                 shards.now += OUTAGE_MS;
+                // The old directory has the last state.
+                self.operations
+                    .iter_mut()
+                    .for_each(|operation| operation.copy(shards));
                 match rng.pick(&[
                     HorizonCause::Restore,
                     HorizonCause::Promotion,
@@ -107,11 +123,31 @@ impl World {
                     operation.note_loss(shards, shard);
                 }
             }
+            18 if self.has_merges => {
+                shards.now += OUTAGE_MS;
+                let index = self.operations.len() - 1 - rng.index(self.operations.len().min(2));
+                self.operations[index].copy(shards);
+                self.operations[index].delete(shards);
+            }
+            19 if self.has_merges => {
+                for operation in &mut self.operations {
+                    operation.merge(shards, rng, reached)?;
+                }
+            }
             _ => {
                 // Most events concern the newest operations, so that their attempts overlap.
                 let range = rng.pick(&[2, 4, usize::MAX]).min(self.operations.len());
                 let index = self.operations.len() - 1 - rng.index(range);
-                self.operations[index].step(shards, rng, reached)?;
+                let operation = &mut self.operations[index];
+                if self.has_merges {
+                    operation.stop_old_settlers(shards.now);
+                    match rng.below(10) {
+                        0 => operation.copy(shards),
+                        1 => operation.merge(shards, rng, reached)?,
+                        _ => {}
+                    }
+                }
+                operation.step(shards, rng, reached)?;
             }
         }
         Ok(())

@@ -3,11 +3,12 @@
 use idem_protocol::idem::{IdemRecord, IdemState, Origin};
 use idem_protocol::resp::value::Value;
 
+use super::merge::Copied;
 use super::reached::Reached;
 use super::safeguard::Safeguard;
 use super::shard::Shards;
 use crate::rng::Rng;
-use crate::sim::invariants::{Violation, named};
+use crate::sim::invariants::{Violation, require};
 
 pub(super) const TTL_MS: u64 = 5000;
 pub(super) const HOLD_MS: u64 = 400;
@@ -34,8 +35,12 @@ pub(super) struct Operation {
     effects: u64,
     /// The workers that have the grant and have not acted, with the ends of their holds.
     running: Vec<(String, u64)>,
-    /// The COMPLETEs and ABORTs that were sent. Each can arrive at any time, and more than once.
-    in_flight: Vec<Ending>,
+    /// The COMPLETEs and ABORTs that were sent, with their times. Each can arrive late, and more than once.
+    in_flight: Vec<(Ending, u64)>,
+    /// The key's records in all copies so far.
+    copies: Vec<Copied>,
+    /// A merge from an earlier clock makes the operation look older.
+    has_merged_attempt: bool,
     /// The owner of the kept record that the server must have.
     kept_by: Option<String>,
     /// No ABORT has succeeded since the last grant.
@@ -58,6 +63,8 @@ impl Operation {
             effects: 0,
             running: Vec::new(),
             in_flight: Vec::new(),
+            copies: Vec::new(),
+            has_merged_attempt: false,
             kept_by: None,
             is_granted: false,
             was_in_doubt: false,
@@ -66,6 +73,65 @@ impl Operation {
 
     pub(super) fn note_loss(&mut self, shards: &Shards, shard: usize) {
         self.kept_by.take_if(|_| shards.owner_of(&self.key) == shard);
+    }
+
+    pub(super) fn delete(&mut self, shards: &mut Shards) {
+        shards.delete(&self.key);
+        self.kept_by = None;
+    }
+
+    /// A backup or an old directory preserves the present record.
+    pub(super) fn copy(&mut self, shards: &Shards) {
+        self.copies.extend(Copied::take(&self.key, shards));
+    }
+
+    /// The operator merges the newest copy, or any other.
+    pub(super) fn merge(
+        &mut self,
+        shards: &mut Shards,
+        rng: &mut Rng,
+        reached: &mut Reached,
+    ) -> Result<(), Violation> {
+        if self.copies.is_empty() {
+            return Ok(());
+        }
+        let range = rng.pick(&[1, usize::MAX]).min(self.copies.len());
+        self.merge_copy(self.copies.len() - 1 - rng.index(range), shards, reached)
+    }
+
+    /// The oldest copy has the index 0.
+    pub(super) fn merge_copy(
+        &mut self,
+        index: usize,
+        shards: &mut Shards,
+        reached: &mut Reached,
+    ) -> Result<(), Violation> {
+        let copy = &self.copies[index];
+        if copy.merge(&self.key, shards, reached)? {
+            self.has_merged_attempt |= !copy.is_result();
+            self.kept_by.take_if(|_| copy.is_result());
+        }
+        self.check_kept(shards)
+    }
+
+    /// The true time at which the hold of the key's record ends. A merge from a later clock prolongs a hold.
+    pub(super) fn held_until(&self, shards: &Shards) -> u64 {
+        let until_ms = shards
+            .stored(&self.key)
+            .and_then(|stored| stored.record().state.hold_until_ms());
+        until_ms.unwrap_or(0).saturating_sub(shards.clock_ms(&self.key))
+    }
+
+    /// A settler stops after one retention. Only merges need that limit: a later ABORT could release a merged attempt
+    /// whose successor's result has expired.
+    pub(super) fn stop_old_settlers(&mut self, now: u64) {
+        self.in_flight.retain(|(_, sent_at)| now < sent_at + TTL_MS);
+    }
+
+    /// The oldest COMPLETE or ABORT has the index 0.
+    pub(super) fn send_in_flight(&mut self, index: usize, shards: &mut Shards) -> Result<(), Violation> {
+        let (ending, _) = self.in_flight[index].clone();
+        self.send(&ending, shards)
     }
 
     /// One random event of a worker or of the network.
@@ -85,12 +151,12 @@ impl Operation {
                     false => Ending::Abort(owner),
                 };
                 // Otherwise the worker dies.
-                self.in_flight.extend(rng.chance(70).then_some(ending));
+                self.in_flight
+                    .extend(rng.chance(70).then_some((ending, shards.now)));
             }
             3..6 if !self.in_flight.is_empty() => {
                 let range = rng.pick(&[1, usize::MAX]).min(self.in_flight.len());
-                let ending = self.in_flight[self.in_flight.len() - 1 - rng.index(range)].clone();
-                self.send(&ending, shards)?;
+                self.send_in_flight(self.in_flight.len() - 1 - rng.index(range), shards)?;
             }
             _ => {
                 let slow = Behaviour::Slow {
@@ -119,7 +185,8 @@ impl Operation {
         let ending = match (reply[0].as_str(), behaviour) {
             (_, Behaviour::LosesReply) => {
                 if shards.lacks(Safeguard::RenameForgottenOwner) {
-                    self.in_flight.push(Ending::Abort(format!("{owner}-forgotten")));
+                    self.in_flight
+                        .push((Ending::Abort(format!("{owner}-forgotten")), shards.now));
                 }
                 Ending::Abort(owner)
             }
@@ -137,7 +204,7 @@ impl Operation {
         };
         match behaviour {
             Behaviour::Reliable => self.send(&ending, shards)?,
-            _ => self.in_flight.push(ending),
+            _ => self.in_flight.push((ending, shards.now)),
         }
         Ok(false)
     }
@@ -187,7 +254,12 @@ impl Operation {
 
     fn note_grant(&mut self, owner: &str, age_ms: u64, shards: &mut Shards) -> Result<(), Violation> {
         let (key, true_age_ms) = (&self.key, shards.now - self.created_at);
-        let ages_ms = true_age_ms.saturating_sub(AGE_ERROR_MS + shards.drift_ms)..=true_age_ms;
+        let age_ms_max = if self.has_merged_attempt {
+            u64::MAX
+        } else {
+            true_age_ms
+        };
+        let ages_ms = true_age_ms.saturating_sub(AGE_ERROR_MS + shards.drift_ms)..=age_ms_max;
         let is_age_true = ages_ms.contains(&age_ms) || shards.lacks(Safeguard::DoubtOldOperations);
         require(
             "age_is_true",
@@ -269,8 +341,4 @@ fn undo_before_begin(key: &str, shards: &mut Shards) {
             _ => None,
         });
     }
-}
-
-fn require(check: &'static str, holds: bool, detail: String) -> Result<(), Violation> {
-    named(check, holds.then_some(()).ok_or(detail))
 }

@@ -11,4 +11,12 @@ pub struct Reached {
     pub grants_after_move: u64,
     /// Injected losses.
     pub losses: u64,
+    /// Results that a merge has stored.
+    pub merged_results: u64,
+    /// Pending records that a merge has stored.
+    pub merged_pending: u64,
+    /// Stored records whose copy had another clock.
+    pub merges_across_clocks: u64,
+    /// Pending records that the result of another owner has replaced.
+    pub superseded: u64,
 }

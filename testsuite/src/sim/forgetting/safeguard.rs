@@ -1,6 +1,6 @@
 //! The rules that a run can switch off, to prove that its checks can fail.
 
-/// A necessary rule of KEEP, AGE or the horizon. The simulation undoes its effect on the engine from outside.
+/// A necessary rule of KEEP, AGE, the horizon or a merge. The simulation undoes its effect on the engine from outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Safeguard {
     /// A kept record does not expire.
@@ -27,11 +27,27 @@ pub enum Safeguard {
     ConvertHorizon,
     /// A target without slots gives up its own horizon.
     DropUnusedHorizon,
+    /// A merge that undoes a DEL first raises the horizon.
+    HorizonAfterDelete,
+    /// A merged pending record never replaces another one.
+    KeepOwnAttempt,
+    /// A merged pending record never replaces a result.
+    KeepResult,
+    /// A merge does not write a record that the server has.
+    SkipKnownRecord,
+    /// A merged result replaces the pending record of another owner.
+    Supersede,
+    /// A merge into a later clock makes the deadline later.
+    ConvertMergedDeadline,
+    /// A merge into an earlier clock makes the creation time earlier.
+    ConvertMergedCreation,
+    /// A merge into an earlier clock makes the time of BEGIN earlier, so that it stays before the horizon.
+    ConvertMergedBegin,
 }
 
 impl Safeguard {
     /// Every safeguard.
-    pub const ALL: [Safeguard; 12] = [
+    pub const ALL: [Safeguard; 20] = [
         Safeguard::KeepPending,
         Safeguard::Release,
         Safeguard::DoubtOldOperations,
@@ -44,5 +60,13 @@ impl Safeguard {
         Safeguard::MoveHorizon,
         Safeguard::ConvertHorizon,
         Safeguard::DropUnusedHorizon,
+        Safeguard::HorizonAfterDelete,
+        Safeguard::KeepOwnAttempt,
+        Safeguard::KeepResult,
+        Safeguard::SkipKnownRecord,
+        Safeguard::Supersede,
+        Safeguard::ConvertMergedDeadline,
+        Safeguard::ConvertMergedCreation,
+        Safeguard::ConvertMergedBegin,
     ];
 }

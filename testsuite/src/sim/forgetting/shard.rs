@@ -4,21 +4,44 @@ use idem_engine::counters::IdemMetric;
 use idem_engine::keyspace::ValueRef;
 use idem_engine::{Log, NoHost, Node, Request, Session};
 use idem_protocol::horizon::HorizonCause;
-use idem_protocol::idem::IdemRecord;
+use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::shard::{Change, Layout, Move, MoveId, MoveStep, Ownership, ShardNode, SlotSet};
 use idem_protocol::slot::slot;
 use idem_protocol::wal::{Opcode, scan};
-use idem_protocol::{Epoch, NodeId, UnixMs};
+use idem_protocol::{Deadline, Epoch, NodeId, UnixMs};
 
 use super::safeguard::Safeguard;
 use crate::sim::node::log::empty_node;
-use crate::sim::wire::{SHARDS, part, shard_id};
+use crate::sim::wire::{PARTS, SHARDS, part, shard_id};
 use crate::stream::Stream;
 
 /// Each shard's clock at the true time 0.
 const CLOCKS_MS: [u64; SHARDS] = [1_700_000_000_000, 1_700_003_600_000];
+
+/// The value and the deadline of a key.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Stored {
+    value: Vec<u8>,
+    pub(super) deadline: Deadline,
+}
+
+impl Stored {
+    pub(super) fn new(record: IdemRecord<'_>, deadline: Deadline) -> Stored {
+        let mut value = Vec::new();
+        record.encode(&mut value);
+        Stored { value, deadline }
+    }
+
+    pub(super) fn record(&self) -> IdemRecord<'_> {
+        IdemRecord::decode_stored(&self.value).expect("the workers write only IDEM records")
+    }
+
+    pub(super) fn is_result(&self) -> bool {
+        self.record().state == IdemState::Completed
+    }
+}
 
 struct Shard {
     node: Node,
@@ -183,26 +206,67 @@ impl Shards {
             .idem(IdemMetric::InDoubt)
     }
 
+    /// The clock of the key's shard at the true time 0.
+    pub(super) fn clock_ms(&self, key: &str) -> u64 {
+        CLOCKS_MS[self.owner_of(key)]
+    }
+
+    /// The length of the log of the key's shard.
+    pub(super) fn log_bytes(&self, key: &str) -> usize {
+        self.shards[self.owner_of(key)].log.0.len()
+    }
+
+    /// The key's live record.
+    pub(super) fn stored(&self, key: &str) -> Option<Stored> {
+        let index = self.owner_of(key);
+        let entry = self.shards[index].node.keyspace().get(0, key.as_bytes())?;
+        let ValueRef::String(value) = entry.value() else {
+            unreachable!("the workers write only IDEM records")
+        };
+        (!entry.deadline().has_expired(self.time(index))).then(|| Stored {
+            value: value.to_vec(),
+            deadline: entry.deadline(),
+        })
+    }
+
+    /// Sends IDEMMERGE, and returns the words of its reply.
+    pub(super) fn merge(&mut self, key: &str, offer: &Stored, superseded: Option<&str>) -> Vec<String> {
+        let (index, deadline) = (self.owner_of(key), offer.deadline.to_string());
+        let mut words = vec![b"IDEMMERGE", key.as_bytes(), deadline.as_bytes(), &offer.value];
+        if let Some(owner) = superseded {
+            words.extend([b"SUPERSEDE", owner.as_bytes()]);
+        }
+        let time = self.time(index);
+        let reply = self.shards[index].call(&words, time);
+        let reply = Vec::from_iter(
+            reply
+                .as_items()
+                .expect("the reply is an array")
+                .iter()
+                .map(crate::nodes::text),
+        );
+        let IdemRecord { state, owner, .. } = offer.record();
+        self.note(&format!(
+            "IDEMMERGE {key} {deadline} {} {state:?} => {reply:?}",
+            owner.escape_ascii()
+        ));
+        reply
+    }
+
     /// Replaces the key's live record with the one that `change` makes of it. `change` also gets the shard's time.
     pub(super) fn edit(
         &mut self,
         key: &str,
         change: impl for<'r> FnOnce(IdemRecord<'r>, u64) -> Option<IdemRecord<'r>>,
     ) {
-        let index = self.owner_of(key);
-        let (time, shard) = (self.time(index), &mut self.shards[index]);
-        let entry = shard.node.keyspace().get(0, key.as_bytes());
-        let Some(entry) = entry.filter(|entry| !entry.deadline().has_expired(time)) else {
+        let Some(stored) = self.stored(key) else {
             return;
         };
-        let ValueRef::String(stored) = entry.value() else {
-            unreachable!("the workers write only IDEM records")
-        };
-        let record = IdemRecord::decode_stored(stored).expect("the workers write only IDEM records");
-        let mut value = Vec::new();
-        if let Some(changed) = change(record, time.get()) {
-            changed.encode(&mut value);
-            shard.call(&[b"SET", key.as_bytes(), &value, b"KEEPTTL"], time);
+        let index = self.owner_of(key);
+        let time = self.time(index);
+        if let Some(changed) = change(stored.record(), time.get()) {
+            let value = Stored::new(changed, stored.deadline).value;
+            self.shards[index].call(&[b"SET", key.as_bytes(), &value, b"KEEPTTL"], time);
         }
     }
 
@@ -242,9 +306,27 @@ impl Shards {
         }
     }
 
+    /// Deletes one key. DEL sets no horizon, so the operator raises it before the next worker comes, as a merge does first.
+    pub(super) fn delete(&mut self, key: &str) {
+        self.note(&format!("FAULT DEL of {key}"));
+        self.last_loss_at = self.now;
+        self.call(key, &format!("DEL {key}"));
+        if !self.lacks(Safeguard::HorizonAfterDelete) {
+            self.call(key, &format!("HORIZON RAISE {}", self.time(self.owner_of(key))));
+        }
+    }
+
     fn put_horizon_back(&mut self, shard: usize, age_ms: &Value) {
         let age_ms = age_ms.as_int().expect("each shard has a horizon");
         self.call_on(shard, &format!("HORIZON SET {age_ms}"));
+    }
+
+    /// Moves the slots around `key` to `shard`, unless they are there.
+    pub(super) fn move_key(&mut self, key: &str, shard: usize) {
+        if self.owner_of(key) != shard {
+            let index = (0..PARTS).find(|index| part(*index).contains(slot(key.as_bytes())));
+            self.move_part(index.expect("the parts cover all slots"), 0);
+        }
     }
 
     /// Moves a part of the slots to the other shard. A target without slots is a new server.

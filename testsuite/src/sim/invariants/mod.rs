@@ -50,6 +50,10 @@ pub(super) fn named(invariant: &'static str, result: Result<(), String>) -> Resu
     result.map_err(|detail| Violation { invariant, detail })
 }
 
+pub(super) fn require(invariant: &'static str, holds: bool, detail: String) -> Result<(), Violation> {
+    named(invariant, holds.then_some(()).ok_or(detail))
+}
+
 #[derive(Default)]
 pub(super) struct Checker {
     pub(super) rejoins: no_member_loop::Rejoins,
