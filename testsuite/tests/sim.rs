@@ -118,7 +118,7 @@ fn no_seed_breaks_an_invariant() {
     ];
     assert!(coverage.replies > 100 * seeds && coverage.epochs > 2 * seeds);
     assert!(coverage.tokens.min(coverage.extensions).min(coverage.abandoned) > seeds);
-    assert!(coverage.kept_completions > 10 * seeds);
+    assert!(coverage.kept_completions > 10 * seeds && coverage.merges > 5 * seeds);
     assert!(coverage.direct_sends > 50 * seeds);
     assert!(rare.iter().all(|count| *count > seeds / 20));
     assert!(coverage.copies_after_refusal > 0);
@@ -165,27 +165,27 @@ fn the_same_seed_gives_the_same_trace() {
 fn known_failure(rule: Rule) -> (u64, &'static str) {
     const LOSS: &str = "acked_is_durable";
     let (seed, invariant) = match rule {
-        Rule::WaitBeforeRejoin => return (0x92_0000_0006, "no_member_loop"),
+        Rule::WaitBeforeRejoin => return (0x9a_0000_0006, "no_member_loop"),
         Rule::AckAfterSync => (0, LOSS),
-        Rule::Fence => (0x12f_0000_05cd, LOSS),
-        Rule::StoreEpoch => (0x26_0000_17ad, "epochs_never_fork_silently"),
+        Rule::Fence => (0x2d5_0000_05cd, LOSS),
+        Rule::StoreEpoch => (0x28_0000_17ad, "epochs_never_fork_silently"),
         Rule::FreshEpoch => (0x81_0000_0025, LOSS),
-        Rule::WaitUntilRemoved => (0x5_0000_0001, LOSS),
-        Rule::WaitBeforeAdded => (0x38_0000_003b, LOSS),
+        Rule::WaitUntilRemoved => (0x7_0000_0001, LOSS),
+        Rule::WaitBeforeAdded => (0x49_0000_003b, LOSS),
         Rule::JoinWithEpochStart => (0x2_0000_0005, LOSS),
-        Rule::CompareVersions => (0x54_0000_003c, LOSS),
-        Rule::RememberAddition => (0x41_0000_003c, LOSS),
+        Rule::CompareVersions => (0x55_0000_003c, LOSS),
+        Rule::RememberAddition => (0x89_0000_003c, LOSS),
         Rule::PromoteMembers => (0x7_0000_0019, LOSS),
         Rule::KeepMembers => (0x9_0000_0003, "liveness"),
-        Rule::KeepMinimum => (0xfe_0000_0060, "liveness"),
-        Rule::ReplyWithMinimum => (0xc_0000_00d0, LOSS),
+        Rule::KeepMinimum => (0x10d_0000_0060, "liveness"),
+        Rule::ReplyWithMinimum => (0x10_0000_00d0, LOSS),
         Rule::NewId => (3, LOSS),
-        Rule::KeepLog => (0x14_0000_0005, LOSS),
+        Rule::KeepLog => (0x16_0000_0005, LOSS),
         Rule::ConfirmReads => (0x60_0000_006f, "no_stale_read"),
-        Rule::CompareFailovers => (0xb8d_0000_0433, LOSS),
-        Rule::DiscardOldCopy => (0xb7_0000_0084, LOSS),
+        Rule::CompareFailovers => (0xbe3_0000_0433, LOSS),
+        Rule::DiscardOldCopy => (0xd0_0000_0084, LOSS),
         Rule::VoteOnTime => (0x4_0000_001a, "reply_reveals_only_durable"),
-        Rule::PauseSlots => (0x2_0000_0000, "at_most_one_acquired"),
+        Rule::PauseSlots => (0x3_0000_0000, "at_most_one_acquired"),
         Rule::ShiftDeadlines => (0x3a_0000_0001, "at_most_one_acquired"),
         Rule::IndexBeforeRelease => (0xe_0000_0001, "reply_reveals_only_durable"),
         Rule::LogTombstone => (0x1_0000_0000, "state_equals_replay"),

@@ -1,9 +1,10 @@
 //! Clients that compete for a few recent keys. Each request has a connection of its own.
 //!
-//! Two of three keys are begun with KEEP and the other options of the libraries.
+//! Two of three keys are begun with KEEP and the other options of the libraries. For some keys, a merge competes with them.
 
 use idem_engine::Session;
 use idem_protocol::Lsn;
+use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 
 use crate::invariants::at_most_one_acquired::Stage;
@@ -14,6 +15,8 @@ pub(super) const SHORT_TTL_MS: u64 = 3000;
 const LONG_TTL_MS: u64 = 600_000;
 /// The lifetime after a deadline edit. It belongs to another class of files.
 pub(super) const EDITED_TTL_MS: u64 = 2_000_000;
+/// The deadline of a merged result. It is years ahead of every clock.
+pub(super) const MERGED_DEADLINE_MS: u64 = 4_000_000_000_000;
 /// The length of a result that should fill a small disk.
 const LARGE_RESULT_BYTES: usize = 2000;
 /// The hold and the lifetime of a job. EXTEND asks for the same times again.
@@ -28,6 +31,8 @@ pub(super) enum Action {
     /// The same, with padding after the name.
     CompleteLarge,
     Inspect,
+    /// IDEMMERGE of a result from another history. It is the same each time, and supersedes nothing.
+    Merge,
     /// DEL of a completed record.
     Delete,
     /// PEXPIRE of a completed record.
@@ -87,6 +92,18 @@ impl Command {
                 "IDEM {key} COMPLETE fingerprint {owner} {owner}{}",
                 ".".repeat(LARGE_RESULT_BYTES)
             ),
+            Action::Merge => {
+                let record = IdemRecord {
+                    state: IdemState::Completed,
+                    fingerprint: b"fingerprint",
+                    owner: owner.as_bytes(),
+                    result: owner.as_bytes(),
+                };
+                let mut packed = Vec::new();
+                record.encode(&mut packed);
+                let packed = String::from_utf8(packed).expect("the lengths are below a space in ASCII");
+                format!("IDEMMERGE {key} {MERGED_DEADLINE_MS} {packed}")
+            }
             Action::Delete => format!("DEL {key}"),
             Action::Prolong => format!("PEXPIRE {key} {EDITED_TTL_MS} GT"),
             Action::Inspect => format!("IDEM {key} INSPECT"),
@@ -160,6 +177,15 @@ impl Answer {
             (Action::Release | Action::Resolve, Value::Int(1)) => Answer::Aborted,
             (_, Value::Int(1)) => Answer::Completed {
                 owner: command.owner.clone(),
+            },
+            (Action::Merge, Value::Array(words)) => match words.first()?.as_bytes()? {
+                b"stored" | b"unchanged" => Answer::Completed {
+                    owner: command.owner.clone(),
+                },
+                b"contested" => Answer::Pending,
+                _ => Answer::Completed {
+                    owner: text(words.get(3)?)?,
+                },
             },
             (Action::Begin | Action::Claim | Action::ClaimAgain, Value::Array(words)) => {
                 match words.first()?.as_bytes()? {
@@ -246,7 +272,15 @@ impl Clients {
                 self.keys.saturating_sub(rng.below(range)),
             )
         };
-        self.command(action, key)
+        let command = self.command(action, key);
+        if key.is_multiple_of(5) && !command.expires && !self.only_writes && rng.chance(60) {
+            return Command {
+                action: Action::Merge,
+                owner: format!("merged-{key}"),
+                ..command
+            };
+        }
+        command
     }
 
     /// An INSPECT for each key so far.

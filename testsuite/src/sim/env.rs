@@ -25,6 +25,8 @@ pub struct Coverage {
     pub deposed_requests: u64,
     /// COMPLETEs of a key that was begun with KEEP.
     pub kept_completions: u64,
+    /// Replies to IDEMMERGE.
+    pub merges: u64,
     /// BEGINs of jobs that got a fencing token.
     pub tokens: u64,
     /// EXTENDs that got `1`.

@@ -291,6 +291,7 @@ impl<'a> World<'a> {
                 env.coverage.edits += u64::from(matches!(reply.answer, Answer::Deleted | Answer::Prolonged));
                 env.coverage.kept_completions +=
                     u64::from(command.is_kept && command.action == Action::Complete);
+                env.coverage.merges += u64::from(command.action == Action::Merge);
                 env.coverage.tokens += u64::from(matches!(reply.answer, Answer::Granted { .. }));
                 env.coverage.extensions += u64::from(reply.answer == Answer::Extended);
                 env.coverage.abandoned += u64::from(matches!(reply.answer, Answer::Abandoned { .. }));

@@ -1,13 +1,13 @@
 //! A completion has the owner of its BEGIN, also when another primary writes it. Without KEEP, it has the deadline of that
 //! BEGIN too. With KEEP, the pending record has the eternal deadline, and the completion has its own time plus the TTL.
-//! It keeps both until it expires or a client edits it, also through a compaction.
+//! It keeps both until it expires or a client edits it, also through a compaction. Only a merge stores a result without a BEGIN.
 //!
 //! The other checks accept any record that all members share, even one that extends the retention.
 
 use idem_protocol::Deadline;
 
 use super::revealed::Version;
-use crate::sim::clients::{Command, EDITED_TTL_MS, Reply};
+use crate::sim::clients::{Command, EDITED_TTL_MS, MERGED_DEADLINE_MS, Reply};
 
 pub(super) fn check(reply: &Reply, versions: &[Version]) -> Result<(), String> {
     let command = &reply.request.command;
@@ -33,6 +33,7 @@ fn has_terms_of(command: &Command, version: &Version) -> bool {
 /// `old` is the key's live record.
 fn may_follow(old: Option<&Version>, new: &Version) -> bool {
     match old {
+        _ if new.is_merged => old.is_none() && new.deadline_ms == MERGED_DEADLINE_MS,
         Some(old) if new.is_completed => {
             let deadline_ms = old
                 .kept_ttl_ms

@@ -23,6 +23,8 @@ pub(super) struct Version {
     pub(super) time_ms: u64,
     /// The record is a copy from another shard.
     pub(super) is_imported: bool,
+    /// IDEMMERGE has written the record.
+    pub(super) is_merged: bool,
     /// A move, a DEL or an ABORT has removed the key, or an ABORT has released it.
     pub(super) is_removed: bool,
 }
@@ -94,7 +96,7 @@ impl Revealed {
                 key,
                 deadline,
                 record,
-                ..
+                is_merged,
             } => {
                 let import = self
                     .ownership
@@ -106,6 +108,7 @@ impl Revealed {
                     is_completed: record.state == IdemState::Completed,
                     deadline_ms: deadline.get(),
                     is_imported: import.is_some_and(|open| open.slots.contains(slot(key))),
+                    is_merged,
                     hold_until_ms: record.state.hold_until_ms(),
                     kept_ttl_ms: record.state.kept().map(|kept| kept.ttl_ms),
                     time_ms: raw.time.get(),

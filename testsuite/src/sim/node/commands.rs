@@ -61,7 +61,9 @@ impl Process {
                     continue;
                 }
             };
-            let (is_doubt, is_refused) = (out.starts_with(b"-IOERR"), out.starts_with(b"-MISCONF"));
+            // A merge reports an unreadable key as one that differs, and names no attempt.
+            let is_doubt = out.starts_with(b"-IOERR") || out == b"*1\r\n$7\r\ndiffers\r\n";
+            let is_refused = out.starts_with(b"-MISCONF");
             if is_doubt {
                 env.coverage.doubts += 1;
                 env.note_doubt(format!("{} gets IOERR", request.command.key));
