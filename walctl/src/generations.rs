@@ -47,11 +47,16 @@ pub(crate) fn pick(path: &Path, target: Target) -> Result<Source> {
     if source.path() != path {
         note!("reading {}", source.path().display());
     }
+    earlier_logs(&source)
+        .iter()
+        .for_each(|sentence| note!("{sentence}"));
     Ok(source)
 }
 
-/// The backups that `fetch --new-log` has put aside when it began `current`.
-pub(crate) fn of_earlier_logs(current: &Path) -> Vec<PathBuf> {
+/// A sentence for each backup that `fetch --new-log` has put aside for `source`. Only the operator knows which log is wanted.
+pub(crate) fn earlier_logs(source: &Source) -> Vec<String> {
+    // The siblings of a bare name need the same form as their prefix.
+    let current = Path::new(".").join(source.path());
     let prefix = current.with_added_extension("until-");
     let siblings = current.parent().and_then(|folder| folder.read_dir().ok());
     let mut found = Vec::from_iter(siblings.into_iter().flatten().flatten().map(|entry| entry.path()));
@@ -60,8 +65,16 @@ pub(crate) fn of_earlier_logs(current: &Path) -> Vec<PathBuf> {
             .as_bytes()
             .starts_with(prefix.as_os_str().as_bytes())
     });
+    // The older generations of such a backup have one more extension.
+    found.retain(|path| path.with_extension("") == current);
     found.sort();
-    found
+    let sentence = |path: &PathBuf| {
+        format!(
+            "{} is the backup of an earlier log, and is not included",
+            path.display()
+        )
+    };
+    found.iter().map(sentence).collect()
 }
 
 fn paths(typed: &Path) -> Vec<PathBuf> {

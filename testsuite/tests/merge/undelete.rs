@@ -167,3 +167,26 @@ fn a_backup_supplies_a_flush_from_its_previous_generation() {
     assert!(!files::result_files(&backup.folder.join("current.previous")).is_empty());
     assert_valid_log(&node);
 }
+
+#[test]
+fn a_merge_names_the_deletions_that_it_leaves_out() {
+    let node = Node::primary(options());
+    fill(&node, 0..10);
+    node.ask("SET other 1; DEL other op:0 op:1");
+    let since = undelete_from_now(&node);
+    node.ask("DEL op:2");
+    let mut advice = String::new();
+    for (flags, stored, left_out) in [("", 0, 3), (&since, 1, 2)] {
+        let report = merge(&node.data, &node, flags);
+        assert_stored(&report, 0, stored, 0);
+        let text = report.stderr;
+        assert!(
+            text.contains(&format!("DEL has removed {left_out} results")) && !text.contains("can continue"),
+            "{text}"
+        );
+        advice = text[text.rfind("--undelete").unwrap()..text.rfind(" brings").unwrap()].to_owned();
+    }
+    let report = merge(&node.data, &node, &advice);
+    assert_stored(&report, 0, 2, 0);
+    assert!(report.stderr.contains("can continue"), "{report:?}");
+}

@@ -2,9 +2,7 @@
 
 use std::path::Path;
 
-use idem_protocol::horizon::HorizonCause;
-use idem_protocol::wal::Record;
-use idem_protocol::{ClusterId, Lsn, UnixMs};
+use idem_protocol::{ClusterId, Lsn};
 
 use crate::exit::{Error, Exit, Result, retry_if_overtaken};
 use crate::log::{Cause, Gap, Log};
@@ -39,29 +37,6 @@ impl History {
 
     pub(super) fn newest(&self) -> &Generation {
         &self.generations[0]
-    }
-
-    /// The lsn and the time of the oldest flush in the logs that has removed IDEM records.
-    pub(super) fn first_flush(&self) -> Result<Option<(Lsn, UnixMs)>> {
-        for generation in self.generations.iter().rev() {
-            let mut log = Log::open(&generation.source, Lsn::ZERO..generation.end)?.salvage(true);
-            while let Some(next) = log.next_record()? {
-                // The replay reports the damage that matters.
-                let Ok(entry) = next else { continue };
-                let (mut has_flush, mut has_horizon) = (false, false);
-                for part in entry.parts() {
-                    match part.record {
-                        Record::FlushDb | Record::FlushAll => has_flush = true,
-                        Record::Horizon(Some(horizon)) => has_horizon |= horizon.cause == HorizonCause::Flush,
-                        _ => {}
-                    }
-                }
-                if has_flush && has_horizon {
-                    return Ok(Some((entry.raw.lsn, entry.raw.time)));
-                }
-            }
-        }
-        Ok(None)
     }
 }
 

@@ -20,6 +20,7 @@ mod history;
 mod items;
 mod offers;
 mod preview;
+mod removed;
 mod replay;
 mod sender;
 mod target;
@@ -27,18 +28,19 @@ mod target;
 use std::path::PathBuf;
 
 use idem_cli::ConnectArgs;
-use idem_cli::text::Time;
 use idem_protocol::{Address, DeploymentId, UnixMs};
+use idem_wal::storage::{Dir, Storage};
 
 use self::audit::Audit;
 use self::history::History;
 use self::offers::Offers;
 use self::preview::Preview;
+use self::removed::KeptRemovals;
 use self::sender::{Sender, Totals};
 use self::target::Target;
-use crate::exit::{Error, Exit, Result};
+use crate::exit::{Exit, Result};
 use crate::output::{Output, confirm, note, object};
-use crate::{output_guard, parse};
+use crate::{generations, output_guard, parse};
 
 const HELP: &str = "\
 The source offers each key's last IDEM record, if it is pending or completed and has not expired. A result outranks a pending \
@@ -92,11 +94,10 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let history = History::open(&args.source)?;
-    if args.undelete_since.is_none() && !args.no_undelete {
-        refuse_flush(&history)?;
-    }
-    let mut target = Target::find(&args.to, &args.connect)?;
     let prefix = args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0);
+    let omissions = omissions(args, &history, prefix)?;
+    omissions.iter().for_each(|omission| note!("{omission}"));
+    let mut target = Target::find(&args.to, &args.connect)?;
     let offers = Offers::read(&history, prefix, args.undelete_since, target.system_time()?)?;
     let preview = Preview::make(&offers, &mut target, args.undelete_since, args.source_deployment)?;
     preview.print(&offers, &target);
@@ -118,22 +119,36 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let mut sender = Sender::new(&mut target, &mut audit, offers.clock_offset_ms(), out);
     let unreadable = offers.each(&mut |offer| sender.push(offer))?;
     let totals = sender.finish()?;
-    report(&totals, audit, &unreadable, out)
+    report(&totals, audit, &unreadable, &omissions, out)
 }
 
-/// After a flush, the source's last records are only the few since then. A merge of those would look like a repair.
-fn refuse_flush(history: &History) -> Result<()> {
-    let Some((lsn, time)) = history.first_flush()? else {
-        return Ok(());
-    };
-    let time = Time::from(time);
-    Err(Error::usage(format!(
-        "the source has a flush at {time}, with the lsn {lsn}; nothing was changed. Add --undelete-since {time} to bring back the records that \
-         it has removed, or --no-undelete to leave them out"
-    )))
+/// The records near the source that the operator may expect the merge to bring back, although it will not.
+fn omissions(args: &Args, history: &History, prefix: &[u8]) -> Result<Vec<String>> {
+    let source = &history.newest().source;
+    let mut omissions = generations::earlier_logs(source);
+    if source.list(Dir::Diverged).is_ok_and(|names| !names.is_empty()) {
+        let logs = source.describe(Dir::Diverged, "");
+        omissions.push(format!(
+            "the logs in {logs} are not included; merge each one by itself"
+        ));
+    }
+    if !args.no_undelete {
+        let removals = KeptRemovals::find(history, prefix, args.undelete_since)?;
+        if args.undelete_since.is_none() {
+            removals.refuse_flush()?;
+        }
+        omissions.extend(removals.warnings());
+    }
+    Ok(omissions)
 }
 
-fn report(totals: &Totals, audit: Audit, unreadable: &[String], out: &mut Output) -> Result<Exit> {
+fn report(
+    totals: &Totals,
+    audit: Audit,
+    unreadable: &[String],
+    omissions: &[String],
+    out: &mut Output,
+) -> Result<Exit> {
     let listed = audit.len();
     let list = audit.finish(out)?;
     for part in unreadable {
@@ -163,9 +178,13 @@ fn report(totals: &Totals, audit: Audit, unreadable: &[String], out: &mut Output
     if totals.stored_pending > 0 {
         note!("Next: resolve the pending operations that no worker completes; `idemctl pending` lists them.");
     }
-    note!(
-        "Next: repeat any erasure of a result that came after the source had it. Callers that you have stopped can continue."
-    );
+    note!("Next: repeat any erasure of a result that came after the source had it.");
+    for omission in omissions {
+        note!("Next: {omission}.");
+    }
+    if omissions.is_empty() && unreadable.is_empty() {
+        note!("Next: callers that you have stopped can continue.");
+    }
     Ok(if list.is_some() {
         Exit::MayHaveRunTwice
     } else if !unreadable.is_empty() {

@@ -4,13 +4,11 @@ use std::collections::BTreeSet;
 
 use idem_cli::text::Time;
 use idem_protocol::{DeploymentId, UnixMs};
-use idem_wal::storage::{Dir, Storage};
 
 use super::connection::Failure;
 use super::offers::{Counts, Offers};
 use super::target::Target;
 use crate::exit::{Error, Exit, Result};
-use crate::generations;
 use crate::output::note;
 
 pub(super) struct Preview {
@@ -48,7 +46,16 @@ impl Preview {
 
         let deployment = offers.deployment();
         let is_own = is_own_cluster || deployment == target.deployment();
-        if source_deployment.map_or(!is_own, |named| named != deployment) {
+        if let Some(named) = source_deployment.filter(|named| *named != deployment) {
+            let path = offers.source().path().display();
+            return Err(Error::Failed(
+                Exit::Foreign,
+                format!(
+                    "{path} belongs to the deployment {deployment}, not to {named}; nothing was changed. Check the path, or pass --source-deployment {deployment}"
+                ),
+            ));
+        }
+        if source_deployment.is_none() && !is_own {
             return Err(Error::Failed(
                 Exit::Foreign,
                 format!(
@@ -106,18 +113,6 @@ impl Preview {
         );
         for part in offers.unreadable() {
             note!("unreadable: {part}");
-        }
-        if source.list(Dir::Diverged).is_ok_and(|names| !names.is_empty()) {
-            note!(
-                "the logs in {} are not included; merge each one by itself",
-                source.describe(Dir::Diverged, "")
-            );
-        }
-        for older in generations::of_earlier_logs(source.path()) {
-            note!(
-                "{} is the backup of an earlier log, and is not included",
-                older.display()
-            );
         }
         if let Some(horizon) = self.horizon {
             note!(
