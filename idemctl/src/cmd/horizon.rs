@@ -189,14 +189,14 @@ fn preview_outage(shards: &[Shard], time_ms: u64) -> Result<()> {
             Ok(false) if has_outage => note(format!("{address} keeps its horizon, which is early enough")),
             Err(NotLowered::StillServed(survived)) => {
                 return Err(Error::new(format!(
-                    "--down-since: {address} still served at {}, which is after {since}. Give the time at which the old \
-                     primary had certainly stopped",
+                    "--down-since: {address} still served at {}, and the lost operations ran after that. Give \
+                     the time at which the old primary had certainly stopped, not the end of a backup",
                     time(survived.get())
                 )));
             }
             Ok(false) | Err(NotLowered::NoOutage) => {
                 return Err(Error::new(format!(
-                    "--down-since: the horizon of {address} ({cause}) does not mark an outage, or version 0.3.0 has set it. \
+                    "--down-since: the horizon of {address} ({cause}) does not mark an outage with a known last record. \
                      Operations may have run until {}, so only --set can lower it",
                     time(horizon.horizon_ms)
                 )));

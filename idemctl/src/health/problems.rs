@@ -357,7 +357,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
             Critical,
             Kind::Electing,
             "This member has restarted, and no other member has proven that its log is complete.",
-            "Start another member. Force a failover only if all others are lost for good: it loses writes if this directory is an old copy.",
+            "Start another member. Force a failover only if all others are lost for good: it loses writes if this directory is an old copy. That needs a majority; else see recovery.md.",
         )
         .with_command(format!("idemctl failover {arguments} --force --to {address}")),
         "electing" => problem(

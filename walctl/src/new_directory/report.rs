@@ -4,6 +4,7 @@ use std::path::Path;
 
 use idem_cli::text::Time;
 use idem_protocol::ClusterId;
+use idem_protocol::horizon::HorizonCause;
 use idem_protocol::shard::Ownership;
 use idem_wal::recovery::advice::shell_quote;
 
@@ -31,6 +32,16 @@ pub(crate) fn preview(source: &Source, prepared: &Prepared) {
         note!(
             "{} keys have lost their result; they stay and get IOERR until their deadline",
             damage.lost_results
+        );
+    }
+    if let Some(flush) = state
+        .keyspace
+        .horizon()
+        .filter(|horizon| horizon.cause == HorizonCause::Flush)
+    {
+        note!(
+            "a flush at {} has removed records from this state; \"Merge lost records\" in recovery.md brings them back",
+            Time::from(flush.time)
         );
     }
     // The source can be a stale backup, so this also holds when it is restored completely.
@@ -96,10 +107,13 @@ pub(crate) struct NextSteps<'a> {
 
 impl NextSteps<'_> {
     pub(crate) fn text(&self) -> String {
-        let mut steps = vec![format!(
-            "Start the server on {}. A cluster needs all three machines, so also start the other two with empty directories.",
-            shell_quote(self.dir)
-        )];
+        let mut steps = vec![
+            "Hold back callers without created_at, because their lost operations would run again.".to_owned(),
+            format!(
+                "Start the server on {}. In a cluster, also start the other two machines, with empty directories.",
+                shell_quote(self.dir)
+            ),
+        ];
         if let Some(old) = self.shard.and_then(|shard| shard.restored_from) {
             steps.push(format!(
                 "The shard owns no slot yet:\n     idemctl shards adopt ADDR --replaces {old} --to LIVING_SHARD"
@@ -109,9 +123,10 @@ impl NextSteps<'_> {
             steps.push(format!("Add the records that only the backup has:\n     {merge}"));
         }
         steps.push(format!(
-            "Begin a new backup. This keeps the old one under a dated name:\n     walctl fetch ADDR --into BACKUP --new-log {}",
+            "Restart the backup's walctl fetch with one more flag, which keeps the old backup under a dated name:\n     --new-log {}",
             self.cluster
         ));
+        steps.push("Deal with the lost operations, as in \"After a restore\" in runbook.md.".to_owned());
         if !self.keeps_deployment {
             steps.push(
                 "This is a new deployment, so running clients refuse it. Restart them, and change a configured id."

@@ -200,8 +200,8 @@ fn give_way_to_new_log(args: &Args, path: &Path, backup: &Hello, error: Error) -
             return Ok(());
         }
         Decision::NeedsFlag(name) => format!(
-            "{address} has another history than {dir}, which may be the only copy of some records. Check the address. \
-             After a restore, a forced failover or a promotion, keep this backup and begin a new one with the flag: \
+            "{address} has another history than {dir}, which may be the only copy of some records. Check the address, \
+             and that the server has its right volume. After a restore, a forced failover or a promotion, keep this backup and begin a new one with the flag: \
              --new-log {name}"
         ),
         Decision::PrimaryIsBehind => format!(

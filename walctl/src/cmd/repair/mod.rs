@@ -179,6 +179,8 @@ fn finish(
         let state = state::build(&site.own, Target::End)?.state;
         let old_cluster = backups.first().and_then(Source::identity).map(|(id, _)| id);
         new_log::next_steps(args, &state, control.cluster, old_cluster)
+    } else if has_other_nodes(report, &args.dir) {
+        "Next: start the server. Only if all other nodes are lost for good, first repeat the command with --new-cluster.".to_owned()
     } else {
         "Next: start the server. It keeps its deployment id, so its clients and its backup continue."
             .to_owned()
