@@ -51,11 +51,16 @@ fn assert_succeeds(merge: &Daemon) {
 
 #[test]
 fn a_merge_waits_for_memory_while_running_operations_complete() {
-    let (source, target) = (source(), Node::primary(options()));
+    let evicts = options()
+        .option("maxmemory-policy", "volatile-ttl")
+        .option("idem-evictable", "yes");
+    let (source, target) = (source(), Node::primary(evicts));
     target.ask("IDEM running BEGIN f a 600000");
     limit_memory(&target);
     let merge = start_merge(&source.data, &target, &consent(&source));
     wait_until_stuck(&merge, &target);
+    assert_eq!(target.number("evicted_keys"), 0);
+    assert_eq!(target.ask("CONFIG SET maxmemory-policy noeviction"), "OK");
     assert_eq!(
         target.ask("IDEM running COMPLETE f a done; CONFIG SET maxmemory 0"),
         ":1; OK"

@@ -108,6 +108,10 @@ impl Node {
         };
         let mut evicted = 0;
         while self.is_out_of_memory() {
+            // A merge can wait. Its old records must not displace those of running operations.
+            if call.route.spec.id == command::CommandId::Idemmerge {
+                return Room::None;
+            }
             if evicted == EVICTIONS_MAX {
                 return Room::Later;
             }
