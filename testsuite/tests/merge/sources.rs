@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use idem_testsuite::nodes::{Node, contents, options, outrun_the_log};
+use idem_testsuite::nodes::{Node, contents, options, outrun_the_log, write_kib};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
@@ -191,4 +191,16 @@ fn a_result_that_the_server_cannot_read_stays_and_is_listed() {
     let report = merge(&copy, &target, "");
     assert_stored(&report, LISTED, 0, 0);
     assert_eq!(listed(&report), BTreeSet::from(["op:7".to_owned()]));
+}
+
+#[test]
+fn a_partial_copy_does_not_pass_as_a_log_from_diverged() {
+    let source = Node::primary(options().option("snapshot-wal-bytes", "256mb"));
+    write_kib(&source, 2048);
+    fill(&source, 0..10);
+    let flag = consent(&source);
+    source.kill();
+    fs::remove_file(&files::segments(&source.data)[0]).unwrap();
+    fs::remove_file(source.data.join("control")).unwrap();
+    assert_stored(&merge(&source.data, &Node::primary(options()), &flag), 4, 10, 0);
 }

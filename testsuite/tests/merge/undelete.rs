@@ -190,3 +190,19 @@ fn a_merge_names_the_deletions_that_it_leaves_out() {
     assert_stored(&report, 0, 2, 0);
     assert!(report.stderr.contains("can continue"), "{report:?}");
 }
+
+#[test]
+fn a_removal_that_is_older_than_the_log_is_reported() {
+    let node = Node::primary(all_on_disk());
+    fill(&node, 0..10);
+    let since = undelete_from_now(&node);
+    node.ask("DEL op:0");
+    outrun_the_log(&node);
+    node.ask("DEL op:1");
+    assert_stored(&merge(&node.data, &node, &since), 4, 1, 0);
+
+    node.ask("FLUSHALL");
+    outrun_the_log(&node);
+    let report = merge(&node.data, &node, "");
+    assert!(report.stderr.contains("only a backup can undo it"), "{report:?}");
+}

@@ -28,6 +28,7 @@ mod target;
 use std::path::PathBuf;
 
 use idem_cli::ConnectArgs;
+use idem_cli::text::Time;
 use idem_protocol::{Address, DeploymentId, UnixMs};
 use idem_wal::storage::{Dir, Storage};
 
@@ -95,10 +96,19 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let history = History::open(&args.source)?;
     let prefix = args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0);
-    let omissions = omissions(args, &history, prefix)?;
-    omissions.iter().for_each(|omission| note!("{omission}"));
+    let mut omissions = omissions(args, &history, prefix)?;
     let mut target = Target::find(&args.to, &args.connect)?;
     let offers = Offers::read(&history, prefix, args.undelete_since, target.system_time()?)?;
+    if let Some(time) = offers
+        .flush_time()
+        .filter(|_| args.undelete_since.is_none() && !args.no_undelete)
+    {
+        omissions.push(format!(
+            "the flush at {} is older than this log, so only a backup can undo it",
+            Time::from(time)
+        ));
+    }
+    omissions.iter().for_each(|omission| note!("{omission}"));
     let preview = Preview::make(&offers, &mut target, args.undelete_since, args.source_deployment)?;
     preview.print(&offers, &target);
     if args.dry_run {

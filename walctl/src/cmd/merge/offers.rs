@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use idem_protocol::horizon::HorizonCause;
 use idem_protocol::idem::IdemState;
 use idem_protocol::slot::slot;
 use idem_protocol::{ClusterId, Deadline, DeploymentId, Epoch, Lsn, UnixMs, clock};
@@ -117,6 +118,12 @@ impl<'a> Offers<'a> {
             lsn: self.last.state.lsn,
             time: self.last.state.time,
         }
+    }
+
+    /// The time of the last flush, if the source's horizon still shows it. The log may no longer do so.
+    pub(super) fn flush_time(&self) -> Option<UnixMs> {
+        let horizon = self.last.state.keyspace.horizon()?;
+        (horizon.cause == HorizonCause::Flush).then_some(horizon.time)
     }
 
     fn replays(&self) -> impl Iterator<Item = &Replay> {

@@ -11,7 +11,6 @@ use std::ops::Range;
 
 use idem_cli::text::Time;
 use idem_engine::keyspace::EntryRef;
-use idem_protocol::horizon::HorizonCause;
 use idem_protocol::idem::{IdemRecord, merge};
 use idem_protocol::results::{ListedFile, Place};
 use idem_protocol::wal::{DeleteReason, Record, snapshot_name};
@@ -40,6 +39,8 @@ pub(super) struct Replay {
 /// The removals from some time on.
 pub(super) struct Removals {
     since: UnixMs,
+    /// The replay has read a record from before `since`, so it has missed no removal.
+    began_earlier: bool,
     /// The time at which a DEL has hidden the item at each position.
     deleted_items: BTreeMap<u64, UnixMs>,
     /// The item that the preceding Tombstone has hidden.
@@ -89,8 +90,13 @@ pub(super) fn last_records(history: &History) -> Result<Replay> {
             .map(|gap| format!("{}: {gap}", source.path().display())),
     );
     let first = source.first_lsn()?;
-    // A node saves only the tail that its cluster has dropped, without a control file or a snapshot.
-    let is_tail = source.control().is_none() && source.snapshots()?.is_empty();
+    // A node saves only the tail that its cluster has dropped, as one segment that names no predecessor.
+    let is_tail = source.control().is_none()
+        && source.snapshots()?.is_empty()
+        && source
+            .headers()
+            .next()
+            .is_some_and(|header| header.predecessor.is_none());
     if base.is_none() && is_tail {
         note!("{} has only the log from lsn {first} on", source.path().display());
     } else if base.is_none() {
@@ -111,7 +117,6 @@ pub(super) fn removed_records(history: &History, since: UnixMs) -> Result<Vec<Re
     let mut replays: Vec<Replay> = Vec::new();
     // The newer stretches have covered the log from here on.
     let mut covered_from = history.newest().end;
-    let mut oldest_horizon = None;
     for Generation { source, end, .. } in &history.generations {
         let early_base = newest_base(source, before)?;
         let reaches_back = early_base.is_some();
@@ -119,7 +124,6 @@ pub(super) fn removed_records(history: &History, since: UnixMs) -> Result<Vec<Re
             continue;
         };
         let from = base.lsn;
-        oldest_horizon = base.keyspace.horizon();
         let mut replay = Replay::run(source, base, covered_from.min(*end), Some(Removals::new(since)))?;
         if *end < covered_from {
             replay
@@ -146,17 +150,12 @@ pub(super) fn removed_records(history: &History, since: UnixMs) -> Result<Vec<Re
         covered_from,
         Some(Removals::new(since)),
     )?;
-    let has_early_flush =
-        oldest_horizon.is_some_and(|horizon| horizon.cause == HorizonCause::Flush && horizon.time >= since);
-    let text = format!(
-        "{} has no snapshot from before {}, so it lacks what was both written before lsn {first} and removed before lsn {covered_from}",
-        source.path().display(),
-        Time::from(since)
-    );
-    if has_early_flush || replay.removals.as_ref().is_some_and(Removals::has_any) {
-        replay.unreadable.push(text);
-    } else {
-        note!("{text}");
+    if !replay.removals.as_ref().is_some_and(Removals::are_certainly_none) {
+        replay.unreadable.push(format!(
+            "{} has no snapshot from before {}, so it lacks what was both written before lsn {first} and removed before lsn {covered_from}",
+            source.path().display(),
+            Time::from(since)
+        ));
     }
     replays.push(replay);
     Ok(replays)
@@ -223,7 +222,11 @@ impl Replay {
                     !hides_many_items(&part.record)
                 });
             }
-            _ => self.state.apply(entry),
+            Some(removals) => {
+                removals.began_earlier = true;
+                self.state.apply(entry);
+            }
+            None => self.state.apply(entry),
         }
     }
 
@@ -280,6 +283,7 @@ impl Removals {
     fn new(since: UnixMs) -> Removals {
         Removals {
             since,
+            began_earlier: false,
             deleted_items: BTreeMap::new(),
             last_hidden: None,
             flushes: Vec::new(),
@@ -287,8 +291,8 @@ impl Removals {
         }
     }
 
-    fn has_any(&self) -> bool {
-        !self.flushes.is_empty() || !self.deleted_items.is_empty()
+    fn are_certainly_none(&self) -> bool {
+        self.began_earlier && self.flushes.is_empty() && self.deleted_items.is_empty()
     }
 
     /// Notes what `part` is about to remove from `state`.
