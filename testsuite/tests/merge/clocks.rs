@@ -52,12 +52,12 @@ fn a_source_whose_clock_is_behind_keeps_its_remaining_times() {
 
 #[test]
 #[ignore = "needs faketime"]
-fn a_source_whose_clock_is_ahead_keeps_its_deadlines_and_has_no_future_creation() {
+fn a_source_whose_clock_is_ahead_keeps_its_deadlines_and_its_ages() {
     let (source, target) = (with_operations(with_offset("+2h")), Node::primary(options()));
     assert_stored(&merge(&source.data, &target, &consent(&source)), 0, 1, 1);
     let ([deadline, hold, created], merged) = (times(&source), times(&target));
     assert_eq!(merged[..2], [deadline, hold]);
-    assert!(merged[2] < created - HOUR_MS);
+    assert_eq!(merged[2], created - 2 * HOUR_MS);
     assert_valid_log(&target);
 }
 

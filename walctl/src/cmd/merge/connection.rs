@@ -196,6 +196,12 @@ impl Shift {
         UnixMs::new(time.get().saturating_add_signed(self.0))
     }
 
+    /// The time of a BEGIN or a creation. It only moves to an earlier time, because a later one makes the operation younger.
+    /// A stale attempt could then seem to follow the horizon, and its ABORT would lift the doubt about a later one.
+    pub(super) fn origin(self, time_ms: u64) -> u64 {
+        time_ms.saturating_add_signed(self.0.min(0))
+    }
+
     /// The end of a hold. It only moves to a later time, because an offset may be wrong, and an early end grants an operation twice.
     pub(super) fn hold(self, until_ms: u64) -> u64 {
         until_ms.saturating_add_signed(self.0.max(0))

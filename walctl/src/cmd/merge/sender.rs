@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use idem_cli::text::Escaped;
 use idem_protocol::Address;
-use idem_protocol::idem::IdemRecord;
+use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::resp::value::Value;
 use idem_protocol::slot::slot;
 
@@ -201,12 +201,15 @@ impl Request {
         IdemRecord::decode(&self.offer.packed).expect("an offer is an IDEM record")
     }
 
-    /// Appends the command, with the times of the target's clock. The times of BEGIN and of the creation stay, because a
-    /// later one would make the operation younger.
+    /// Appends the command, with the times of the target's clock.
     fn put(&self, shift: Shift, out: &mut Vec<u8>) {
         let mut record = self.record();
         if let Some(until_ms) = record.state.hold_until_ms() {
             record.state = record.state.with_hold_until(shift.hold(until_ms));
+        }
+        if let IdemState::Kept(kept) = &mut record.state {
+            kept.origin.begun_ms = shift.origin(kept.origin.begun_ms);
+            kept.origin.created_ms = shift.origin(kept.origin.created_ms);
         }
         let mut packed = Vec::new();
         record.encode(&mut packed);
