@@ -105,7 +105,7 @@ fn an_old_copy_gets_a_new_log_and_a_horizon() {
         );
         assert_eq!(report.code, 0, "{report:?}");
         node.start();
-        assert!(node.ask("HORIZON").contains("restore"));
+        assert_eq!(node.info("idem_horizon_cause"), "restore");
         assert_stored(&merge(&newer, &node, &consent), 0, 10, 0);
         assert_replays(&node, 0..20);
     }

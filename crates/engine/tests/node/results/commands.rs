@@ -31,6 +31,9 @@ pub(super) const READERS: &[&str] = &[
     "MGET a b a missing",
 ];
 
+/// A reader that replies `differs` instead of `IOERR` if the bytes are lost.
+const MERGE: &str = r#"IDEMMERGE a 32503680000000 "IDM\x01\x01\x01\x01\x04\x00\x00\x00fpdone""#;
+
 /// Commands that must read no value.
 pub(super) const OTHERS: &[&str] = &[
     "IDEM a EXTEND f o TTL 6000",
@@ -90,6 +93,7 @@ fn the_examples_cover_every_data_command() {
     let covered: BTreeSet<_> = READERS
         .iter()
         .chain(OTHERS)
+        .chain([&MERGE])
         .map(|line| line.split(' ').next().unwrap().to_lowercase())
         .collect();
     let data = command::all()
@@ -114,7 +118,7 @@ fn a_flush_of_stored_records_sets_the_horizon() {
 
 #[test]
 fn each_command_gives_the_same_reply_and_reads_only_what_it_needs() {
-    for line in READERS.iter().chain(OTHERS) {
+    for line in READERS.iter().chain(OTHERS).chain([&MERGE]) {
         for script in [
             &[*line][..],
             &["MULTI", line, "EXEC"],
@@ -129,7 +133,7 @@ fn each_command_gives_the_same_reply_and_reads_only_what_it_needs() {
                 });
                 assert_eq!(disk, memory, "{script:?}");
             }
-            let needs_value = script.iter().any(|line| READERS.contains(line));
+            let needs_value = script.iter().any(|line| READERS.contains(line) || *line == MERGE);
             assert_eq!(
                 worlds[1].results.values_read,
                 usize::from(needs_value),
