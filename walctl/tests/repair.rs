@@ -133,8 +133,10 @@ fn a_backup_does_not_prove_the_end_of_a_crashed_log() {
         if code(&sandbox.try_run("verify node")) >= 4 {
             assert_changes_nothing(&sandbox, REPAIR, 1, "the end of the segment is unknown");
         } else {
-            assert_contains(&stdout(&sandbox.run(REPAIR, 0)), "walctl merge data");
+            assert_changes_nothing(&sandbox, REPAIR, 1, "the backup has later records");
         }
+        let output = sandbox.run(&format!("{REPAIR} --yes"), 0);
+        assert_contains(&stdout(&output), "walctl merge data");
     }
 }
 

@@ -202,21 +202,21 @@ fn the_newest_generation_that_reaches_the_point_is_used() {
 #[test]
 fn the_clock_offset_is_kept_and_decides_what_has_expired() {
     const HOUR_MS: u64 = 3_600_000;
-    let (now, mut log) = (idem_cli::text::now_ms() - START_MS, TestLog::new(0));
+    let (written, mut log) = (idem_cli::text::now_ms() - START_MS - 6 * HOUR_MS, TestLog::new(0));
     for (key, hours) in [(b"a", 1), (b"b", 2), (b"c", 5)] {
-        let deadline = now + hours * HOUR_MS;
+        let deadline = written + hours * HOUR_MS;
         log.group(&[(
-            now,
+            written,
             0,
             idem(key, deadline, IdemState::Completed, b"f", b"o", b"r"),
         )]);
     }
     let sandbox = Sandbox::copy_of(&log);
-    assert_eq!(sandbox.json("restore data --into old", 0)["expired_records"], 0);
+    assert_eq!(sandbox.json("restore data --into old", 0)["expired_records"], 3);
     // The first source has its results in the log, and the second one in files.
     for source in ["data", "old"] {
         let mut control = sandbox.control(source);
-        control.clock_offset_ms = (3 * HOUR_MS).cast_signed();
+        control.clock_offset_ms = -(3 * HOUR_MS).cast_signed();
         fs::write(sandbox.path(source).join("control"), control.encode()).unwrap();
         assert_eq!(
             sandbox.json(&format!("restore {source} --into new"), 0)["expired_records"],

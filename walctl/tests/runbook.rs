@@ -77,7 +77,8 @@ fn parse(text: &str) -> Result<Vec<Block>, String> {
                     logs: logs.take(),
                     commands: Vec::new(),
                 });
-            } else if line == "```sh" {
+            } else if line == "```sh" || line == "```acl" {
+                // Other tests run these.
                 lines
                     .find(|(_, line)| *line == "```")
                     .ok_or("a block is not closed")?;

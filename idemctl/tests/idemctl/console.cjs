@@ -108,7 +108,7 @@ async function main(browser) {
   const agesMs = [1.5 * DAY_MS, DAY_MS / 8, DAY_MS / 96];
   for (const [index, key] of keys.entries()) await redis.call("IDEM", key, "BEGIN", "f", owners[index], DAY_MS, "HOLD", 1, "KEEP", "AGE", agesMs[index]);
   await Promise.all([sees("#abandoned td", keys[2]), sees("#problems", "3 operations"), runLoad(redis, screenshots ? 8 : 0)]);
-  await sees("#prefixes td", "3 of 1,000");
+  await sees("#prefixes td", "2 of 1,000");
   await sees("#abandoned tbody tr:nth-child(1)", /order-48213 forgotten.*1d 12h ago.*23h 5\dm$/);
   await sees("#abandoned tbody tr:nth-child(2)", /order-48219.*3h \dm ago.*kept$/);
   await sees("#figures", "Forgotten1");

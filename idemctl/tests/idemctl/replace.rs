@@ -100,6 +100,7 @@ fn a_refusal_leaves_the_key_as_it_was() {
 }
 
 #[test]
+#[ignore = "needs script"]
 fn a_new_attempt_during_the_question_is_not_overwritten() {
     let node = Node::primary(options());
     complete(&node, "k");

@@ -235,7 +235,7 @@ fn a_shell_reads_each_key_exactly_or_is_not_asked() {
         &node.dir.path().join("ask"),
         r#"read line; [ "a:$line" = "$IDEM_KEY" ] && echo same || echo not-done"#,
     );
-    let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask --yes");
+    let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask --rate 1000 --yes");
     check(&output, 2, "answered `same`");
     assert_eq!(node.info("idem_pending_records"), keys.len().to_string());
 
@@ -244,7 +244,10 @@ fn a_shell_reads_each_key_exactly_or_is_not_asked() {
         &node.dir.path().join("ask"),
         r#"[ "a:$(cat; echo .)" = "$IDEM_KEY." ] && echo not-done"#,
     );
-    let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask --yes --binary-keys");
+    let output = idemctl(
+        &node,
+        "resolve ADDR --prefix a: --ask ./ask --rate 1000 --yes --binary-keys",
+    );
     let without_nul = keys.iter().filter(|key| !key.contains('\0')).count();
     check(&output, 2, &format!(" {without_nul} aborted"));
 }

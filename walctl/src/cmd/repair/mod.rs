@@ -62,7 +62,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let is_behind = !is_new_log && can_start(&report) && is_behind_backup(&report, &backups)?;
     if is_behind {
         note!(
-            "{} ends at lsn {}, but the backup has later records, so this is an old copy",
+            "{} ends at lsn {}, but the backup has later records, so it is an old copy or has lost its end",
             args.dir.display(),
             report.end_lsn
         );
