@@ -30,7 +30,7 @@ start() {
 
 mkdir "$work" "$work"/{1,2,3,etc}
 cd "$work"
-trap 'for file in *.pid; do stop "${file%.pid}"; done; rm -r "$work"' EXIT
+trap 'for file in *.pid; do stop "${file%.pid}"; done; ! mountpoint -q 1 || umount 1; rm -r "$work"' EXIT
 trap 'tail -n 5 "$work"/*.log >&2' ERR
 
 # The guide's commands call this.
