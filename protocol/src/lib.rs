@@ -33,6 +33,7 @@ pub mod idem;
 pub mod ids;
 pub mod limit;
 pub mod lsn;
+pub mod names;
 pub mod option_limits;
 mod place;
 pub mod repl;

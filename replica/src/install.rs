@@ -14,6 +14,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use idem_protocol::control::{Control, PENDING_INSTALL};
+use idem_protocol::names::NEXT_NAME;
 use idem_protocol::wal::segment_name;
 use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
 use idem_wal::control::CONTROL_NAME;
@@ -26,7 +27,6 @@ use idem_wal::{FatalError, WriteError, results};
 /// The name in `diverged/` of a log that is not kept, because the copy has all its records.
 const UNKEPT_NAME: &str = "0-0";
 
-const NEXT: &str = "next";
 const SUBDIRECTORIES: [&str; 3] = [Dir::Wal.path(), Dir::Snap.path(), Dir::Results.path()];
 
 /// Older logs in `diverged/` are removed above this total. The newest one always stays.
@@ -48,15 +48,15 @@ pub(crate) fn create_next(dir: &Path) -> Result<DiskStorage, WriteError> {
             }
         }
         discard_incomplete(dir, Keep::ResultFiles)?;
-        let is_reusable = has_only(&dir.join(NEXT), &[Dir::Results.path()]);
+        let is_reusable = has_only(&dir.join(NEXT_NAME), &[Dir::Results.path()]);
         if !is_reusable {
             // This fails if `next/` exists with other contents.
             DirBuilder::new()
                 .mode(0o750)
-                .create(dir.join(NEXT))
+                .create(dir.join(NEXT_NAME))
                 .map_err(|error| io::Error::other(format!("next/: {error}")))?;
         }
-        DiskStorage::open(&dir.join(NEXT))
+        DiskStorage::open(&dir.join(NEXT_NAME))
     };
     let storage = create().map_err(WriteError::Retry)?;
     sync(dir).map_err(|error| FatalError::new(format!("sync of the directory {}", dir.display()), error))?;
@@ -82,7 +82,7 @@ pub fn commit_empty(
 }
 
 fn remove_next(dir: &Path) -> io::Result<()> {
-    ignore_missing(fs::remove_dir_all(dir.join(NEXT)))
+    ignore_missing(fs::remove_dir_all(dir.join(NEXT_NAME)))
 }
 
 /// Removes what an interrupted creation of a log has left. Fails on any other file, which would block the installation.
@@ -117,7 +117,7 @@ fn is_diverged_name(name: &str) -> bool {
 ///
 /// The caller holds the directory lock and has closed the old log. After an error, the process must exit.
 pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
-    let next = dir.join(NEXT);
+    let next = dir.join(NEXT_NAME);
     let is_committed = next.is_dir() && next.join(CONTROL_NAME).try_exists()?;
     if !is_committed {
         // A crash may have interrupted the last step.
@@ -183,7 +183,7 @@ pub enum Keep {
 
 /// Removes an incomplete copy. The caller has run [`finish`] and has accepted the directory's own log.
 pub fn discard_incomplete(dir: &Path, keep: Keep) -> io::Result<()> {
-    let next = dir.join(NEXT);
+    let next = dir.join(NEXT_NAME);
     // A committed copy has a control file and must stay. So must a directory with an operator's files.
     let is_incomplete_copy = has_only(&next, &["wal", "snap", "results", "control.tmp"]);
     if !is_incomplete_copy {
@@ -346,7 +346,7 @@ mod tests {
             for done in 0..=8 {
                 let temporary = tempfile::tempdir().unwrap();
                 let dir = temporary.path();
-                let (next, old) = (dir.join(NEXT), dir.join("diverged/1-73"));
+                let (next, old) = (dir.join(NEXT_NAME), dir.join("diverged/1-73"));
                 create_log(dir, 100, "");
                 create_log(&next, 200, "1-73");
                 create_directory(&old).unwrap();
@@ -371,7 +371,7 @@ mod tests {
         create_log(dir, 1, "");
         for (next_bytes, kept) in [(2, vec![1]), (2 << 30, vec![1, 6]), (3, vec![(2 << 30) + 5])] {
             create_log(
-                &dir.join(NEXT),
+                &dir.join(NEXT_NAME),
                 next_bytes,
                 &unused_name(dir, Some((1, Lsn::new(73)))),
             );

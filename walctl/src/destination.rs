@@ -5,13 +5,30 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
+use idem_protocol::names::{RAFT_NAME, RAFT_TEMPORARY};
+use idem_wal::control::{CONTROL_NAME, CONTROL_TEMPORARY};
 use idem_wal::lock::{DirLock, LOCK_WAIT, LockError};
 use idem_wal::recovery::advice::shell_quote;
-use idem_wal::recovery::unfinished::{JOURNAL_NAME, Journal};
+use idem_wal::recovery::unfinished::{JOURNAL_NAME, JOURNAL_TEMPORARY, Journal};
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 use rustix::process::geteuid;
 
 use crate::exit::{Context, Error, Result};
+
+/// The entries that a new file system or an interrupted command can leave in an empty directory.
+const MEANINGLESS: [&str; 2] = ["lost+found", JOURNAL_TEMPORARY];
+
+/// The entries of the log that an empty node creates while it waits for its cluster.
+const UNUSED_LOG: [&str; 8] = [
+    CONTROL_NAME,
+    CONTROL_TEMPORARY,
+    RAFT_NAME,
+    RAFT_TEMPORARY,
+    Dir::Wal.path(),
+    Dir::Snap.path(),
+    Dir::Results.path(),
+    Dir::Index.path(),
+];
 
 /// No server or other command can use the directory while this value exists.
 pub(crate) struct Destination {
@@ -47,6 +64,14 @@ impl Destination {
     /// The journal of an interrupted command.
     pub(crate) fn journal(&self) -> Result<Option<Journal>> {
         Journal::read(&self.storage).context(self.storage.describe(Dir::Root, JOURNAL_NAME))
+    }
+
+    /// An entry which shows that the directory is not empty. The caller has checked whether its log has never had a record.
+    pub(crate) fn used_entry(&self, has_unused_log: bool) -> Result<Option<String>> {
+        let names = self.storage.list(Dir::Root).context(self.path.display())?;
+        let is_harmless =
+            |name: &str| MEANINGLESS.contains(&name) || (has_unused_log && UNUSED_LOG.contains(&name));
+        Ok(names.into_iter().find(|name| !is_harmless(name)))
     }
 
     /// Fails unless `bytes` are free.

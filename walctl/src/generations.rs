@@ -18,6 +18,9 @@ use crate::state::{self, Target};
 /// The name under which `idemd-backup@.service` keeps a backup in its folder.
 const CURRENT: &str = "current";
 
+/// The extensions of the copies beside a backup: the one that a renewal is making, and the one that it has replaced.
+pub(crate) const GENERATIONS: [&str; 2] = ["new", "previous"];
+
 /// Opens a data directory, a backup, or a folder with the backup `current`. Returns at least one source, the newest first.
 pub(crate) fn open_all(path: &Path) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
@@ -95,8 +98,7 @@ fn paths(typed: &Path) -> Vec<PathBuf> {
 fn backups_named(current: &Path) -> Vec<PathBuf> {
     // This drops a trailing slash.
     let current = PathBuf::from_iter(current.components());
-    let previous = current.with_added_extension("previous");
-    let new = current.with_added_extension("new");
+    let [new, previous] = GENERATIONS.map(|generation| current.with_added_extension(generation));
     // A renewal that was killed between its two renames leaves the newest records in `DIR.new`.
     let is_amid_renewal = !current.exists() && previous.exists() && new.join(CONTROL_NAME).exists();
     let mut found = vec![if is_amid_renewal { new } else { current }, previous];

@@ -13,7 +13,7 @@ use crate::image::Image;
 use crate::{Error, FILE_NAME};
 
 /// The name of the file while it is being created.
-const TEMPORARY_NAME: &str = "raft.tmp";
+const TEMPORARY_NAME: &str = idem_protocol::names::RAFT_TEMPORARY;
 const MAGIC: &[u8; 8] = b"IDEMRAFT";
 const FORMAT_VERSION: u32 = 1;
 const HEADER_BYTES: usize = 16;

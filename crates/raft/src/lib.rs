@@ -49,7 +49,7 @@ use idem_transport::{Dialer, NodeAddress, PeerAuth};
 pub use handle::{Consensus, read_identity};
 
 /// The name of the Raft file in the data directory.
-pub const FILE_NAME: &str = "raft";
+pub const FILE_NAME: &str = idem_protocol::names::RAFT_NAME;
 
 /// The reason why the Raft file or thread is unusable.
 #[derive(Debug, thiserror::Error)]

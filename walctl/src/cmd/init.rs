@@ -5,10 +5,8 @@ use std::path::PathBuf;
 use idem_cli::text::now_ms;
 use idem_protocol::UnixMs;
 use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
-use idem_wal::control::{CONTROL_NAME, CONTROL_TEMPORARY};
-use idem_wal::recovery::advice::RAFT_NAME;
 use idem_wal::recovery::{self, LogReport, NullSink, OpenParams, VerifyOptions};
-use idem_wal::storage::{Dir, DiskStorage, Storage};
+use idem_wal::storage::DiskStorage;
 
 use crate::destination::Destination;
 use crate::exit::{Context, Error, Exit, Result};
@@ -26,19 +24,6 @@ of a cluster start empty. Run as root, it gives the files to the owner of DIR.
 Example:
   walctl init /var/lib/idemd";
 
-/// The entries that a new file system, an interrupted run, or a node that has waited for its cluster can leave.
-const HARMLESS_NAMES: [&str; 9] = [
-    "lost+found",
-    CONTROL_NAME,
-    CONTROL_TEMPORARY,
-    Dir::Wal.path(),
-    Dir::Snap.path(),
-    Dir::Results.path(),
-    Dir::Index.path(),
-    RAFT_NAME,
-    "raft.tmp",
-];
-
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
@@ -52,11 +37,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         args.dir.display(),
     );
     DiskStorage::create(&path).context(&dir)?;
-    let storage = Destination::lock(&path)?.storage;
-    let report = recovery::verify_log(&storage, &VerifyOptions::default(), &mut NullSink);
-    check_unused(args, &storage, &report)?;
-    recovery::remove_unused_log(&storage, &report).context(&dir)?;
-    recovery::create_initial_log(&storage, open_params()).context(&dir)?;
+    let destination = Destination::lock(&path)?;
+    let storage = &destination.storage;
+    let report = recovery::verify_log(storage, &VerifyOptions::default(), &mut NullSink);
+    check_unused(args, &destination, &report)?;
+    recovery::remove_unused_log(storage, &report).context(&dir)?;
+    recovery::create_initial_log(storage, open_params()).context(&dir)?;
 
     let control = Source::directory(&path)?.control();
     let cluster = control
@@ -77,7 +63,7 @@ fn refusal(args: &Args, problem: &str) -> Error {
     Error::usage(format!("nothing was changed: {} {problem}", args.dir.display()))
 }
 
-fn check_unused(args: &Args, storage: &DiskStorage, report: &LogReport) -> Result<()> {
+fn check_unused(args: &Args, destination: &Destination, report: &LogReport) -> Result<()> {
     if !report.verdict.starts() {
         let problem = format!(
             "has the verdict {}; walctl verify shows why",
@@ -91,8 +77,7 @@ fn check_unused(args: &Args, storage: &DiskStorage, report: &LogReport) -> Resul
             "already has a log or a cluster; start the server on it",
         ));
     }
-    let names = storage.list(Dir::Root).context(args.dir.display())?;
-    match names.iter().find(|name| !HARMLESS_NAMES.contains(&name.as_str())) {
+    match destination.used_entry(true)? {
         Some(name) => Err(refusal(
             args,
             &format!("is not empty, but contains {name}; check the path"),

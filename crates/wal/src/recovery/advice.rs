@@ -3,11 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use idem_protocol::control::Role;
+use idem_protocol::names::RAFT_NAME;
 
 use super::report::{LogReport, Verdict};
-
-/// The file in which a cluster node keeps its votes.
-pub const RAFT_NAME: &str = "raft";
 
 /// Whether other nodes serve this log. A repair that begins a new history would then give a key two owners.
 pub fn has_other_nodes(report: &LogReport, dir: &Path) -> bool {

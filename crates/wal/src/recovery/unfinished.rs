@@ -32,7 +32,8 @@
 
 use std::io;
 
-use super::advice::RAFT_NAME;
+use idem_protocol::names::RAFT_NAME;
+
 use crate::control::CONTROL_NAME;
 use crate::error::WriteError;
 use crate::storage::durable::{read_exact_or_end, replace_file};
@@ -168,7 +169,8 @@ pub fn refusal(storage: &impl Storage) -> Option<String> {
         )),
         Err(error) => Some(format!(
             "cannot read {path}, which marks an unfinished restore or repair: {error}.\n\
-             Next: check the permissions and the disk, and repeat that command."
+             Next: check the permissions and the disk, and repeat that command. If the file stays unreadable, \
+             run walctl restore into an empty directory."
         )),
     }
 }

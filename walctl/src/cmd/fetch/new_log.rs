@@ -25,8 +25,9 @@ use idem_replica::history::{Relation, compare, newest_epoch};
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use jiff::Timestamp;
 
-use super::renewal::{GENERATIONS, check_renamable};
+use super::renewal::check_renamable;
 use crate::exit::{Context, Error, Result};
+use crate::generations::GENERATIONS;
 use crate::marker;
 use crate::output_guard::publish;
 use crate::source::Source;

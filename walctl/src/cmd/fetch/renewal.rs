@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 
 use idem_cli::text::now_ms;
 use idem_protocol::Lsn;
+use idem_protocol::names::NEXT_NAME;
 use idem_protocol::results::ListedFile;
 use idem_replica::BACKUP_MARKER;
 use idem_replica::history::{Relation, compare};
@@ -23,6 +24,7 @@ use super::backup::{Backup, copy_into, copy_params};
 use super::late_check::LateCheck;
 use super::nodes::{Link, Nodes};
 use crate::exit::{Context, Error, Result};
+use crate::generations::GENERATIONS;
 use crate::marker;
 use crate::output::note;
 use crate::output_guard::{file_id, publish};
@@ -30,9 +32,6 @@ use crate::source::Source;
 
 /// A full copy loads the primary, so a failed one is not repeated at once.
 const RETRY_AFTER_MS: u64 = 600_000;
-
-/// The extensions of the copies beside DIR.
-pub(super) const GENERATIONS: [&str; 2] = ["new", "previous"];
 
 /// What happens to a new copy that has inherited a damaged result file from the primary.
 #[derive(Clone, Copy, PartialEq)]
@@ -200,7 +199,7 @@ pub(super) fn check_renamable(dir: &Path, flag: &str) -> Result<()> {
 
 /// Presents the usable result files of `old` as received already. The primary sends each file whose link fails.
 fn link_results(old: &Path, new: &Path, is_urgent: &AtomicBool) -> Result<()> {
-    let (source, next) = (Source::directory(old)?, new.join("next"));
+    let (source, next) = (Source::directory(old)?, new.join(NEXT_NAME));
     DiskStorage::create(&next)
         .and_then(|next| next.create_dir(Dir::Results))
         .context(next.display())?;

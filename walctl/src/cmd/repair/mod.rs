@@ -11,6 +11,7 @@ mod segment;
 mod site;
 
 use idem_protocol::control::{PENDING_RESTORE, Role};
+use idem_protocol::names::NEXT_NAME;
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::advice::has_other_nodes;
 use idem_wal::recovery::{LogReport, Verdict};
@@ -93,7 +94,7 @@ fn check_kind(args: &Args) -> Result<()> {
             "{dir} is a backup; walctl restore makes a data directory from it, and walctl fetch a new backup"
         )));
     }
-    if args.dir.join("next").join(CONTROL_NAME).exists() {
+    if args.dir.join(NEXT_NAME).join(CONTROL_NAME).exists() {
         return Err(Error::usage(format!(
             "{dir} has a complete copy in next/; start the server once, so that it installs the copy"
         )));

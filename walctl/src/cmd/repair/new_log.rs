@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use idem_protocol::ClusterId;
+use idem_protocol::names::RAFT_NAME;
 use idem_protocol::results::ListedFile;
 use idem_wal::control::CONTROL_NAME;
-use idem_wal::recovery::advice::{RAFT_NAME, shell_quote};
+use idem_wal::recovery::advice::shell_quote;
 use idem_wal::storage::{Dir, Storage};
 
 use super::args::Args;

@@ -12,11 +12,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use idem_protocol::results::FileId;
-use idem_wal::control::{CONTROL_NAME, CONTROL_TEMPORARY};
-use idem_wal::recovery::advice::RAFT_NAME;
-use idem_wal::recovery::unfinished::{self, JOURNAL_TEMPORARY, Step};
+use idem_wal::recovery::unfinished::{self, Step};
 use idem_wal::recovery::{NullSink, Verdict, VerifyOptions, is_unused, verify_log};
-use idem_wal::storage::{Dir, Storage};
 
 pub(crate) use self::args::Args;
 use self::transfer::Transfer;
@@ -27,18 +24,6 @@ use crate::new_directory::{Prepared, count_keys, fill, prepare};
 use crate::output::{Output, confirm, note, object};
 use crate::source::Source;
 use crate::{generations, output_guard};
-
-/// The entries of a directory with an [unused log](has_unused_log).
-const UNUSED_LOG: [&str; 8] = [
-    CONTROL_NAME,
-    CONTROL_TEMPORARY,
-    RAFT_NAME,
-    "raft.tmp",
-    Dir::Wal.path(),
-    Dir::Snap.path(),
-    Dir::Results.path(),
-    Dir::Index.path(),
-];
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let source = generations::pick(&args.backup, args.request().target)?;
@@ -156,22 +141,15 @@ fn lock_empty(path: &Path) -> Result<Destination> {
             path,
             &format!("it has an unfinished repair; repeat `{}`", journal.command),
         )),
-        None => {
-            let names = destination.storage.list(Dir::Root).context(path.display())?;
-            let is_unused = has_unused_log(&destination);
-            let is_harmless = |name: &str| {
-                name == "lost+found" || name == JOURNAL_TEMPORARY || (is_unused && UNUSED_LOG.contains(&name))
-            };
-            match names.iter().find(|name| !is_harmless(name)) {
-                None => Ok(destination),
-                Some(name) => Err(refusal(
-                    path,
-                    &format!(
-                        "it is not empty (it has `{name}`); choose an empty directory, or mend this one with walctl repair"
-                    ),
-                )),
-            }
-        }
+        None => match destination.used_entry(has_unused_log(&destination))? {
+            None => Ok(destination),
+            Some(name) => Err(refusal(
+                path,
+                &format!(
+                    "it is not empty (it has `{name}`); choose an empty directory, or mend this one with walctl repair"
+                ),
+            )),
+        },
     }
 }
 
