@@ -37,6 +37,45 @@ pub struct Timed<'a> {
     pub deadline: Deadline,
 }
 
+/// Converts times from the clock of a copy to the clock of the server that merges it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shift {
+    /// The server's clock minus the copy's.
+    pub ahead_ms: i64,
+}
+
+impl Shift {
+    /// The time of a past event, such as a flush.
+    pub fn event(self, time: UnixMs) -> UnixMs {
+        UnixMs::new(time.get().saturating_add_signed(self.ahead_ms))
+    }
+
+    /// The offer for a record of the copy. The shift is an estimate, so each time moves only in its safe direction:
+    ///
+    /// * A deadline or a hold only moves later, because an early end grants an operation twice.
+    /// * The time of a BEGIN or a creation only moves earlier, because a later one makes the operation younger. A stale
+    ///   attempt could then seem to follow the horizon, and its ABORT would lift the doubt about a later attempt.
+    pub fn offer(self, copied: Timed<'_>) -> Timed<'_> {
+        let later = |time_ms: u64| time_ms.saturating_add_signed(self.ahead_ms.max(0));
+        let earlier = |time_ms: u64| time_ms.saturating_add_signed(self.ahead_ms.min(0));
+        let Timed {
+            mut record,
+            mut deadline,
+        } = copied;
+        if deadline < Deadline::KEPT {
+            deadline = Deadline::at(later(deadline.get()));
+        }
+        if let Some(until_ms) = record.state.hold_until_ms() {
+            record.state = record.state.with_hold_until(later(until_ms));
+        }
+        if let IdemState::Kept(kept) = &mut record.state {
+            kept.origin.begun_ms = earlier(kept.origin.begun_ms);
+            kept.origin.created_ms = earlier(kept.origin.created_ms);
+        }
+        Timed { record, deadline }
+    }
+}
+
 /// The live value of the key on the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Existing<'a> {

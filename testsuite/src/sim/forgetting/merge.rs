@@ -3,8 +3,8 @@
 //! A copy can be of any earlier moment, and of a shard that no longer owns its keys. The operator acts like `walctl merge`,
 //! but only for one key at a time, so workers and faults come between the keys of a copy.
 
-use idem_protocol::Deadline;
-use idem_protocol::idem::{IdemState, Kept, Origin, merge};
+use idem_protocol::idem::IdemState;
+use idem_protocol::idem::merge::{self, Shift, Timed};
 
 use super::reached::Reached;
 use super::safeguard::Safeguard;
@@ -87,30 +87,28 @@ impl Copied {
         Ok(is_stored)
     }
 
-    /// The record for the clock of the key's shard. Each time moves only in its safe direction.
+    /// The record for the clock of the key's shard. A missing safeguard puts one of the copy's times back.
     fn offer(&self, key: &str, shards: &Shards) -> Stored {
-        let target_ms = shards.clock_ms(key);
-        let ahead_ms = target_ms.saturating_sub(self.clock_ms);
-        let behind_ms = self.clock_ms.saturating_sub(target_ms);
-        let (mut record, mut deadline) = (self.stored.record(), self.stored.deadline);
-        if deadline != Deadline::KEPT && !shards.lacks(Safeguard::ConvertMergedDeadline) {
-            deadline = Deadline::at(deadline.get() + ahead_ms);
+        let shift = Shift {
+            ahead_ms: shards.clock_ms(key).cast_signed() - self.clock_ms.cast_signed(),
+        };
+        let copied = Timed {
+            record: self.stored.record(),
+            deadline: self.stored.deadline,
+        };
+        let Timed {
+            mut record,
+            mut deadline,
+        } = shift.offer(copied);
+        if shards.lacks(Safeguard::ConvertMergedDeadline) {
+            deadline = copied.deadline;
         }
-        if let IdemState::Kept(kept) = record.state {
-            let mut origin = Origin {
-                begun_ms: kept.origin.begun_ms - behind_ms,
-                created_ms: kept.origin.created_ms - behind_ms,
-            };
+        if let (IdemState::Kept(kept), Some(origin)) = (&mut record.state, copied.record.state.origin()) {
             if shards.lacks(Safeguard::ConvertMergedCreation) {
-                origin.created_ms = kept.origin.created_ms;
+                kept.origin.created_ms = origin.created_ms;
             } else if shards.lacks(Safeguard::ConvertMergedBegin) {
-                origin.begun_ms = kept.origin.begun_ms;
+                kept.origin.begun_ms = origin.begun_ms;
             }
-            record.state = IdemState::Kept(Kept {
-                hold_until_ms: kept.hold_until_ms + ahead_ms,
-                origin,
-                ..kept
-            });
         }
         Stored::new(record, deadline)
     }

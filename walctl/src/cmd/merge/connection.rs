@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 
+use idem_protocol::idem::merge::Shift;
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
 use idem_protocol::resp::value::{ReplyDecoder, Value};
-use idem_protocol::{Address, Deadline, Epoch, Lsn, UnixMs};
+use idem_protocol::{Address, Epoch, Lsn};
 use idem_transport::{Dialer, Stream};
 
 /// Longer than a failover. A server that is only slow gets the same commands again, which is harmless.
@@ -96,7 +97,13 @@ impl Connection {
 
     /// Converts times from a clock with the offset `source_offset_ms` to this node's clock.
     pub(super) fn shift_from(&self, source_offset_ms: Option<i64>) -> Shift {
-        Shift::new(source_offset_ms.map_or(0, |source| self.clock_offset_ms().saturating_sub(source)))
+        let difference_ms =
+            source_offset_ms.map_or(0, |source| self.clock_offset_ms().saturating_sub(source));
+        // Offsets vary by the network's delay. Whole seconds keep that noise out of the deadlines, so a second merge offers the same.
+        let seconds = difference_ms.saturating_add(500).div_euclid(1000);
+        Shift {
+            ahead_ms: seconds.saturating_mul(1000),
+        }
     }
 
     /// Whether the node's log had the records of `epoch` up to `lsn`. It lists only its recent epochs.
@@ -174,45 +181,4 @@ impl Connection {
 
 pub(super) fn put_command<'a>(out: &mut Vec<u8>, words: impl Iterator<Item = &'a [u8]>) {
     encode(&Reply::Bulks(words.collect()), Protocol::Resp2, out);
-}
-
-/// How far the target's clock is ahead of the source's, in milliseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Shift(i64);
-
-impl Shift {
-    /// Offsets vary by the network's delay. Whole seconds keep that noise out of the deadlines, so a second merge offers the same.
-    fn new(difference_ms: i64) -> Shift {
-        Shift(
-            difference_ms
-                .saturating_add(500)
-                .div_euclid(1000)
-                .saturating_mul(1000),
-        )
-    }
-
-    /// A past event on the target's clock.
-    pub(super) fn event(self, time: UnixMs) -> UnixMs {
-        UnixMs::new(time.get().saturating_add_signed(self.0))
-    }
-
-    /// The time of a BEGIN or a creation. It only moves to an earlier time, because a later one makes the operation younger.
-    /// A stale attempt could then seem to follow the horizon, and its ABORT would lift the doubt about a later one.
-    pub(super) fn origin(self, time_ms: u64) -> u64 {
-        time_ms.saturating_add_signed(self.0.min(0))
-    }
-
-    /// The end of a hold. It only moves to a later time, because an offset may be wrong, and an early end grants an operation twice.
-    pub(super) fn hold(self, until_ms: u64) -> u64 {
-        until_ms.saturating_add_signed(self.0.max(0))
-    }
-
-    /// Like [`Shift::hold`]. The deadline of a kept record stays.
-    pub(super) fn deadline(self, deadline: Deadline) -> Deadline {
-        if deadline >= Deadline::KEPT {
-            deadline
-        } else {
-            Deadline::at(self.hold(deadline.get()))
-        }
-    }
 }

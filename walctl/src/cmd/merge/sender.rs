@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use idem_cli::text::Escaped;
 use idem_protocol::Address;
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::IdemRecord;
+use idem_protocol::idem::merge::{Shift, Timed};
 use idem_protocol::resp::value::Value;
 use idem_protocol::slot::slot;
 
 use super::audit::{Attempt, Audit, Finding};
-use super::connection::{Failure, Shift, put_command};
+use super::connection::{Failure, put_command};
 use super::offers::Offer;
 use super::target::Target;
 use crate::exit::{Error, Result};
@@ -134,25 +135,18 @@ impl<'a> Sender<'a> {
             [b"stored"] => self.totals.stored_results += 1,
             [b"unchanged" | b"expired"] => self.totals.unchanged += 1,
             [b"differs"] => self.audit.add(&finding(None, false))?,
-            [b"differs", state, fingerprint, owner] => self.audit.add(&finding(
-                Some(Attempt {
+            [outcome @ (b"differs" | b"contested"), state, fingerprint, owner] => {
+                let found = Attempt {
                     state,
                     fingerprint,
                     owner,
-                }),
-                false,
-            ))?,
-            [b"contested", state, fingerprint, owner] => {
-                self.audit.add(&finding(
-                    Some(Attempt {
-                        state,
-                        fingerprint,
-                        owner,
-                    }),
-                    true,
-                ))?;
-                request.supersedes = Some(owner.to_vec());
-                return Ok(Some(request));
+                };
+                let is_contested = outcome == b"contested";
+                self.audit.add(&finding(Some(found), is_contested))?;
+                if is_contested {
+                    request.supersedes = Some(owner.to_vec());
+                    return Ok(Some(request));
+                }
             }
             _ => return Err(Error::usage(format!("unexpected reply to IDEMMERGE: {reply:?}"))),
         }
@@ -203,17 +197,13 @@ impl Request {
 
     /// Appends the command, with the times of the target's clock.
     fn put(&self, shift: Shift, out: &mut Vec<u8>) {
-        let mut record = self.record();
-        if let Some(until_ms) = record.state.hold_until_ms() {
-            record.state = record.state.with_hold_until(shift.hold(until_ms));
-        }
-        if let IdemState::Kept(kept) = &mut record.state {
-            kept.origin.begun_ms = shift.origin(kept.origin.begun_ms);
-            kept.origin.created_ms = shift.origin(kept.origin.created_ms);
-        }
+        let Timed { record, deadline } = shift.offer(Timed {
+            record: self.record(),
+            deadline: self.offer.deadline,
+        });
         let mut packed = Vec::new();
         record.encode(&mut packed);
-        let deadline = shift.deadline(self.offer.deadline).to_string();
+        let deadline = deadline.to_string();
         let words = [b"IDEMMERGE", &*self.offer.key, deadline.as_bytes(), &packed];
         let option = self
             .supersedes
