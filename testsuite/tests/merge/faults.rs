@@ -1,6 +1,6 @@
 //! A merge outlasts a failover, a slot move, a full server, the removal of its source's files, and its own kill.
 //!
-//! Method: the target pauses its writes, or has too little memory, so the fault certainly comes in the middle of the merge.
+//! Method: the target has too little memory, so the fault certainly comes in the middle of the merge.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,7 +14,8 @@ use rustix::process::Signal;
 
 use super::support::{LISTED, assert_valid_log, consent, listed, merge, start_merge, undelete_from_now};
 use crate::results::support::{
-    HOUR_MS, all_on_disk, assert_replays, complete, fill, result, result_files, save_twice,
+    HOUR_MS, all_on_disk, assert_replays, complete, complete_large, fill, result, result_files, save_twice,
+    shrink_disk,
 };
 
 const OPERATIONS: u32 = 3000;
@@ -65,6 +66,25 @@ fn a_merge_waits_for_memory_while_running_operations_complete() {
         target.ask("IDEM running COMPLETE f a done; CONFIG SET maxmemory 0"),
         ":1; OK"
     );
+    assert_succeeds(&merge);
+    assert_replays(&target, 0..OPERATIONS);
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn a_merge_waits_for_disk_space() {
+    let (source, mut target) = (source(), Node::new("target", options()));
+    let disk = shrink_disk(&mut target, 120);
+    target.start();
+    disk.leave(0);
+    let mut client = target.client();
+    let mut filled = 0;
+    while complete_large(&mut client, &format!("filler:{filled}"), HOUR_MS).is_some() {
+        filled += 1;
+    }
+    let merge = start_merge(&source.data, &target, &consent(&source));
+    merge.logged("MISCONF");
+    disk.remove_filler();
     assert_succeeds(&merge);
     assert_replays(&target, 0..OPERATIONS);
 }

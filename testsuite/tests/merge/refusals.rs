@@ -33,6 +33,12 @@ fn each_refusal_names_the_way_on_and_changes_nothing() {
             1,
             "needs a password",
         ),
+        (
+            &source.data,
+            format!("{flag} --prefix k*"),
+            0,
+            "Next: the source offers no record",
+        ),
         (&empty, flag.clone(), 1, "contains no log"),
         (&empty.join("missing"), flag.clone(), 1, "missing"),
     ] {

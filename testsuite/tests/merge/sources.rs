@@ -7,7 +7,7 @@ use idem_testsuite::nodes::{Node, contents, options, outrun_the_log, write_kib};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use super::support::{LISTED, assert_stored, assert_valid_log, consent, listed, merge, writes};
+use super::support::{Backup, LISTED, assert_stored, assert_valid_log, consent, listed, merge, writes};
 use crate::results::support::{all_on_disk, assert_replays, fill, fill_file, result};
 
 #[test]
@@ -155,6 +155,7 @@ fn a_damaged_source_gives_what_is_readable_and_names_the_rest() {
     let target = Node::primary(options());
     let report = merge(&source.data, &target, &flag);
     assert_stored(&report, 4, 308, 1);
+    assert!(!report.stderr.contains("can continue"), "{report:?}");
     let named = Vec::from_iter(report.lines.iter().filter_map(|line| line["unreadable"].as_str())).join("\n");
     for words in ["key op:100", "up to 10 keys", "corrupt record"] {
         assert!(named.contains(words), "{named}");
@@ -163,6 +164,45 @@ fn a_damaged_source_gives_what_is_readable_and_names_the_rest() {
     for readable in [10..100, 101..310, 311..320] {
         assert_replays(&target, readable);
     }
+
+    // A second charge is more urgent than damage, so it decides the exit code.
+    target.ask("DEL op:10; IDEM op:10 BEGIN f second 600000");
+    let report = merge(&source.data, &target, &flag);
+    assert_stored(&report, LISTED, 1, 0);
+    assert_eq!(report.last()["unreadable_parts"], 3);
+}
+
+#[test]
+fn damage_in_the_last_record_of_a_live_source_is_named() {
+    let (source, target) = (Node::primary(options()), Node::primary(options()));
+    fill(&source, 0..10);
+    let end = source.number("wal_lsn");
+    wait_until("the log has the proof of its sync", || {
+        walctl::verify(&source.data).last()["end_lsn"].as_u64() >= Some(end)
+    });
+    damage(&files::segments(&source.data).pop().unwrap(), &result(9));
+    assert_stored(&merge(&source.data, &target, &consent(&source)), 4, 9, 1);
+}
+
+#[test]
+fn the_copies_beside_a_backup_are_named_and_do_not_stop_its_merge() {
+    let (source, target) = (Node::primary(options()), Node::primary(options()));
+    fill(&source, 0..10);
+    let backup = Backup::start(std::slice::from_ref(&source), "");
+    backup.catch_up(&source);
+    let folder = backup.folder.clone();
+    drop(backup);
+    for copy in ["current.previous", "current.until-2026-01-31T140500Z"] {
+        files::copy(&folder.join("current"), &folder.join(copy));
+    }
+    fs::remove_dir_all(folder.join("current.previous/wal")).unwrap();
+
+    let report = merge(&folder, &target, &consent(&source));
+    assert_stored(&report, 0, 10, 0);
+    for words in ["cannot use", "140500Z is the backup of an earlier log"] {
+        assert!(report.stderr.contains(words), "{report:?}");
+    }
+    assert!(!report.stderr.contains("can continue"), "{report:?}");
 }
 
 #[test]

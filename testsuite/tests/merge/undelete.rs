@@ -172,23 +172,53 @@ fn a_backup_supplies_a_flush_from_its_previous_generation() {
 fn a_merge_names_the_deletions_that_it_leaves_out() {
     let node = Node::primary(options());
     fill(&node, 0..10);
-    node.ask("SET other 1; DEL other op:0 op:1");
+    node.ask("SET other 1; IDEM running BEGIN f a 600000; DEL other running op:0 op:1");
     let since = undelete_from_now(&node);
     node.ask("DEL op:2");
     let mut advice = String::new();
-    for (flags, stored, left_out) in [("", 0, 3), (&since, 1, 2)] {
+    for (flags, stored, left_out) in [("", 0, 4), (&since, 1, 3)] {
         let report = merge(&node.data, &node, flags);
         assert_stored(&report, 0, stored, 0);
         let text = report.stderr;
         assert!(
-            text.contains(&format!("DEL has removed {left_out} results")) && !text.contains("can continue"),
+            text.contains(&format!("DEL has removed {left_out} operations"))
+                && !text.contains("can continue"),
             "{text}"
         );
         advice = text[text.rfind("--undelete").unwrap()..text.rfind(" brings").unwrap()].to_owned();
     }
     let report = merge(&node.data, &node, &advice);
-    assert_stored(&report, 0, 2, 0);
+    assert_stored(&report, 0, 2, 1);
     assert!(report.stderr.contains("can continue"), "{report:?}");
+}
+
+/// The guide restores to the printed lsn, and merges only what follows the last flush.
+#[test]
+fn the_refusal_has_the_time_of_the_first_flush_and_the_lsn_of_the_last() {
+    let node = Node::primary(options());
+    for first in [0, 10] {
+        fill(&node, first..first + 10);
+        undelete_from_now(&node);
+        assert_eq!(node.ask("FLUSHALL"), "OK");
+    }
+    let refusal = merge(&node.data, &node, "").stderr;
+    let word_after = |words| {
+        refusal
+            .split(words)
+            .nth(1)
+            .unwrap()
+            .split([' ', ';'])
+            .next()
+            .unwrap()
+    };
+    let before_last = walctl::run(
+        "replay",
+        &node.data,
+        &["--to-lsn", word_after("the lsn "), "--key", "op:19"],
+    );
+    assert_eq!(before_last.last()["state"], "completed", "{before_last:?}");
+    let since = format!("--undelete-since {}", word_after("--undelete-since "));
+    assert_stored(&merge(&node.data, &node, &since), 0, 20, 0);
 }
 
 #[test]

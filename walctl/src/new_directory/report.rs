@@ -40,7 +40,7 @@ pub(crate) fn preview(source: &Source, prepared: &Prepared) {
         .filter(|horizon| horizon.cause == HorizonCause::Flush)
     {
         note!(
-            "a flush at {} has removed records from this state; \"Merge lost records\" in recovery.md brings them back",
+            "this state follows a flush at {}; unless that was undone, see \"Merge lost records\" in recovery.md",
             Time::from(flush.time)
         );
     }

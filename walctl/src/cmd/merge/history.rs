@@ -3,9 +3,11 @@
 use std::path::Path;
 
 use idem_protocol::{ClusterId, Lsn};
+use idem_wal::recovery::Verdict;
 
 use crate::exit::{Error, Exit, Result, retry_if_overtaken};
 use crate::log::{Cause, Gap, Log};
+use crate::output::note;
 use crate::source::Source;
 use crate::{generations, verdict};
 
@@ -28,7 +30,12 @@ impl History {
     pub(super) fn open(path: &Path) -> Result<History> {
         let mut generations = Vec::new();
         for source in generations::open_all(path)? {
-            generations.push(Generation::fix(retry_if_overtaken(|| source.pin())?)?);
+            match retry_if_overtaken(|| source.pin()).and_then(Generation::fix) {
+                Ok(generation) => generations.push(generation),
+                Err(error) if generations.is_empty() => return Err(error),
+                // Only an undelete reads older generations, and it reports the time that it cannot reach.
+                Err(error) => note!("cannot use {}: {error}", source.path().display()),
+            }
         }
         let newest = &generations[0].source;
         let (cluster, _) = newest.identity().ok_or_else(|| newest.no_log())?;
@@ -61,8 +68,7 @@ impl Generation {
             }
         }
         lost_tail.extend(log.truncated_at());
-        // A running server is still writing its tail, and a crash has torn only records that no client was told of.
-        if !lost_tail.is_empty() && (source.is_live() || verdict::check(&source).row.truncates()) {
+        if !lost_tail.is_empty() && is_tail_unsynced(&source) {
             lost_tail.clear();
         }
         Ok(Generation {
@@ -70,5 +76,16 @@ impl Generation {
             end,
             lost_tail,
         })
+    }
+}
+
+/// Whether invalid bytes at the end of the log are a write that is running, or that a crash has torn. No client was told of it.
+fn is_tail_unsynced(source: &Source) -> bool {
+    let report = verdict::check(source);
+    if report.live {
+        // The log may have continued in a segment that is not pinned, so only a proof of damage counts.
+        report.verdict != Verdict::Rot
+    } else {
+        report.row.truncates()
     }
 }

@@ -104,12 +104,17 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         .filter(|_| args.undelete_since.is_none() && !args.no_undelete)
     {
         omissions.push(format!(
-            "the flush at {} is older than this log, so only a backup can undo it",
+            "the flush at {} is older than this log; unless that was done before, only a backup can undo it",
             Time::from(time)
         ));
     }
-    omissions.iter().for_each(|omission| note!("{omission}"));
     let preview = Preview::make(&offers, &mut target, args.undelete_since, args.source_deployment)?;
+    if preview.is_empty() {
+        omissions.push(
+            "the source offers no record; check its path, and that --prefix is not a pattern".to_owned(),
+        );
+    }
+    omissions.iter().for_each(|omission| note!("{omission}"));
     preview.print(&offers, &target);
     if args.dry_run {
         note!("Next: repeat the command without --dry-run.");
@@ -124,7 +129,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         offers.cluster(),
         target.deployment()
     );
-    let mut audit = Audit::open(output_guard::check(&args.list_dir.join(name), &args.source)?)?;
+    let list = output_guard::check(&args.list_dir.join(name), &args.source)?;
+    let mut audit = Audit::open(list.clone())?;
+    note!(
+        "the list begins in {}; after an interruption, keep that file, and repeat the command with the same --list-dir",
+        list.display()
+    );
     preview.raise_horizon(&offers, &mut target)?;
     let mut sender = Sender::new(&mut target, &mut audit, offers.clock_offset_ms(), out);
     let unreadable = offers.each(&mut |offer| sender.push(offer))?;

@@ -84,6 +84,10 @@ impl Preview {
         })
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.counts.slots.is_empty()
+    }
+
     pub(super) fn print(&self, offers: &Offers<'_>, target: &Target) {
         let Counts {
             results,
@@ -111,6 +115,11 @@ impl Preview {
         note!(
             "left out: {expired} expired since the source's end, {forgotten} forgotten, {released} released, {other_keys} other keys"
         );
+        if undeleted > 0 {
+            note!(
+                "also left out: the other keys that were removed, such as ONCE, LIMIT and records without a deadline"
+            );
+        }
         for part in offers.unreadable() {
             note!("unreadable: {part}");
         }

@@ -3,8 +3,11 @@
 //! A merge without `--undelete-since`, or with a late time, succeeds and would look like a repair. The operator must
 //! therefore hear of each removal that stays. A DEL can be intended, so only a flush is a reason to refuse.
 
+use std::collections::HashSet;
+
 use idem_cli::text::Time;
 use idem_protocol::horizon::HorizonCause;
+use idem_protocol::idem::merge;
 use idem_protocol::wal::{DeleteReason, Record};
 use idem_protocol::{Lsn, UnixMs};
 
@@ -14,9 +17,13 @@ use crate::log::{Entry, Log};
 
 #[derive(Default)]
 pub(super) struct KeptRemovals {
-    /// The oldest flush that has removed IDEM records.
-    flush: Option<(Lsn, UnixMs)>,
-    deleted_results: u64,
+    /// The flushes that have removed IDEM records.
+    flushes: u64,
+    first_flush: Option<UnixMs>,
+    last_flush: Option<(Lsn, UnixMs)>,
+    /// The operations that the log has begun and not ended. Unlike a result, such a record leaves no tombstone at its DEL.
+    pending: HashSet<(u8, Box<[u8]>)>,
+    deleted_operations: u64,
     /// The times of the first and the last such DEL.
     deletions: Option<(UnixMs, UnixMs)>,
 }
@@ -55,43 +62,62 @@ impl KeptRemovals {
             match part.record {
                 Record::FlushDb | Record::FlushAll => has_flush = true,
                 Record::Horizon(Some(horizon)) => has_horizon |= horizon.cause == HorizonCause::Flush,
-                Record::Delete {
-                    reason: DeleteReason::Command,
-                    key,
-                } if follows_tombstone && key.starts_with(prefix) => {
-                    self.deleted_results += 1;
-                    self.deletions.get_or_insert((time, time)).1 = time;
+                Record::IdempotencyPut { key, record, .. } if key.starts_with(prefix) => {
+                    let name = (part.db, Box::from(key));
+                    if record.state.is_pending() && merge::is_offered(record.state) {
+                        self.pending.insert(name);
+                    } else {
+                        self.pending.remove(&name);
+                    }
+                }
+                Record::Delete { reason, key } if key.starts_with(prefix) => {
+                    let was_pending = self.pending.remove(&(part.db, Box::from(key)));
+                    if reason == DeleteReason::Command && (was_pending || follows_tombstone) {
+                        self.deleted_operations += 1;
+                        self.deletions.get_or_insert((time, time)).1 = time;
+                    }
                 }
                 _ => {}
             }
             follows_tombstone = matches!(part.record, Record::Tombstone { .. });
         }
         if has_flush && has_horizon {
-            self.flush.get_or_insert((entry.raw.lsn, time));
+            self.flushes += 1;
+            self.first_flush.get_or_insert(time);
+            self.last_flush = Some((entry.raw.lsn, time));
         }
     }
 
     /// After a flush, the source's last records are only the few since then.
+    ///
+    /// An undelete must begin at the first flush. A restore must end at the last one, or it would lose the records between them.
     pub(super) fn refuse_flush(&self) -> Result<()> {
-        let Some((lsn, time)) = self.flush else {
+        let (Some(first), Some((lsn, last))) = (self.first_flush, self.last_flush) else {
             return Ok(());
         };
-        let time = Time::from(time);
+        let (first, last) = (Time::from(first), Time::from(last));
+        let found = match self.flushes {
+            1 => format!("a flush at {last}"),
+            count => format!(
+                "a flush at {first}, and {} more; the last is at {last}",
+                count - 1
+            ),
+        };
         Err(Error::usage(format!(
-            "the source has a flush at {time}, with the lsn {lsn}; nothing was changed. Add --undelete-since {time} to bring \
-             back the records that it has removed, or --no-undelete to leave them out"
+            "the source has {found}, with the lsn {lsn}; nothing was changed. Add --undelete-since {first} to bring \
+             back the flushed records, or --no-undelete to leave them out"
         )))
     }
 
     /// A sentence for each kind of removal.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let flush = self
-            .flush
-            .map(|(_, time)| ("a flush has removed records".to_owned(), time));
+            .first_flush
+            .map(|time| ("a flush has removed records".to_owned(), time));
         let deletions = self.deletions.map(|(first, last)| {
             let what = format!(
-                "DEL has removed {} results until {}",
-                self.deleted_results,
+                "DEL has removed {} operations until {}",
+                self.deleted_operations,
                 Time::from(last)
             );
             (what, first)
