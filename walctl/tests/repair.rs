@@ -2,6 +2,7 @@
 //!
 //! The sandbox guards `data` against changes, so `data` is the backup here, and `node` is the directory under repair.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 
@@ -122,6 +123,22 @@ fn a_result_without_a_copy_is_reported_and_keeps_its_key() {
         4,
         "no backup or log has an intact copy",
     );
+    assert_eq!(
+        sandbox.json("repair node --new-cluster --yes --verify", 4)["lost_results"],
+        1
+    );
+}
+
+/// A repair that has found one damaged file does not read all others, because that can take hours.
+#[test]
+fn with_verify_a_repair_also_finds_damage_that_no_start_would_see() {
+    for (flag, replaced) in [("", 1), ("--verify", 2)] {
+        let sandbox = with_backup("two-snapshots", "two-snapshots");
+        sandbox.edit(&sandbox.list("node/wal").pop().unwrap(), |bytes| bytes[4150] ^= 1);
+        sandbox.edit(&sandbox.list("node/results")[0], |bytes| bytes[30] ^= 1);
+        let report = sandbox.json(&format!("{REPAIR} {flag}"), 0);
+        assert_eq!(report["replaced"].as_array().unwrap().len(), replaced);
+    }
 }
 
 #[test]
@@ -167,8 +184,10 @@ fn no_run_of_zeros_at_the_end_hides_a_loss() {
         damaged[4150] ^= 1;
         fs::write(sandbox.path(&newest), damaged).unwrap();
         let output = sandbox.try_run(REPAIR);
-        if code(&output) == 0 && !stdout(&output).contains("walctl merge") {
+        if code(&output) == 0 {
             assert_eq!(sandbox.json("replay node", 0)["lsn"], end, "{offset}");
+        } else {
+            assert_contains(&stderr(&output), "add --yes");
         }
     }
 }
@@ -195,7 +214,8 @@ fn a_loss_is_previewed_and_confirmed_and_the_old_log_stays_readable() {
     assert_contains(next, &format!("--new-log {}", new.cluster));
     assert_eq!(sandbox.control(report["old_files"].as_str().unwrap()), old);
     // The operator may not have seen the output of a run that was killed at its end.
-    assert_eq!(sandbox.json(&format!("{REPAIR} --yes"), 0)["next"], next);
+    let without_id = next.replace(&old.cluster.to_string(), "ID");
+    assert_eq!(sandbox.json(&format!("{REPAIR} --yes"), 0)["next"], without_id);
 }
 
 #[test]
@@ -231,7 +251,13 @@ fn a_node_with_peers_gets_a_new_log_only_with_new_cluster() {
         assert_changes_nothing(&sandbox, "repair node --yes", 1, "add --new-cluster");
 
         // The backup mends the log first, so the new cluster loses nothing.
-        let report = sandbox.json(&format!("{REPAIR} --new-cluster"), 0);
+        sandbox.expect(
+            &format!("{REPAIR} --new-cluster"),
+            1,
+            "add --yes to begin a new log",
+        );
+        assert_eq!(sandbox.control("node").role, role);
+        let report = sandbox.json(&format!("{REPAIR} --new-cluster --yes"), 0);
         assert_eq!(report["lost_ranges"], 0);
         assert_eq!(sandbox.control("node").role, Role::Primary);
         assert!(!sandbox.path("node/raft").exists());
@@ -285,7 +311,7 @@ fn after_a_fault_at_any_sync_or_write_the_same_command_finishes() {
     let sandbox = Sandbox::new("two-snapshots");
     let expected = sandbox.json("replay data", 0)["digest"].clone();
     // The first commit replaces a segment, and the second one the whole log.
-    let line = "repair node --from data --new-cluster";
+    let line = "repair node --from data --new-cluster --yes";
     for (syscall, fault) in FAULTS {
         for nth in (1..).step_by(idem_harness::env::quick_or_long(11, 1)) {
             fixtures::copy("two-snapshots", &sandbox.path("node"));
@@ -295,7 +321,7 @@ fn after_a_fault_at_any_sync_or_write_the_same_command_finishes() {
             if sandbox.path("node/unfinished").exists() {
                 let command = sandbox.json("verify node", 5)["next_command"].clone();
                 assert!(
-                    command.as_str().unwrap().ends_with("/data --new-cluster"),
+                    command.as_str().unwrap().ends_with("/data --new-cluster --yes"),
                     "{command}"
                 );
             }
@@ -311,5 +337,38 @@ fn after_a_fault_at_any_sync_or_write_the_same_command_finishes() {
                 break;
             }
         }
+    }
+}
+
+/// The simulated disk checks the journal, and relies on this: the commands sync each file before the journal's next step.
+#[test]
+#[ignore = "needs strace"]
+fn no_written_file_is_unsynced_when_the_journal_advances() {
+    let sandbox = with_backup("begins-above-zero", "two-snapshots");
+    sandbox.edit(&sandbox.list("node/wal").pop().unwrap(), |bytes| bytes[4150] ^= 1);
+    sandbox.remove(&sandbox.list("node/results")[0]);
+    fixtures::copy("rot-in-the-middle", &sandbox.path("lossy"));
+    for line in [
+        "repair node --from data --new-cluster --yes",
+        "restore data --into copy",
+        "restore lossy --into salvaged --yes",
+        "repair lossy --yes",
+    ] {
+        let (mut unsynced, mut steps) = (BTreeSet::new(), 0);
+        for call in sandbox
+            .trace(line, "pwrite64,fsync,fdatasync,/^rename,/^unlink")
+            .lines()
+        {
+            let file = call.split(['<', '>']).nth(1).map(str::to_owned);
+            if call.contains("pwrite64(") {
+                unsynced.insert(file);
+            } else if call.contains("sync(") {
+                unsynced.remove(&file);
+            } else if call.contains("unfinished\"") {
+                assert!(unsynced.is_empty(), "{line}: {unsynced:?} before {call}");
+                steps += 1;
+            }
+        }
+        assert!(steps >= 2, "{line}");
     }
 }

@@ -351,7 +351,9 @@ fn the_last_directory_begins_a_new_cluster_and_gets_a_lost_file_from_the_backup(
     let file = result_files(&machines.path(1, "var/lib/idemd")).remove(0);
     std::fs::remove_file(file).unwrap();
 
-    recover(&mut machines, &[2, 3, 1], &variables, &block("repair-last"));
+    // No terminal can answer the question.
+    let repair = block("repair-last").replace("--new-cluster", "--new-cluster --yes");
+    recover(&mut machines, &[2, 3, 1], &variables, &repair);
     let inspect = "idemctl status $A:6380 $login --wait; idemctl inspect $A:6380 $login op";
     assert!(operate(&mut machines, inspect).contains("receipt"));
 }

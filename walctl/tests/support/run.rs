@@ -119,6 +119,19 @@ impl Sandbox {
             .collect()
     }
 
+    /// The `syscalls` of a successful command, one per line, with the path of each file descriptor.
+    pub fn trace(&self, line: &str, syscalls: &str) -> String {
+        let mut command = Command::new("strace");
+        command
+            .args(["-f", "-y", "-o", "trace", "-e", &format!("trace={syscalls}")])
+            .arg(env!("CARGO_BIN_EXE_walctl"))
+            .args(line.split_whitespace())
+            .current_dir(&self.0);
+        let output = output_with_timeout(command);
+        assert!(output.status.success(), "{line}: {}", stderr(&output));
+        std::fs::read_to_string(self.path("trace")).unwrap()
+    }
+
     /// Runs a command under strace with `fault` injected at the `nth` call of `syscall`.
     pub fn run_with_fault(&self, line: &str, syscall: &str, fault: &str, nth: u32) -> Output {
         let mut command = Command::new("strace");

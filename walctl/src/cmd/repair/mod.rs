@@ -69,7 +69,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         );
     }
     if is_log_usable && !is_behind && !unmended.has_lost_keys && (is_new_log || !args.new_cluster) {
-        return finish(args, &site, &backups, &report, &unmended, out);
+        return finish(args, &site, &report, &unmended, out);
     }
 
     if !is_log_usable {
@@ -82,8 +82,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             args.dir.display()
         )));
     }
-    new_log::run(args, &site, &unmended.files, out)?;
-    Ok(Exit::Clean)
+    new_log::run(args, &site, &unmended.files, out)
 }
 
 /// Refuses the directories that another program must mend.
@@ -154,7 +153,6 @@ fn is_unused_new_log(report: &LogReport) -> bool {
 fn finish(
     args: &Args,
     site: &Site,
-    backups: &[Source],
     report: &LogReport,
     unmended: &Unmended,
     out: &mut Output,
@@ -170,7 +168,8 @@ fn finish(
         note!("{} needs no repair", args.dir.display());
     }
     let next = if args.dry_run && !site.replaced.is_empty() {
-        "Next: repeat the command without --dry-run.".to_owned()
+        "Next: repeat the command without --dry-run. It asks if the mended directory still lacks records."
+            .to_owned()
     } else if !unmended.files.is_empty() {
         "Next: the server can start, but some keys get IOERR. Their operations do not run again.\n\
          Repeat the command --from another backup or node, or store the results again with idemctl replace. \
@@ -178,8 +177,8 @@ fn finish(
             .to_owned()
     } else if is_unused_new_log(report) {
         let state = state::build(&site.own, Target::End)?.state;
-        let old_cluster = backups.first().and_then(Source::identity).map(|(id, _)| id);
-        new_log::next_steps(args, &state, control.cluster, old_cluster)
+        // The new log cannot confirm the backup's id, and a printed id would be the consent to merge any deployment.
+        new_log::next_steps(args, &state, control.cluster, None)
     } else if has_other_nodes(report, &args.dir) {
         "Next: start the server. Only if all other nodes are lost for good, first repeat the command with --new-cluster.".to_owned()
     } else {

@@ -12,7 +12,7 @@ use idem_wal::storage::{Dir, Storage};
 
 use super::args::Args;
 use super::site::Site;
-use crate::exit::{Context, Error, Result};
+use crate::exit::{Context, Error, Exit, Result};
 use crate::new_directory::report::{self, NextSteps};
 use crate::new_directory::{Request, count_keys, fill, prepare};
 use crate::output::{Output, confirm, note, object};
@@ -20,7 +20,7 @@ use crate::source::Source;
 use crate::state::{State, Target};
 
 /// Previews the loss, asks, and replaces the log. `damaged` are the result files without an intact copy.
-pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Output) -> Result<()> {
+pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Output) -> Result<Exit> {
     let own = &site.own;
     let request = Request {
         target: Target::Repair,
@@ -39,15 +39,25 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
     if args.from.is_none() && prepared.loses_keys() {
         note!("with --from BACKUP, the repair may lose nothing");
     }
+    let exit = match prepared.damage.lost_results {
+        0 => Exit::Clean,
+        _ => Exit::Rot,
+    };
     if args.dry_run {
+        if !site.replaced.is_empty() {
+            note!("this preview still counts the damage that can be replaced, so the repair may lose less");
+        }
         let summary = report::summary(&prepared, count_keys(&prepared)?, true, out);
-        return report::print(summary, "Next: repeat the command without --dry-run.", out);
+        report::print(summary, "Next: repeat the command without --dry-run.", out)?;
+        return Ok(exit);
     }
     site.destination.require_space(prepared.new_bytes)?;
-    if prepared.loses_keys() && !args.yes {
-        confirm("accept this loss")?;
-    } else if !args.new_cluster && !args.yes {
-        confirm("begin a new log, which may lack the last records")?;
+    if !args.yes {
+        confirm(if prepared.loses_keys() {
+            "accept this loss"
+        } else {
+            "begin a new log, which may lack the last records"
+        })?;
     }
 
     let old = old_files(own, &prepared.plan.kept)?;
@@ -60,7 +70,8 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
         old_files: site.used_folder(),
     });
     let next = next_steps(args, &prepared.state, prepared.origin.cluster, old_cluster);
-    report::print(summary, &next, out)
+    report::print(summary, &next, out)?;
+    Ok(exit)
 }
 
 /// The files that belong only to the old log. Spares and the index serve the new one too.
