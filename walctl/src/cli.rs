@@ -5,7 +5,7 @@ use clap::{Parser, Subcommand};
 use crate::cmd;
 
 const HELP: &str = "\
-Only repair changes a directory that has data. Every other command works beside a running server. Data goes to stdout, everything \
+Only repair and prune change a directory that has data. Every other command works beside a running server. Data goes to stdout, everything \
 else to stderr. In output and arguments, unprintable bytes are written \\xNN and a backslash is doubled.
 
 Examples:
@@ -58,6 +58,8 @@ pub(crate) enum Command {
     Merge(cmd::merge::Args),
     /// Mend the damaged directory of a stopped server, or begin a new cluster with its last directory.
     Repair(cmd::repair::Args),
+    /// Remove the old records that a stopped server has put aside.
+    Prune(cmd::prune::Args),
     /// Begin the log of a new deployment, for a server whose auto-init is off.
     Init(cmd::init::Args),
     /// Compare the records of two directories.

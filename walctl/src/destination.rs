@@ -1,4 +1,4 @@
-//! The locked data directory into which `init`, `restore` or `repair` writes.
+//! The locked data directory that `init`, `restore`, `repair` or `prune` changes.
 
 use std::fs::{self, Permissions};
 use std::io;

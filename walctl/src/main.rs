@@ -93,6 +93,7 @@ fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
         Some(Command::Restore(args)) => cmd::restore::run(args, out),
         Some(Command::Merge(args)) => cmd::merge::run(args, out),
         Some(Command::Repair(args)) => cmd::repair::run(args, out),
+        Some(Command::Prune(args)) => cmd::prune::run(args, out),
         Some(Command::Init(args)) => cmd::init::run(args, out),
         Some(Command::Diff(args)) => cmd::diff::run(args, out),
         Some(Command::Fetch(args)) => cmd::fetch::run(args, out),

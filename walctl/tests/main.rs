@@ -17,6 +17,7 @@ mod large_segment;
 mod live;
 mod past_damage;
 mod pending;
+mod prune;
 mod repair;
 mod replay;
 mod restore;

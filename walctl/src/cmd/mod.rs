@@ -7,6 +7,7 @@ pub(crate) mod history;
 pub(crate) mod init;
 pub(crate) mod merge;
 pub(crate) mod pending;
+pub(crate) mod prune;
 pub(crate) mod repair;
 pub(crate) mod replay;
 pub(crate) mod restore;

@@ -13,16 +13,22 @@ use crate::storage::{Dir, Storage, StorageFile};
 /// The number of cut files that are kept.
 const CUT_FILES_MAX: usize = 16;
 
+/// The Unix milliseconds in the name of a cut file. `None` for any other name.
+pub fn cut_file_time(name: &str) -> Option<u64> {
+    let (_, time) = name.strip_prefix("cut-")?.strip_suffix(".bin")?.split_once('-')?;
+    time.parse().ok()
+}
+
 /// Returns the time and name of each cut file, oldest first.
 fn list<S: Storage>(storage: &S) -> Result<Vec<(u64, String)>, OpenError> {
     let names = storage
         .list(Dir::Wal)
         .map_err(|error| OpenError::io("listing wal", error))?;
-    let parse = |name: String| {
-        let (_, time) = name.strip_prefix("cut-")?.strip_suffix(".bin")?.split_once('-')?;
-        Some((time.parse().ok()?, name))
-    };
-    let mut files: Vec<_> = names.into_iter().filter_map(parse).collect();
+    let mut files = Vec::from_iter(
+        names
+            .into_iter()
+            .filter_map(|name| Some((cut_file_time(&name)?, name))),
+    );
     files.sort();
     Ok(files)
 }

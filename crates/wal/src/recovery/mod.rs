@@ -57,6 +57,7 @@ pub mod unfinished;
 mod verify;
 
 pub use cases::Row;
+pub use cut::cut_file_time;
 pub use dead_files::remove_dead_files;
 pub use epoch::{Opened, epoch_start_bytes, epoch_start_bytes_max, may_have_client_records};
 pub use error::OpenError;
