@@ -4,6 +4,7 @@
 //! is compared with 50 clients that complete as many results, in an order that alternates between rounds. walctl has the
 //! generator's core, which it shares with the callers of [`open_loop`].
 
+use std::ops::Range;
 use std::path::{Path, PathBuf, absolute};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -25,6 +26,9 @@ const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const FILLING: Shape = Shape::new(50, 16);
 const CLIENTS: Shape = Shape::new(50, 1);
 
+/// A replay holds the pending records in memory, like a server. The sources therefore differ in their results alone.
+const PENDING_AT_ONCE: u64 = 10_000;
+
 /// The measurements of one round.
 #[derive(Clone, Debug)]
 pub(crate) struct MergeRound {
@@ -32,6 +36,8 @@ pub(crate) struct MergeRound {
     pub small: Merge,
     /// A merge of all results.
     pub large: Merge,
+    /// A merge of all results, from a log that begins every operation before it completes the first.
+    pub all_pending: Merge,
     /// The COMPLETEs of 50 clients.
     pub completions_per_second: f64,
     /// New operations during another merge of all results.
@@ -57,15 +63,19 @@ struct Source {
 /// Measures one round.
 pub(crate) fn round(testbed: &Testbed, options: &Options, round: usize) -> Result<MergeRound, Failure> {
     let quarter = options.records.div_ceil(4);
-    let source = Source::fill(testbed, options, quarter)?;
-    let small = on_fresh_server(testbed, options, |server| merge(testbed, &source, server))?;
-    source.remove()?;
+    let merge_once = |results, pending_at_once| {
+        let source = Source::fill(testbed, options, results, pending_at_once)?;
+        let merged = on_fresh_server(testbed, options, |server| merge(testbed, &source, server))?;
+        source.remove().map(|()| merged)
+    };
+    let small = merge_once(quarter, PENDING_AT_ONCE)?;
+    let all_pending = merge_once(4 * quarter, 4 * quarter)?;
 
-    let source = Source::fill(testbed, options, 4 * quarter)?;
+    let source = Source::fill(testbed, options, 4 * quarter, PENDING_AT_ONCE)?;
     let merging = || on_fresh_server(testbed, options, |server| merge(testbed, &source, server));
     let completing = || {
         on_fresh_server(testbed, options, |server| {
-            complete(server, options, source.results, CLIENTS)
+            complete(server, options, 0..source.results, CLIENTS)
         })
     };
     let (large, completions_per_second);
@@ -90,16 +100,27 @@ pub(crate) fn round(testbed: &Testbed, options: &Options, round: usize) -> Resul
     Ok(MergeRound {
         small,
         large,
+        all_pending,
         completions_per_second,
         beside,
     })
 }
 
 impl Source {
-    fn fill(testbed: &Testbed, options: &Options, results: u64) -> Result<Source, Failure> {
+    fn fill(
+        testbed: &Testbed,
+        options: &Options,
+        results: u64,
+        pending_at_once: u64,
+    ) -> Result<Source, Failure> {
         let dir = testbed.root.join("source");
         let server = Server::start(testbed, System::Idemd, Policy::Always, &dir)?;
-        complete(&server, options, results, FILLING)?;
+        let mut filled = 0;
+        while filled < results {
+            let end = results.min(filled + pending_at_once);
+            complete(&server, options, filled..end, FILLING)?;
+            filled = end;
+        }
         let deployment = info_text(&mut server.client()?, "deployment_id")?;
         server.kill();
         Ok(Source {
@@ -133,16 +154,16 @@ fn on_fresh_server<T>(
     Ok(measured)
 }
 
-/// Begins `count` operations, and then completes them with `shape`. Returns the completions per second.
-fn complete(server: &Server, options: &Options, count: u64, shape: Shape) -> Result<f64, Failure> {
+/// Begins the operations with these `numbers`, and then completes them with `shape`. Returns the completions per second.
+fn complete(server: &Server, options: &Options, numbers: Range<u64>, shape: Shape) -> Result<f64, Failure> {
     let run = |phase, shape: Shape| {
         let mut connections = Connections::open(server.address(), &Dialect::Idem, shape.connections)?;
         connections.set_result_bytes(options.result_bytes);
         connections.run(&Plan {
             phase,
             depth: shape.depth,
-            numbers: Numbers::From(0),
-            stop: Stop::After(TIMEOUT, count),
+            numbers: Numbers::From(numbers.start),
+            stop: Stop::After(TIMEOUT, numbers.end - numbers.start),
         })
     };
     run(Phase::Begin, FILLING)?;

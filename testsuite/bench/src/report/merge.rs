@@ -65,6 +65,11 @@ pub(super) fn render(rounds: &[MergeRound]) -> String {
             |round| to_f64(round.large.peak_bytes) / 1e6,
             1,
         ),
+        row(
+            "the same if all operations were pending at once, MB",
+            |round| to_f64(round.all_pending.peak_bytes) / 1e6,
+            1,
+        ),
     ];
     format!("### Merge\n\n{}", table(["figure", "value"], &rows))
 }
