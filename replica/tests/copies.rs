@@ -329,12 +329,12 @@ fn a_repair_accepts_only_the_listed_checksum() {
 }
 
 #[test]
-fn either_side_refuses_an_older_peer() {
+fn a_primary_refuses_a_replica_that_cannot_read_its_format() {
     let (primary, dir) = (Primary::new(0), tempdir().unwrap());
-    for (format, advice) in [(1, "upgrade the replica"), (u32::MAX, "older log format")] {
-        let error = primary
-            .copy_as(&dir, Hello { format, ..no_log() }, SEGMENT_BYTES)
-            .unwrap_err();
-        assert!(error.to_string().contains(advice), "{error}");
-    }
+    let older = Hello {
+        format: no_log().format - 1,
+        ..no_log()
+    };
+    let error = primary.copy_as(&dir, older, SEGMENT_BYTES).unwrap_err();
+    assert!(error.to_string().contains("upgrade the replica"), "{error}");
 }

@@ -9,7 +9,7 @@ use idem_link::follower::{Follower, FollowerStep};
 use idem_link::history::{self, Relation, compare, newest_epoch};
 use idem_link::{Fence, LinkError};
 use idem_protocol::repl::{self, Hello, HelloEpoch, LinkKind, Message};
-use idem_protocol::wal::{EpochReason, Record, scan};
+use idem_protocol::wal::{EpochReason, FORMAT_VERSION, Record, scan};
 use idem_protocol::{ClusterId, Deadline, Epoch, Lsn, NodeId, UnixMs};
 
 /// Builds a log from a script: `w` is a write, and any other letter begins an epoch. Equal scripts give equal bytes.
@@ -77,6 +77,27 @@ fn stream(replica: &Hello, primary: &Hello, records: &[u8], chunk: usize) -> Vec
     ];
     messages.extend(records.chunks(chunk).map(|bytes| feeder.data(bytes)));
     encode(&messages)
+}
+
+/// A rolling upgrade takes the primary last.
+#[test]
+fn a_replica_follows_a_primary_of_every_release_since_0_3_0() {
+    let ((replica, own), (primary, bytes)) = (log("a"), log("aw"));
+    for format in 3..=FORMAT_VERSION {
+        let primary = Hello {
+            format,
+            ..primary.clone()
+        };
+        let wire = stream(&replica, &primary, &bytes[own.len()..], 100);
+        let (records, error) = feed(&mut Follower::new(replica.clone(), false), &wire);
+        match error {
+            None => assert!(format >= 4 && records == bytes[own.len()..], "{format}"),
+            Some(error) => assert!(
+                format == 3 && error.to_string().contains("upgrade it"),
+                "{format}: {error}"
+            ),
+        }
+    }
 }
 
 #[test]

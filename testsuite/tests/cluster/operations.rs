@@ -97,6 +97,7 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
 #[ignore = "slow"]
 fn a_rolling_restart_loses_nothing() {
     let previous = std::env::var_os("IDEM_PREVIOUS_IDEMD").map(|path| options().binary(path));
+    let is_upgrade = previous.is_some();
     let mut cluster = Cluster::three(&previous.unwrap_or_else(options));
     let writers = Writers::start(&cluster);
     for index in 0..3 {
@@ -107,9 +108,11 @@ fn a_rolling_restart_loses_nothing() {
         cluster[index].start();
         cluster.wait_until_whole();
         writers.advance();
-        // The other nodes must also follow the new version.
-        cluster.switch_to(index);
-        writers.advance();
+        // An older node cannot follow a primary with a newer format.
+        if !is_upgrade || index == 2 {
+            cluster.switch_to(index);
+            writers.advance();
+        }
     }
     writers.finish(&cluster);
 }
