@@ -36,7 +36,9 @@ pub(crate) fn open_all(path: &Path) -> Result<Vec<Source>> {
 }
 
 /// Opens the newest generation from which a replay can reach `target`. If none can, the oldest one explains best why.
-pub(crate) fn pick(path: &Path, target: Target) -> Result<Source> {
+///
+/// If that is not the newest generation, this also returns the path of the newest, which has later records.
+pub(crate) fn pick(path: &Path, target: Target) -> Result<(Source, Option<PathBuf>)> {
     let mut sources = open_all(path)?;
     let mut index = 0;
     while index + 1 < sources.len() && !state::has_base(&sources[index], target)? {
@@ -46,6 +48,7 @@ pub(crate) fn pick(path: &Path, target: Target) -> Result<Source> {
         );
         index += 1;
     }
+    let skipped = (index > 0).then(|| sources[0].path().to_owned());
     let source = sources.swap_remove(index);
     if source.path() != path {
         note!("reading {}", source.path().display());
@@ -53,7 +56,7 @@ pub(crate) fn pick(path: &Path, target: Target) -> Result<Source> {
     earlier_logs(&source)
         .iter()
         .for_each(|sentence| note!("{sentence}"));
-    Ok(source)
+    Ok((source, skipped))
 }
 
 /// A sentence for each backup that `fetch --new-log` has put aside for `source`. Only the operator knows which log is wanted.

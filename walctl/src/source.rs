@@ -25,6 +25,10 @@ use crate::progress;
 
 const COPY_BYTES: usize = 1 << 20;
 
+/// Only the control file names the newest segment.
+pub(crate) const UNKNOWN_END: &str =
+    "without a valid control file, walctl cannot detect missing segments at the end of the log";
+
 /// A data directory, a backup, or a single segment file. Every write operation fails.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {

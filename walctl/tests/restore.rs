@@ -194,9 +194,49 @@ fn the_newest_generation_that_reaches_the_point_is_used() {
             "reading backup/current.previous\n",
         );
     }
+    // The older generation lacks the later records, so its restore needs consent.
+    for snapshot in sandbox.list("backup/current/snap") {
+        sandbox.edit(&snapshot, |bytes| bytes[100] ^= 1);
+    }
+    let refusal = stderr(&sandbox.run("restore backup --into new", 1));
+    assert_contains(&refusal, "left behind: the later records in backup/current;");
+    assert!(
+        refusal.contains("add --yes") && !refusal.contains("no records are left"),
+        "{refusal}"
+    );
+    fixtures::copy("begins-above-zero", &sandbox.path("backup/current"));
+
     // A renewal was killed between its two renames.
     fs::rename(sandbox.path("backup/current"), sandbox.path("backup/current.new")).unwrap();
     assert_contains(&dry_run("backup"), "reading backup/current.new\n");
+}
+
+#[test]
+fn a_source_without_its_control_file_needs_consent_because_its_end_is_unknown() {
+    let sandbox = Sandbox::new("clean");
+    sandbox.remove("data/control");
+    sandbox.remove(&sandbox.list("data/wal").pop().unwrap());
+    sandbox.expect("restore data --into new", 1, "add --yes");
+    sandbox.expect(
+        "restore data --into new --yes",
+        0,
+        "cannot detect missing segments",
+    );
+}
+
+#[test]
+fn a_run_without_link_replaces_the_links_of_an_interrupted_one() {
+    let sandbox = Sandbox::new("two-snapshots");
+    sandbox.run("restore data --into new --link", 0);
+    fs::write(
+        sandbox.path("new/unfinished"),
+        "restoring\nnone\n\nwalctl restore\n",
+    )
+    .unwrap();
+    sandbox.run("restore data --into new", 0);
+    for file in sandbox.list("data/results") {
+        assert_eq!(sandbox.path(&file).metadata().unwrap().nlink(), 1, "{file}");
+    }
 }
 
 #[test]

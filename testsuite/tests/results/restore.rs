@@ -218,6 +218,26 @@ fn a_disk_that_is_85_percent_full_suffices() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
+fn a_restore_names_the_space_that_it_lacks_and_leaves_the_disk_empty() {
+    let (source, mut restored) = (stopped_source(4), Node::new("restored", all_on_disk()));
+    let disk = shrink_disk(&mut restored, 120);
+    disk.leave(100 << 10);
+    let enter = disk.enter();
+    let mut restore = Command::new(&enter[0]);
+    restore.args(&enter[1..]).arg(binaries::walctl()).arg("restore");
+    restore.arg(&source.data).arg("--into").arg(&restored.data);
+    let refusal = String::from_utf8(restore.output().unwrap().stderr).unwrap();
+    assert!(refusal.contains("are free; add space"), "{refusal}");
+    assert_eq!(fs::read_dir(disk.host_path().join("data")).unwrap().count(), 0);
+
+    disk.remove_filler();
+    assert!(restore.output().unwrap().status.success());
+    restored.start();
+    assert_replays(&restored, 0..4 * KEYS_PER_FILE);
+}
+
+#[test]
 fn the_repair_of_a_linked_file_does_not_change_the_source() {
     let source = stopped_source(3);
     // The damage depends on the role of each node, so the roles must stay.

@@ -13,7 +13,7 @@ use super::plan::{self, Plan};
 use super::{expired, rebuild, write};
 use crate::exit::{Error, Result};
 use crate::output::note;
-use crate::source::Source;
+use crate::source::{Source, UNKNOWN_END};
 use crate::state::{self, Built, Loss, State, Target, Totals};
 
 /// What the operator has asked for.
@@ -31,6 +31,8 @@ pub(crate) struct Prepared {
     pub(crate) origin: Origin,
     pub(crate) plan: Plan,
     pub(crate) loss: Loss,
+    /// The reasons to expect records after the end of the source's log, which `loss` cannot count.
+    pub(crate) later_records: Vec<String>,
     /// The totals of the damaged result files.
     pub(crate) damage: Totals,
     /// The totals of the whole state, with `--verify`.
@@ -48,7 +50,7 @@ pub(crate) struct Prepared {
 
 impl Prepared {
     pub(crate) fn loses_keys(&self) -> bool {
-        !self.loss.is_empty() || !self.damage.lost_files.is_empty()
+        !self.loss.is_empty() || !self.later_records.is_empty() || !self.damage.lost_files.is_empty()
     }
 }
 
@@ -93,7 +95,9 @@ pub(crate) fn prepare(
         Some(shard) => Some(shard.layout.deployment),
         None => request.same_cluster.then_some(origin.cluster),
     };
+    let unknown_end = source.control().is_none().then(|| UNKNOWN_END.to_owned());
     Ok(Prepared {
+        later_records: Vec::from_iter(unknown_end),
         kept_deployment,
         expired: expired::count(source, &state, source.present_time(state.time))?,
         clock_offset_ms: source.clock_offset_ms(),

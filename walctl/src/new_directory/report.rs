@@ -20,9 +20,12 @@ pub(crate) fn preview(source: &Source, prepared: &Prepared) {
         state, loss, damage, ..
     } = prepared;
     progress::finish();
-    // For an intact log, this report says that nothing is left behind. That would mislead beside a lost file.
-    if damage.lost_files.is_empty() || !loss.is_empty() {
+    // For an intact log, this report says that nothing is left behind. That would mislead beside another loss.
+    if !prepared.loses_keys() || !loss.is_empty() {
         loss.report();
+    }
+    for reason in &prepared.later_records {
+        note!("{reason}");
     }
     damage.report_lost_files();
     if !damage.lost_files.is_empty() {
@@ -54,9 +57,6 @@ pub(crate) fn preview(source: &Source, prepared: &Prepared) {
         prepared.expired,
         Time::from(source.present_time(state.time))
     );
-    if source.control().is_none() {
-        note!("without a valid control file, walctl cannot detect missing segments at the end of the log");
-    }
 }
 
 /// The figures of the new log. `rebuilt_keys` is the result of [`fill`](super::fill). A dry run has no ids yet.

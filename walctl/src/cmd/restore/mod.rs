@@ -8,7 +8,7 @@ mod transfer;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use idem_protocol::results::FileId;
@@ -26,7 +26,7 @@ use crate::source::Source;
 use crate::{generations, output_guard};
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let source = generations::pick(&args.backup, args.request().target)?;
+    let (source, skipped) = generations::pick(&args.backup, args.request().target)?;
     let resolved = output_guard::check(&args.into, source.path())?;
     if !resolved.parent().is_some_and(Path::is_dir) {
         return Err(refusal(&args.into, "its parent directory does not exist"));
@@ -35,6 +35,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let mut restore = Restore {
         args,
         source: &source,
+        skipped,
         destination: args.into.exists().then(|| lock_empty(&args.into)).transpose()?,
         bad_files: BTreeSet::new(),
     };
@@ -61,6 +62,8 @@ enum Attempt {
 struct Restore<'a> {
     args: &'a Args,
     source: &'a Source,
+    /// The newest generation of the backup, if it is not the source.
+    skipped: Option<PathBuf>,
     /// `None` until the directory exists.
     destination: Option<Destination>,
     bad_files: BTreeSet<FileId>,
@@ -70,6 +73,12 @@ impl Restore<'_> {
     fn attempt(&mut self, out: &mut Output) -> Result<Attempt> {
         let (args, source) = (self.args, self.source);
         let mut prepared = prepare(&args.request(), source, self.bad_files.clone())?;
+        if let Some(skipped) = &self.skipped {
+            prepared.later_records.push(format!(
+                "left behind: the later records in {}; walctl merge can add them afterwards",
+                skipped.display()
+            ));
+        }
         // `--yes` must not accept the files that have just been removed as a loss.
         source.check_not_removed()?;
         report::preview(source, &prepared);
