@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 
 use idem_testsuite::nodes::{Node, contents, options, outrun_the_log, write_kib};
 use idem_testsuite::wait::wait_until;
@@ -122,7 +123,7 @@ fn two_sources_complete_the_same_keys_in_either_order() {
 }
 
 /// Flips a bit in the first copy of `bytes`.
-fn damage(file: &std::path::Path, bytes: &str) {
+fn damage(file: &Path, bytes: &str) {
     let contents = fs::read(file).unwrap();
     let offset = contents
         .windows(bytes.len())
@@ -182,6 +183,35 @@ fn damage_in_the_last_record_of_a_live_source_is_named() {
     });
     damage(&files::segments(&source.data).pop().unwrap(), &result(9));
     assert_stored(&merge(&source.data, &target, &consent(&source)), 4, 9, 1);
+}
+
+#[test]
+fn a_source_that_may_have_lost_its_end_gets_no_all_clear() {
+    let source = Node::primary(options().option("snapshot-wal-bytes", "256mb"));
+    write_kib(&source, 1500);
+    fill(&source, 0..100);
+    let flag = consent(&source);
+    source.kill();
+    let losses: [fn(&Path, &Path); 3] = [
+        |_, newest| fs::remove_file(newest).unwrap(),
+        |dir, newest| {
+            fs::remove_file(newest).unwrap();
+            fs::remove_file(dir.join("control")).unwrap();
+        },
+        |_, newest| {
+            let mut bytes = fs::read(newest).unwrap();
+            let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+            bytes[used - 50_000..].fill(0);
+            fs::write(newest, bytes).unwrap();
+        },
+    ];
+    for (index, lose) in losses.into_iter().enumerate() {
+        let copy = source.dir.path().join(index.to_string());
+        files::copy(&source.data, &copy);
+        lose(&copy, &files::segments(&copy).pop().unwrap());
+        let report = merge(&copy, &Node::primary(options()), &flag);
+        assert_eq!(report.code, 4, "{index}: {report:?}");
+    }
 }
 
 #[test]

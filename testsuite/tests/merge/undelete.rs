@@ -121,11 +121,14 @@ fn a_flush_of_one_database_brings_back_only_its_records() {
     node.ask("IDEM erased BEGIN f a 600000; IDEM erased COMPLETE f a secret; DEL erased");
     node.ask("SELECT 1; IDEM k BEGIN f a 600000; IDEM k COMPLETE f a one; IDEM gone BEGIN f a 600000; IDEM gone COMPLETE f a x; DEL gone");
     let since = undelete_from_now(&node);
+    node.ask("IDEM stays BEGIN f a 600000; IDEM stays COMPLETE f a zero");
     node.ask("SELECT 1; FLUSHDB; IDEM later BEGIN f a 600000; FLUSHDB");
-    assert_stored(&merge(&node.data, &node, &since), 0, 1, 1);
+    let report = merge(&node.data, &node, &since);
+    assert_stored(&report, 0, 1, 1);
+    assert!(report.stderr.contains("had removed 2 of them"), "{report:?}");
     assert_eq!(
         node.ask("DBSIZE; SELECT 1; EXISTS k later; EXISTS gone"),
-        ":0; OK; :2; :0"
+        ":1; OK; :2; :0"
     );
 }
 

@@ -217,3 +217,30 @@ impl Display for Entry {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attempt_that_completes_before_its_replacement_gets_a_second_entry() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut audit = Audit::open(dir.path().join("list")).unwrap();
+        let attempt = |state: &'static str, owner: &'static str| Attempt {
+            state: state.as_bytes(),
+            fingerprint: b"f",
+            owner: owner.as_bytes(),
+        };
+        for (state, entries) in [("pending", 1), ("pending", 1), ("completed", 2)] {
+            let finding = Finding {
+                db: 0,
+                key: b"k",
+                offered: attempt("completed", "first"),
+                found: Some(attempt(state, "second")),
+                is_replaced: state == "pending",
+            };
+            audit.add(&finding).unwrap();
+            assert_eq!(audit.len(), entries);
+        }
+    }
+}

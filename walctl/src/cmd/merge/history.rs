@@ -86,6 +86,7 @@ fn is_tail_unsynced(source: &Source) -> bool {
         // The log may have continued in a segment that is not pinned, so only a proof of damage counts.
         report.verdict != Verdict::Rot
     } else {
-        report.row.truncates()
+        // An unproven tail may have been synced.
+        report.verdict == Verdict::TornTail
     }
 }

@@ -20,7 +20,7 @@ use super::history::{Generation, History};
 use crate::exit::Result;
 use crate::log::{Entry, Log, Part};
 use crate::output::note;
-use crate::source::Source;
+use crate::source::{Source, UNKNOWN_END};
 use crate::state::{State, Target, Unusable, idem_record, load_snapshot};
 
 /// A stretch of one generation after its replay.
@@ -92,11 +92,15 @@ pub(super) fn last_records(history: &History) -> Result<Replay> {
     let first = source.first_lsn()?;
     // A node saves only the tail that its cluster has dropped, as one segment that names no predecessor.
     let is_tail = source.control().is_none()
+        && first > Lsn::ZERO
         && source.snapshots()?.is_empty()
         && source
             .headers()
             .next()
             .is_some_and(|header| header.predecessor.is_none());
+    if source.control().is_none() && !is_tail {
+        unreadable.push(format!("{}: {UNKNOWN_END}", source.path().display()));
+    }
     if base.is_none() && is_tail {
         note!("{} has only the log from lsn {first} on", source.path().display());
     } else if base.is_none() {
