@@ -78,7 +78,7 @@ fn the_guide_replaces_a_segment_without_loss() {
 /// An operator has put back a copy of the directory. It is intact, so only the backup can tell that it lacks operations.
 #[test]
 fn an_old_copy_gets_a_new_log_and_a_horizon() {
-    for is_same_epoch in [true, false] {
+    for (is_same_epoch, has_started) in [(true, false), (false, false), (true, true), (false, true)] {
         let mut node = Node::primary(options());
         complete(&mut node.client(), 0..10, HOUR_MS);
         let (copy, consent) = (node.dir.path().join("copy"), consent(&node));
@@ -92,6 +92,10 @@ fn an_old_copy_gets_a_new_log_and_a_horizon() {
         complete(&mut node.client(), 10..20, HOUR_MS);
         node.stop();
         let newer = std::mem::replace(&mut node.data, copy);
+        if has_started {
+            node.start();
+            node.stop();
+        }
 
         let refusal = walctl::run("repair", &node.data, &["--from", newer.to_str().unwrap()]);
         assert!(

@@ -11,7 +11,7 @@ use crate::destination::Destination;
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::{Output, confirm, note, object};
 use crate::source::Source;
-use crate::verdict;
+use crate::{marker, verdict};
 
 const HELP: &str = "\
 A server and walctl repair keep what they replace or truncate, in diverged/ and in wal/cut-*.bin. No server needs these \
@@ -36,6 +36,11 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let dir = args.dir.display();
+    if marker::exists(&args.dir) {
+        return Err(Error::usage(format!(
+            "{dir} is a backup, and has nothing to prune"
+        )));
+    }
     let destination = Destination::lock(&args.dir)?;
     let storage = &destination.storage;
     // Beside an unfinished or damaged log, the old files may be the better copy.

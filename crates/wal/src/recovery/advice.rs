@@ -48,7 +48,8 @@ pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
 
 /// The shell command that repairs `dir` without the help of another node.
 pub fn repair_command(report: &LogReport, dir: &Path) -> String {
-    let flag = if has_other_nodes(report, dir) {
+    // Only `strict-recovery` refuses an unproven tail, so a plain repair would leave it to the server.
+    let flag = if has_other_nodes(report, dir) || report.verdict == Verdict::UnprovenTail {
         " --new-cluster"
     } else {
         ""

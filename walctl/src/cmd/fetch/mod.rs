@@ -193,8 +193,8 @@ fn give_way_to_new_log(args: &Args, path: &Path, backup: &Hello, error: Error) -
         Decision::BeginNewBackup => {
             let kept = new_log::keep_backup(path, backup)?;
             note!(
-                "the old backup is now {0}, and a new one begins. If {address} lacks records of the old one, run: \
-                 walctl merge {0} --to {address}",
+                "the old backup is now {0}, and a new one begins. If {address} lacks records of the old one, run \
+                 `walctl merge {0} --to {address}`, which names any flag that it needs",
                 kept.display()
             );
             return Ok(());

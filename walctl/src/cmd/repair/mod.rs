@@ -40,12 +40,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let backups = backups.unwrap_or_default();
     // A run that was killed after its commit has not printed the next steps, and the backup is that of the old log.
     let is_new_log = is_unused_new_log(&report);
-    if !is_new_log {
-        check_backup(&own, &backups)?;
-    }
+    let has_own_log = !is_new_log && check_backup(&own, &backups)?;
+    // Checksums identify the result files, so any backup can supply those.
+    let logs = if has_own_log { &backups[..] } else { &[] };
 
     let could_start = can_start(&report);
-    let obstacles = segment::mend(&mut site, if is_new_log { &[] } else { &backups }, &report)?;
+    let obstacles = segment::mend(&mut site, logs, &report)?;
     let has_mended_log = !site.replaced.is_empty();
     if has_mended_log && !args.dry_run {
         report = verdict::check(&own);
@@ -60,10 +60,10 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         Search::Suspects
     };
     let unmended = results::mend(&mut site, &backups, &report, search)?;
-    let is_behind = !is_new_log && can_start(&report) && is_behind_backup(&report, &backups)?;
+    let is_behind = can_start(&report) && is_behind_backup(&report, logs)?;
     if is_behind {
         note!(
-            "{} ends at lsn {}, but the backup has later records, so it is an old copy or has lost its end",
+            "{} ends at lsn {}, and the backup has records that it lacks, so it is an old copy or has lost its end",
             args.dir.display(),
             report.end_lsn
         );
@@ -101,22 +101,32 @@ fn check_kind(args: &Args) -> Result<()> {
     Ok(())
 }
 
-fn check_backup(own: &Source, backups: &[Source]) -> Result<()> {
+/// Returns false if the backup has a log from which a restore or a repair has made this one. Refuses any other foreign backup.
+fn check_backup(own: &Source, backups: &[Source]) -> Result<bool> {
     let Some(backup) = backups.first() else {
-        return Ok(());
+        return Ok(true);
     };
     let (cluster, _) = backup.identity().ok_or_else(|| backup.no_log())?;
-    match own.identity() {
-        Some((own_cluster, _)) if own_cluster != cluster => {
-            let message = format!(
-                "{} belongs to another cluster ({cluster}); nothing was changed. Use a backup of {} ({own_cluster})",
-                backup.path().display(),
-                own.path().display()
-            );
-            Err(Error::Failed(Exit::Foreign, message))
-        }
-        _ => Ok(()),
+    let Some((own_cluster, _)) = own.identity().filter(|(own_cluster, _)| *own_cluster != cluster) else {
+        return Ok(true);
+    };
+    let is_predecessor = own.control().zip(backup.control()).is_some_and(|(own, theirs)| {
+        let shares_epoch = own.history.iter().any(|entry| theirs.history.contains(entry));
+        shares_epoch && theirs.newest_epoch.number < own.newest_epoch.number
+    });
+    if is_predecessor {
+        note!(
+            "{} has an earlier log, so only its result files are used",
+            backup.path().display()
+        );
+        return Ok(false);
     }
+    let message = format!(
+        "{} belongs to another cluster ({cluster}); nothing was changed. Use a backup of {} ({own_cluster})",
+        backup.path().display(),
+        own.path().display()
+    );
+    Err(Error::Failed(Exit::Foreign, message))
 }
 
 /// A cluster node also refuses a log that ends before its committed records.
@@ -135,12 +145,15 @@ fn is_behind_backup(report: &LogReport, backups: &[Source]) -> Result<bool> {
     else {
         return Ok(false);
     };
-    let is_newer = |backup: &Source| {
-        backup
-            .control()
-            .is_some_and(|theirs| theirs.newest_epoch.number > control.newest_epoch.number)
-    };
-    Ok(backups.iter().any(is_newer) || segment::has_later_records(backups, control, report.end_lsn)?)
+    for backup in backups {
+        let Some(theirs) = backup.control() else { continue };
+        if theirs.newest_epoch.number > control.newest_epoch.number
+            || segment::has_forked(backup, &theirs, control)?
+        {
+            return Ok(true);
+        }
+    }
+    segment::has_later_records(backups, control, report.end_lsn)
 }
 
 /// Whether a restore or a repair has written this log, and no server has opened it yet.

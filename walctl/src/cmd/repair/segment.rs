@@ -92,6 +92,25 @@ pub(super) fn has_later_records(backups: &[Source], control: &Control, end: Lsn)
     Ok(false)
 }
 
+/// Whether a backup continues an epoch that the node has ended. A server does that when it starts on an old copy.
+pub(super) fn has_forked(backup: &Source, theirs: &Control, control: &Control) -> Result<bool> {
+    let own_only = control
+        .history
+        .iter()
+        .rev()
+        .take_while(|entry| !theirs.history.contains(entry));
+    let Some(fork) = own_only.last() else {
+        return Ok(false);
+    };
+    let mut later = Log::open(backup, fork.first_lsn..Lsn::MAX)?.salvage(true);
+    while let Some(next) = later.next_record()? {
+        if let Ok(entry) = next {
+            return Ok(!is_shared(control, &entry));
+        }
+    }
+    Ok(false)
+}
+
 /// Whether a record of a backup belongs to this node's log. A backup can have records that the node has truncated.
 fn is_shared(control: &Control, entry: &Entry<'_>) -> bool {
     entry.epoch == epoch_below(control, entry.raw.end())
