@@ -314,3 +314,14 @@ fn a_replica_with_the_node_id_of_its_primary_is_refused_before_the_demotion() {
     check(&idemctl(&primary, &switch), 2, "is a copy");
     assert_eq!(primary.info("role"), "master");
 }
+
+#[test]
+fn a_replica_with_too_few_databases_is_refused_before_the_demotion() {
+    let primary = Node::primary(options());
+    let replica = Node::replica(primary.address, options().option("databases", "1"));
+    primary.ask("SELECT 3; IDEM k BEGIN f o 600000");
+    replica.catch_up(&primary);
+    let switch = format!("failover ADDR --to {}", replica.address);
+    check(&idemctl(&primary, &switch), 2, "cannot serve the database 3");
+    assert_eq!(primary.info("role"), "master");
+}

@@ -125,6 +125,19 @@ async fn check_successor(deployment: &Deployment, old: &Server, new: &mut Server
             new.address
         )));
     }
+    if let Some(db) = old.info.databases().max() {
+        // A replica stores any database, but as a primary it could neither serve one above its limit nor restart.
+        if new
+            .send(redis::cmd("SELECT").arg(db))
+            .await
+            .is_err_and(|error| is_refused(&error))
+        {
+            return Err(Error::unresolved(format!(
+                "{} cannot serve the database {db}; nothing was changed. Raise its option `databases`",
+                new.address
+            )));
+        }
+    }
     // No log has this position, so the command only tests the user's rules.
     match new.send(&promotion("none")).await {
         Err(error) if !is_refused(&error) => Err(new.failed(&error)),
