@@ -20,8 +20,8 @@ The horizon is the time before which the log may be incomplete. The server sets 
 that can lose writes. If an operation has no record, and its BEGIN says that it was created before the horizon, the server \
 reports it as forgotten instead of granting it.
 
-After an outage, --down-since frees the operations that were created during it. Give the time at which the old primary \
-had certainly stopped, and never the end of its backup.
+After an outage, --down-since frees the operations that were created during it. Give the time since which no server has \
+served, not even an empty one. Never give the end of a backup.
 
 A later horizon is always safe. An earlier one lets lost operations run again, so idemctl asks first. idemctl converts \
 TIME to an age with the clock of this machine. JSON fields: primary, horizon_ms, age_ms, cause, and shard with shards.
@@ -186,11 +186,13 @@ fn preview_outage(shards: &[Shard], time_ms: u64) -> Result<()> {
                     ),
                 });
             }
-            Ok(false) if has_outage => note(format!("{address} keeps its horizon, which is early enough")),
+            Ok(false) if has_outage => note(format!(
+                "{address} keeps its horizon, which is at most a minute after that time"
+            )),
             Err(NotLowered::StillServed(survived)) => {
                 return Err(Error::new(format!(
                     "--down-since: {address} still served at {}, and the lost operations ran after that. Give \
-                     the time at which the old primary had certainly stopped, not the end of a backup",
+                     the time since which no server has served, not the end of a backup",
                     time(survived.get())
                 )));
             }
@@ -223,6 +225,9 @@ fn confirm_lowering(shards: &[Shard], change: Change) -> Result<()> {
             time(horizon.horizon_ms),
             horizon.cause
         ));
+    }
+    if matches!(change, Change::DownSince(_)) {
+        note("no server may have served since that time, not even one that started on an empty directory");
     }
     confirm(&match change {
         Change::SetTo(time_ms) => format!("lower the horizon to {}", time(time_ms)),

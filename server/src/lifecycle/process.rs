@@ -335,7 +335,8 @@ fn check_stored_role(role: &RoleMachine, options: &Options) -> Result<(), StartE
             format!("replica of {}", stored.address())
         });
         tracing::warn!(
-            "replicaof is {option}, but the stored role wins: {role}. The REPLICAOF command changes the role"
+            "replicaof is {option}, but the stored role wins: {role}. The REPLICAOF command changes the role. \
+             Two primaries can both grant a key, so see \"Promote a replica\" in recovery.md"
         );
     }
     Ok(())
