@@ -58,7 +58,7 @@ fn the_start_of_an_outage_frees_the_backlog_and_no_lost_operation() {
     for text in ["add --yes", "end of a backup is not", &survived[..19]] {
         check(&lower(down_ms, ""), 1, text);
     }
-    check(&lower(now_ms(), ""), 0, "early enough");
+    check(&lower(now_ms(), ""), 0, "keeps its horizon");
     assert_eq!(new.number("idem_horizon_ms"), horizon_ms);
 
     // A merge has found records from the first ten minutes of the supposed outage.

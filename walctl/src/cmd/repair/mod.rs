@@ -63,9 +63,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let is_behind = can_start(&report) && is_behind_backup(&report, logs)?;
     if is_behind {
         note!(
-            "{} ends at lsn {}, and the backup has records that it lacks, so it is an old copy or has lost its end",
-            args.dir.display(),
-            report.end_lsn
+            "{} is an old copy or has lost its end, because the backup has later records",
+            args.dir.display()
         );
     }
     if is_log_usable && !is_behind && !unmended.has_lost_keys && (is_new_log || !args.new_cluster) {
