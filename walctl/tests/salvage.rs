@@ -35,7 +35,7 @@ fn every_fixture_is_repaired_with_the_expected_loss() {
         ("uninitialized-segment", 8576, 2, None),
         ("missing-control", 8576, 2, Some("without a valid control file")),
         ("damaged-control", 8576, 2, Some("without a valid control file")),
-        ("unreadable", 8576, 2, None),
+        ("unreadable", 8576, 2, Some("without a valid control file")),
         ("stale-control", 8565, 2, None),
         ("rot-in-a-snapshot", 16321, 7, None),
         ("begins-above-zero", 16321, 7, None),

@@ -5,11 +5,12 @@ use std::fs;
 use std::path::Path;
 
 use idem_testsuite::nodes::{Node, contents, options, outrun_the_log, write_kib};
+use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
 use super::support::{Backup, LISTED, assert_stored, assert_valid_log, consent, listed, merge, writes};
-use crate::results::support::{all_on_disk, assert_replays, fill, fill_file, result};
+use crate::results::support::{HOUR_MS, all_on_disk, assert_replays, complete, fill, fill_file, result};
 
 #[test]
 fn the_records_of_a_wrong_volume_arrive_newest_first_behind_a_horizon() {
@@ -175,8 +176,9 @@ fn a_damaged_source_gives_what_is_readable_and_names_the_rest() {
 
 #[test]
 fn damage_in_the_last_record_of_a_live_source_is_named() {
-    let (source, target) = (Node::primary(options()), Node::primary(options()));
-    fill(&source, 0..10);
+    // With the default options, no Seal follows the last result.
+    let (source, target) = (Node::primary(IdemdOptions::default()), Node::primary(options()));
+    complete(&mut source.client(), 0..10, HOUR_MS);
     let end = source.number("wal_lsn");
     wait_until("the log has the proof of its sync", || {
         walctl::verify(&source.data).last()["end_lsn"].as_u64() >= Some(end)
