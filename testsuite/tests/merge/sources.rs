@@ -178,7 +178,10 @@ fn a_damaged_source_gives_what_is_readable_and_names_the_rest() {
 fn damage_in_the_last_record_of_a_live_source_is_named() {
     // With the default options, no Seal follows the last result.
     let (source, target) = (Node::primary(IdemdOptions::default()), Node::primary(options()));
-    complete(&mut source.client(), 0..10, HOUR_MS);
+    complete(&mut source.client(), 0..9, HOUR_MS);
+    // The last record needs a frame of its own, because a replay that reads a frame reports all its damage.
+    source.ask("IDEM last BEGIN f a 600000");
+    source.ask(&format!("IDEM last COMPLETE f a {}", result(9)));
     let end = source.number("wal_lsn");
     wait_until("the log has the proof of its sync", || {
         walctl::verify(&source.data).last()["end_lsn"].as_u64() >= Some(end)
