@@ -15,6 +15,7 @@
 //!   attempt again.
 
 mod audit;
+mod batches;
 mod connection;
 mod history;
 mod items;
@@ -137,8 +138,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     );
     preview.raise_horizon(&offers, &mut target)?;
     let mut sender = Sender::new(&mut target, &mut audit, offers.clock_offset_ms(), out);
-    let unreadable = offers.each(&mut |offer| sender.push(offer))?;
-    let totals = sender.finish()?;
+    let unreadable = batches::each(offers, |batch| sender.send(batch))?;
+    let totals = sender.totals;
     report(&totals, audit, &unreadable, &omissions, out)
 }
 

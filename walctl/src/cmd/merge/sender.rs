@@ -1,4 +1,4 @@
-//! Sends the offers in batches, and acts on the replies. An offer stays in its batch until a reply has settled it.
+//! Sends batches of offers, and acts on the replies. An offer stays in its batch until a reply has settled it.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,6 @@ use super::target::Target;
 use crate::exit::{Error, Result};
 use crate::output::{Output, object};
 
-/// One sync of the server covers a batch. Other clients' writes wait for that sync too, so a batch stays small.
-const BATCH_OFFERS_MAX: usize = 512;
-const BATCH_BYTES_MAX: usize = 512 << 10;
-
 #[derive(Default)]
 pub(super) struct Totals {
     pub(super) stored_results: u64,
@@ -33,9 +29,7 @@ pub(super) struct Sender<'a> {
     audit: &'a mut Audit,
     out: &'a mut Output,
     source_offset_ms: Option<i64>,
-    batch: Vec<Request>,
-    batch_bytes: usize,
-    totals: Totals,
+    pub(super) totals: Totals,
 }
 
 struct Request {
@@ -58,33 +52,16 @@ impl<'a> Sender<'a> {
             audit,
             out,
             source_offset_ms,
-            batch: Vec::new(),
-            batch_bytes: 0,
             totals: Totals::default(),
         }
     }
 
-    pub(super) fn push(&mut self, offer: Offer) -> Result<()> {
-        self.batch_bytes += offer.key.len() + offer.packed.len();
-        self.batch.push(Request {
+    pub(super) fn send(&mut self, offers: Vec<Offer>) -> Result<()> {
+        let mut batch = Vec::from_iter(offers.into_iter().map(|offer| Request {
             offer,
             supersedes: None,
             reply: None,
-        });
-        if self.batch.len() >= BATCH_OFFERS_MAX || self.batch_bytes >= BATCH_BYTES_MAX {
-            self.send_batch()?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn finish(mut self) -> Result<Totals> {
-        self.send_batch()?;
-        Ok(self.totals)
-    }
-
-    fn send_batch(&mut self) -> Result<()> {
-        let mut batch = std::mem::take(&mut self.batch);
-        self.batch_bytes = 0;
+        }));
         while !batch.is_empty() {
             let offset_ms = self.source_offset_ms;
             self.target
