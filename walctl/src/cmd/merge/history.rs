@@ -82,7 +82,7 @@ impl Generation {
 /// Whether invalid bytes at the end of the log are a write that is running, or that a crash has torn. No client was told of it.
 fn is_tail_unsynced(source: &Source) -> bool {
     let report = verdict::check(source);
-    if report.live {
+    if source.is_live() {
         // The log may have continued in a segment that is not pinned, so only a proof of damage counts.
         report.verdict != Verdict::Rot
     } else {
