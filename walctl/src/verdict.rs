@@ -92,7 +92,7 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
                 report.end_lsn
             )
         }
-        Verdict::Rot | Verdict::Hole if report.live => format!(
+        Verdict::Rot | Verdict::Hole if source.is_live() => format!(
             "Next: if a server is using this directory, do not stop it. It can replace the damage from its memory: send \
              `CONFIG SET scrub-interval-seconds 1`, wait until this command reports CLEAN, and set the option back.\n\
              Only without a server: {}",

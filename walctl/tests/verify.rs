@@ -262,3 +262,11 @@ fn a_missing_first_segment_is_reported_as_a_range() {
     assert_contains(&text, "lsn 0 to 3148 is missing");
     assert_contains(&text, "restore a backup");
 }
+
+/// A running server may have the only intact copy in its memory, and a repair would need it stopped.
+#[test]
+fn the_advice_for_a_damaged_live_directory_keeps_its_server_running() {
+    let sandbox = Sandbox::new("rot-in-the-middle");
+    let _server = sandbox.lock("data");
+    assert_contains(&stdout(&sandbox.run("verify data", 4)), "do not stop it");
+}
