@@ -129,19 +129,6 @@ fn a_result_without_a_copy_is_reported_and_keeps_its_key() {
     );
 }
 
-#[test]
-fn the_backup_of_the_old_log_still_mends_the_result_files_of_a_new_one() {
-    let sandbox = with_backup("begins-above-zero", "two-snapshots");
-    sandbox.run("repair node --new-cluster --yes", 0);
-    // The server's first start does this.
-    edit_control(&sandbox, |control| {
-        (control.pending_change, control.pending_detail) = (0, String::new())
-    });
-    let file = sandbox.list("node/results").remove(0);
-    sandbox.edit(&file, |bytes| bytes[30] ^= 1);
-    assert_eq!(sandbox.json(REPAIR, 0)["replaced"][0], file["node/".len()..]);
-}
-
 /// A repair that has found one damaged file does not read all others, because that can take hours.
 #[test]
 fn with_verify_a_repair_also_finds_damage_that_no_start_would_see() {

@@ -7,7 +7,7 @@ use idem_testsuite::nodes::{Node, options, write_kib};
 use idem_testsuite::{files, walctl};
 
 use super::machines::{Machines, block};
-use crate::merge::support::{assert_stored, consent, merge};
+use crate::merge::support::{Backup, assert_stored, consent, merge};
 use crate::results::support::{HOUR_MS, assert_replays, complete};
 
 /// Flips a bit of `text` in the log, and returns that segment.
@@ -113,4 +113,40 @@ fn an_old_copy_gets_a_new_log_and_a_horizon() {
         assert_stored(&merge(&newer, &node, &consent), 0, 10, 0);
         assert_replays(&node, 0..20);
     }
+}
+
+#[test]
+fn a_backup_without_any_log_still_shows_an_old_copy() {
+    let node = Node::primary(options());
+    complete(&mut node.client(), 0..10, HOUR_MS);
+    let copy = node.dir.path().join("copy");
+    files::copy(&node.data, &copy);
+    complete(&mut node.client(), 10..20, HOUR_MS);
+    node.save();
+    let backup = Backup::start(std::slice::from_ref(&node), "");
+    backup.catch_up(&node);
+    let refusal = walctl::run("repair", &copy, &["--from", backup.folder.to_str().unwrap()]);
+    assert!(
+        refusal.code == 1 && refusal.stderr.contains("old copy"),
+        "{refusal:?}"
+    );
+}
+
+#[test]
+fn a_promoted_replica_is_not_an_old_copy() {
+    let old = Node::primary(options());
+    let mut new = Node::replica(old.address, options());
+    complete(&mut old.client(), 0..10, HOUR_MS);
+    new.catch_up(&old);
+    new.stop();
+    complete(&mut old.client(), 10..20, HOUR_MS);
+    old.stop();
+    new.start();
+    new.promote();
+    new.stop();
+    let report = walctl::run("repair", &new.data, &["--from", old.data.to_str().unwrap()]);
+    assert!(
+        report.code == 0 && report.stderr.contains("needs no repair"),
+        "{report:?}"
+    );
 }

@@ -6,11 +6,12 @@
 
 mod args;
 mod new_log;
+mod old_copy;
 mod results;
 mod segment;
 mod site;
 
-use idem_protocol::control::{PENDING_RESTORE, Role};
+use idem_protocol::control::PENDING_RESTORE;
 use idem_protocol::names::NEXT_NAME;
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::advice::has_other_nodes;
@@ -40,9 +41,10 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let backups = backups.unwrap_or_default();
     // A run that was killed after its commit has not printed the next steps, and the backup is that of the old log.
     let is_new_log = is_unused_new_log(&report);
-    let has_own_log = !is_new_log && check_backup(&own, &backups)?;
-    // Checksums identify the result files, so any backup can supply those.
-    let logs = if has_own_log { &backups[..] } else { &[] };
+    if !is_new_log {
+        check_backup(&own, &backups)?;
+    }
+    let logs = if is_new_log { &[] } else { &backups[..] };
 
     let could_start = can_start(&report);
     let obstacles = segment::mend(&mut site, logs, &report)?;
@@ -60,7 +62,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         Search::Suspects
     };
     let unmended = results::mend(&mut site, &backups, &report, search)?;
-    let is_behind = can_start(&report) && is_behind_backup(&report, logs)?;
+    let is_behind = can_start(&report) && old_copy::is_behind(&report, logs)?;
     if is_behind {
         note!(
             "{} is an old copy or has lost its end, because the backup has later records",
@@ -100,59 +102,28 @@ fn check_kind(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Returns false if the backup has a log from which a restore or a repair has made this one. Refuses any other foreign backup.
-fn check_backup(own: &Source, backups: &[Source]) -> Result<bool> {
+fn check_backup(own: &Source, backups: &[Source]) -> Result<()> {
     let Some(backup) = backups.first() else {
-        return Ok(true);
+        return Ok(());
     };
     let (cluster, _) = backup.identity().ok_or_else(|| backup.no_log())?;
-    let Some((own_cluster, _)) = own.identity().filter(|(own_cluster, _)| *own_cluster != cluster) else {
-        return Ok(true);
-    };
-    let is_predecessor = own.control().zip(backup.control()).is_some_and(|(own, theirs)| {
-        let shares_epoch = own.history.iter().any(|entry| theirs.history.contains(entry));
-        shares_epoch && theirs.newest_epoch.number < own.newest_epoch.number
-    });
-    if is_predecessor {
-        note!(
-            "{} has an earlier log, so only its result files are used",
-            backup.path().display()
-        );
-        return Ok(false);
+    match own.identity() {
+        Some((own_cluster, _)) if own_cluster != cluster => {
+            let message = format!(
+                "{} belongs to another cluster ({cluster}); nothing was changed. Use a backup of {} ({own_cluster})",
+                backup.path().display(),
+                own.path().display()
+            );
+            Err(Error::Failed(Exit::Foreign, message))
+        }
+        _ => Ok(()),
     }
-    let message = format!(
-        "{} belongs to another cluster ({cluster}); nothing was changed. Use a backup of {} ({own_cluster})",
-        backup.path().display(),
-        own.path().display()
-    );
-    Err(Error::Failed(Exit::Foreign, message))
 }
 
 /// A cluster node also refuses a log that ends before its committed records.
 fn can_start(report: &LogReport) -> bool {
     let committed = report.control.as_ref().map(|control| control.committed);
     report.verdict.starts() && Some(report.end_lsn) >= committed
-}
-
-/// A primary that continued such a log would run the later operations again, and no horizon would mark them. Other nodes
-/// get their missing records from the primary.
-fn is_behind_backup(report: &LogReport, backups: &[Source]) -> Result<bool> {
-    let Some(control) = report
-        .control
-        .as_ref()
-        .filter(|control| control.role == Role::Primary)
-    else {
-        return Ok(false);
-    };
-    for backup in backups {
-        let Some(theirs) = backup.control() else { continue };
-        if theirs.newest_epoch.number > control.newest_epoch.number
-            || segment::has_forked(backup, &theirs, control)?
-        {
-            return Ok(true);
-        }
-    }
-    segment::has_later_records(backups, control, report.end_lsn)
 }
 
 /// Whether a restore or a repair has written this log, and no server has opened it yet.

@@ -39,6 +39,9 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
     if args.from.is_none() && prepared.loses_keys() {
         note!("with --from BACKUP, the repair may lose nothing");
     }
+    if args.from.is_some() && !args.verify {
+        note!("the backup can mend no result file of a new log; --verify checks them all first");
+    }
     let exit = match prepared.damage.lost_results {
         0 => Exit::Clean,
         _ => Exit::Rot,

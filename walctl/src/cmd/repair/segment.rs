@@ -80,32 +80,13 @@ fn starts(
 }
 
 /// Whether a backup continues the node's own history beyond `end`.
-pub(super) fn has_later_records(backups: &[Source], control: &Control, end: Lsn) -> Result<bool> {
+fn has_later_records(backups: &[Source], control: &Control, end: Lsn) -> Result<bool> {
     for backup in backups {
         let mut later = Log::open(backup, end..Lsn::MAX)?.salvage(true);
         while let Some(next) = later.next_record()? {
             if next.is_ok_and(|entry| is_shared(control, &entry)) {
                 return Ok(true);
             }
-        }
-    }
-    Ok(false)
-}
-
-/// Whether a backup continues an epoch that the node has ended. A server does that when it starts on an old copy.
-pub(super) fn has_forked(backup: &Source, theirs: &Control, control: &Control) -> Result<bool> {
-    let own_only = control
-        .history
-        .iter()
-        .rev()
-        .take_while(|entry| !theirs.history.contains(entry));
-    let Some(fork) = own_only.last() else {
-        return Ok(false);
-    };
-    let mut later = Log::open(backup, fork.first_lsn..Lsn::MAX)?.salvage(true);
-    while let Some(next) = later.next_record()? {
-        if let Ok(entry) = next {
-            return Ok(!is_shared(control, &entry));
         }
     }
     Ok(false)

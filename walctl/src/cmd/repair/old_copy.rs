@@ -1,0 +1,60 @@
+//! Recognizes a primary's directory that is an old copy, or has lost its end.
+//!
+//! Such a log is valid, so a server would continue it, and run the later operations again. No horizon would mark them. Only
+//! the backup shows the loss: its log ends at a position that the directory's history does not contain. That also holds after a
+//! server has started on the copy, and has begun an epoch of its own.
+
+use idem_protocol::control::Role;
+use idem_protocol::{Epoch, HistoryEntry, Lsn};
+use idem_wal::recovery::LogReport;
+
+use crate::exit::Result;
+use crate::log::Log;
+use crate::source::Source;
+
+/// Only a primary can be behind, because other nodes get their missing records from it.
+pub(super) fn is_behind(report: &LogReport, backups: &[Source]) -> Result<bool> {
+    let Some(control) = report
+        .control
+        .as_ref()
+        .filter(|control| control.role == Role::Primary)
+    else {
+        return Ok(false);
+    };
+    for backup in backups {
+        if let Some((epoch, lsn)) = end_of(backup)?
+            && lacks(&control.history, report.end_lsn, epoch, lsn)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The end of the last readable record, and its epoch. A new backup has only the header of its first segment.
+fn end_of(backup: &Source) -> Result<Option<(Epoch, Lsn)>> {
+    let Some(header) = backup.headers().next_back() else {
+        return Ok(None);
+    };
+    let mut end = (header.epoch, header.first_lsn);
+    let mut log = Log::open(backup, header.first_lsn..Lsn::MAX)?.salvage(true);
+    while let Some(next) = log.next_record()? {
+        if let Ok(entry) = next {
+            end = (entry.epoch, entry.raw.end());
+        }
+    }
+    Ok(Some(end))
+}
+
+/// Whether a log with this `history` and `end` has lost records of `epoch` below `lsn` without marking that.
+fn lacks(history: &[HistoryEntry], end: Lsn, epoch: Epoch, lsn: Lsn) -> bool {
+    let Some(index) = history.iter().position(|entry| entry.epoch == epoch) else {
+        // A long history drops its oldest epochs.
+        return epoch.number >= history.first().map_or(1, |oldest| oldest.epoch.number);
+    };
+    match history.get(index + 1) {
+        None => lsn > end,
+        // An epoch of another node began with a promotion or a restore, which has set the horizon.
+        Some(next) => lsn > next.first_lsn && next.node == history[index].node,
+    }
+}
