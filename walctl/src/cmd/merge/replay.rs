@@ -15,6 +15,7 @@ use idem_protocol::idem::{IdemRecord, merge};
 use idem_protocol::results::{ListedFile, Place};
 use idem_protocol::wal::{DeleteReason, Record, snapshot_name};
 use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
+use idem_wal::storage::{Dir, Storage};
 
 use super::history::{Generation, History};
 use crate::exit::Result;
@@ -83,25 +84,21 @@ pub(super) fn last_records(history: &History) -> Result<Replay> {
         end,
         lost_tail,
     } = history.newest();
-    let base = newest_base(source, Target::End)?;
+    let is_tail = is_tail(source)?;
+    let base = match is_tail {
+        true => None,
+        false => newest_base(source, Target::End)?,
+    };
     let mut unreadable = Vec::from_iter(
         lost_tail
             .iter()
             .map(|gap| format!("{}: {gap}", source.path().display())),
     );
     let first = source.first_lsn()?;
-    // A node saves only the tail that its cluster has dropped, as one segment that names no predecessor.
-    let is_tail = source.control().is_none()
-        && first > Lsn::ZERO
-        && source.snapshots()?.is_empty()
-        && source
-            .headers()
-            .next()
-            .is_some_and(|header| header.predecessor.is_none());
     if source.control().is_none() && !is_tail {
         unreadable.push(format!("{}: {UNKNOWN_END}", source.path().display()));
     }
-    if base.is_none() && is_tail {
+    if is_tail {
         note!("{} has only the log from lsn {first} on", source.path().display());
     } else if base.is_none() {
         unreadable.push(format!(
@@ -113,6 +110,21 @@ pub(super) fn last_records(history: &History) -> Result<Replay> {
     let mut replay = Replay::run(source, base, *end, None)?;
     replay.unreadable.extend(unreadable);
     Ok(replay)
+}
+
+/// Whether a node has saved the source as the tail that its cluster has dropped.
+///
+/// A tail is one segment that names no predecessor. It can have later snapshots, but lacks their result files. The first
+/// segment of a restored log names no predecessor either, but begins at a snapshot.
+fn is_tail(source: &Source) -> Result<bool> {
+    let [first] = source.segments()?[..] else {
+        return Ok(false);
+    };
+    Ok(first > Lsn::ZERO
+        && source.control().is_none()
+        && source.headers().any(|header| header.predecessor.is_none())
+        && !source.snapshots()?.contains(&first)
+        && source.list(Dir::Results).is_ok_and(|names| names.is_empty()))
 }
 
 /// Replays all log from `since` on, in stretches from the newest to the oldest.
