@@ -103,13 +103,19 @@ watchdog() {
     on 1 'rm -r /run/systemd/system/idemd.service.d; systemctl daemon-reload; systemctl restart idemd'
 }
 
+lose_disk() { on "$1" 'systemctl stop idemd; rm -r /var/lib/idemd/*'; }
+
+# Prints the new log's name.
+restore_on() { on "$1" "$(block recovery-variables; block restore)" | grep -oP -- '--new-log \K\w+'; }
+
 backup_and_restore() {
-    local variables='NAME=payments NODES=127.0.0.1:6379 LOGIN= FROM=/var/backups/idemd/payments/restored'
+    local variables='NAME=payments NODES=127.0.0.1:6379 LOGIN=' log
     on 1 "$variables; $(block backup-start)"
     wait_until on 1 "$variables; $(block backup-check)"
     prints idemd on 1 stat -c %U /var/backups/idemd/payments/current/control
-    on 1 'systemctl stop idemd-backup@payments; redis-cli FLUSHALL'
-    on 1 "$variables; $(for step in stop make empty first backup; do block restore-$step; done)"
+    lose_disk 1
+    log=$(restore_on 1)
+    on 1 "$variables LOG=$log; $(block backup-new-log)"
     has_the_record
     wait_until on 1 "$variables; $(block backup-check)"
 }
@@ -156,21 +162,21 @@ cluster() {
 }
 
 cluster_backup() {
-    local n variables
+    local n variables log
     variables=$(block backup-variables)
     cp "$work"/1/root/{gateway,replica}.password "$work/4/root/"
     on 4 "$(block install; block addresses; block cluster-gateway)"
     wait_until in_network curl --noproxy '*' -sSf http://127.0.0.1:9122/readyz
     on 4 "$variables; $(block backup-login; block backup-start)"
     wait_until on 4 "$variables; $(block backup-check)"
-    for n in 1 2 3; do on $n "$(block restore-stop)"; done
-    on 4 "$variables; $(block restore-make)"
-    for n in 1 2 3; do on $n "$(block restore-empty)"; done
+    for n in 1 2 3; do lose_disk $n; done
+    on 4 'systemctl stop idemd-backup@payments'
     # The machines have no SSH server.
-    cp -r "$work/4/var/backups/idemd/payments/restored" "$work/1/root/"
-    on 1 "FROM=restored; $(block restore-first)"
-    for n in 2 3; do on $n "$(block restore-others)"; done
-    on 4 "$variables; $(block restore-backup)"
+    on 1 'mkdir -p /var/backups/idemd'
+    cp -a "$work/4/var/backups/idemd/payments" "$work/1/var/backups/idemd/"
+    log=$(restore_on 1)
+    for n in 2 3; do on $n 'systemctl start idemd'; done
+    on 4 "$variables LOG=$log; $(block backup-new-log)"
     prints receipt on 1 "$(block addresses; block connect)
         idemctl inspect \$A:6380 \$login drill:1"
     wait_until on 4 "$variables; $(block backup-check)"

@@ -375,3 +375,14 @@ fn a_replica_is_promoted() {
     assert_eq!(new.ask("SET after 1"), "OK");
     other.catch_up(&new);
 }
+
+/// Only the packaging tier runs that script, so a change of the guides could break it unnoticed.
+#[test]
+fn the_guides_have_every_block_that_the_check_of_the_package_runs() {
+    for call in include_str!("../../../packaging/check/cases.sh")
+        .split("block ")
+        .skip(1)
+    {
+        block(call.split([')', ';', ' ']).next().unwrap());
+    }
+}

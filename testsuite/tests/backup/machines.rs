@@ -25,6 +25,7 @@ pub(super) fn block(name: &str) -> String {
         [
             "tutorials/deployment.md",
             "guides/backup.md",
+            "guides/gateway.md",
             "guides/recovery.md",
             "guides/region-loss.md",
         ]
