@@ -105,7 +105,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         .filter(|_| args.undelete_since.is_none() && !args.no_undelete)
     {
         omissions.push(format!(
-            "the flush at {} is older than this log; unless that was done before, only a backup can undo it",
+            "the flush at {} is older than this log; if it is not undone yet, only a backup can undo it",
             Time::from(time)
         ));
     }

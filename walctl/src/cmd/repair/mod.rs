@@ -151,8 +151,7 @@ fn finish(
         note!("{} needs no repair", args.dir.display());
     }
     let next = if args.dry_run && !site.replaced.is_empty() {
-        "Next: repeat the command without --dry-run. It asks if the mended directory still lacks records."
-            .to_owned()
+        "Next: repeat the command without --dry-run. It still asks before any loss.".to_owned()
     } else if !unmended.files.is_empty() {
         "Next: the server can start, but some keys get IOERR. Their operations do not run again.\n\
          Repeat the command --from another backup or node, or store the results again with idemctl replace. \
