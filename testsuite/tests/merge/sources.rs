@@ -176,10 +176,8 @@ fn a_damaged_source_gives_what_is_readable_and_names_the_rest() {
 
 #[test]
 fn damage_in_the_last_record_of_a_live_source_is_named() {
-    // With the default options, no Seal follows the last result.
     let (source, target) = (Node::primary(IdemdOptions::default()), Node::primary(options()));
     complete(&mut source.client(), 0..9, HOUR_MS);
-    // The last record needs a frame of its own, because a replay that reads a frame reports all its damage.
     source.ask("IDEM last BEGIN f a 600000");
     source.ask(&format!("IDEM last COMPLETE f a {}", result(9)));
     let end = source.number("wal_lsn");
@@ -234,7 +232,10 @@ fn the_copies_beside_a_backup_are_named_and_do_not_stop_its_merge() {
 
     let report = merge(&folder, &target, &consent(&source));
     assert_stored(&report, 0, 10, 0);
-    for words in ["cannot use", "140500Z is the backup of an earlier log"] {
+    for words in [
+        "Next: an older generation is unusable",
+        "140500Z is the backup of an earlier log",
+    ] {
         assert!(report.stderr.contains(words), "{report:?}");
     }
     assert!(!report.stderr.contains("can continue"), "{report:?}");

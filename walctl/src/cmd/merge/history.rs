@@ -7,7 +7,6 @@ use idem_wal::recovery::Verdict;
 
 use crate::exit::{Error, Exit, Result, retry_if_overtaken};
 use crate::log::{Cause, Gap, Log};
-use crate::output::note;
 use crate::source::Source;
 use crate::{generations, verdict};
 
@@ -16,6 +15,8 @@ pub(super) struct History {
     /// At least one, the newest first.
     pub(super) generations: Vec<Generation>,
     pub(super) cluster: ClusterId,
+    /// A sentence for each older generation that cannot be read.
+    pub(super) unusable: Vec<String>,
 }
 
 /// One directory with a fixed end. The source may be a backup of the target, and would otherwise grow with each merged record.
@@ -29,17 +30,25 @@ pub(super) struct Generation {
 impl History {
     pub(super) fn open(path: &Path) -> Result<History> {
         let mut generations = Vec::new();
+        let mut unusable = Vec::new();
         for source in generations::open_all(path)? {
             match retry_if_overtaken(|| source.pin()).and_then(Generation::fix) {
                 Ok(generation) => generations.push(generation),
                 Err(error) if generations.is_empty() => return Err(error),
-                // Only an undelete reads older generations, and it reports the time that it cannot reach.
-                Err(error) => note!("cannot use {}: {error}", source.path().display()),
+                // The newest generation has the last records, but only this one could show its DELs and flushes.
+                Err(error) => unusable.push(format!(
+                    "an older generation is unusable, so its DELs and flushes are unknown: {}: {error}",
+                    source.path().display()
+                )),
             }
         }
         let newest = &generations[0].source;
         let (cluster, _) = newest.identity().ok_or_else(|| newest.no_log())?;
-        Ok(History { generations, cluster })
+        Ok(History {
+            generations,
+            cluster,
+            unusable,
+        })
     }
 
     pub(super) fn newest(&self) -> &Generation {

@@ -147,6 +147,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 fn omissions(args: &Args, history: &History, prefix: &[u8]) -> Result<Vec<String>> {
     let source = &history.newest().source;
     let mut omissions = generations::earlier_logs(source);
+    omissions.extend_from_slice(&history.unusable);
     if source.list(Dir::Diverged).is_ok_and(|names| !names.is_empty()) {
         let logs = source.describe(Dir::Diverged, "");
         omissions.push(format!(
