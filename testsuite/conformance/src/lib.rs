@@ -11,7 +11,9 @@ mod case;
 mod cases;
 pub mod http;
 pub mod library;
+pub mod orders;
 pub mod proxy;
+mod records;
 mod runner;
 mod scene;
 

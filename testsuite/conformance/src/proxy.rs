@@ -78,7 +78,8 @@ impl Command {
         (6..self.0.len()).find(|index| self.word(*index) == option)
     }
 
-    fn after(&self, option: &str) -> Option<String> {
+    /// The value of a BEGIN's option.
+    pub(crate) fn after(&self, option: &str) -> Option<String> {
         self.position(option).map(|index| self.word(index + 1))
     }
 }

@@ -51,6 +51,12 @@ impl Scene {
         self.try_open(options).unwrap()
     }
 
+    /// Creates an executor whose work may have steps.
+    #[track_caller]
+    pub(crate) fn open_resumable(&self, options: Value) -> Executor {
+        self.open(merged(json!({"resumable": true}), options))
+    }
+
     /// Later executors run in a new process, which the case may pause, block or kill.
     pub(crate) fn use_own_agent(&mut self, library: Library) -> Arc<Agent> {
         self.agent = Agent::start_warm(library, self.server);
@@ -171,7 +177,13 @@ impl Scene {
     /// Leaves the record of a worker `dead`, without a fingerprint.
     #[track_caller]
     pub(crate) fn abandon(&self, key: &str) {
-        self.ask(&format!("IDEM {key} BEGIN - dead 600000 HOLD 1 KEEP"));
+        self.abandon_as(key, "dead");
+    }
+
+    /// Like [`Scene::abandon`], with another owner.
+    #[track_caller]
+    pub(crate) fn abandon_as(&self, key: &str, owner: &str) {
+        self.ask(&format!("IDEM {key} BEGIN - {owner} 600000 HOLD 1 KEEP"));
         self.wait_until_abandoned(key);
     }
 

@@ -44,6 +44,7 @@ tests!(
     flask: Flask,
     express: Express,
     express_minified: ExpressMinified,
+    nestjs: Nestjs,
     net_http: NetHttp,
     gin: Gin,
     echo: Echo,

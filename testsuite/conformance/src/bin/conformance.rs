@@ -1,10 +1,12 @@
 //! Runs the conformance suite, and prints a table of cases by library or framework.
 
+use std::panic::catch_unwind;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use idem_conformance::http::{self, Framework, Variant, Verdict};
 use idem_conformance::library::Library;
+use idem_conformance::orders::{self, Recipe};
 
 const FAILED: &str = "FAILED";
 
@@ -42,6 +44,11 @@ enum Part {
     },
     /// The HTTP cases on Express with an injected bug, which each case must catch
     Mutations,
+    /// A handler that charges and inserts a row, with failures and kills
+    Orders {
+        /// The applications to check [default: all]
+        recipes: Vec<Recipe>,
+    },
 }
 
 struct Table {
@@ -65,6 +72,7 @@ fn main() -> ExitCode {
             check_frameworks(&or_all(frameworks), variant, &case)
         }
         Part::Mutations => check_mutations(&case),
+        Part::Orders { recipes } => Ok(check_recipes(&or_all(recipes))),
     };
     match table {
         Ok(table) => {
@@ -154,6 +162,17 @@ fn check_mutations(text: &str) -> Result<Table, String> {
     });
     table.columns.push(("bug".to_owned(), cells.collect()));
     Ok(table)
+}
+
+fn check_recipes(recipes: &[Recipe]) -> Table {
+    let column = |recipe: &Recipe| {
+        let has_passed = catch_unwind(|| orders::run(*recipe)).is_ok();
+        (recipe.name(), vec![if has_passed { "ok" } else { FAILED }])
+    };
+    Table {
+        cases: vec!["one charge and one row"],
+        columns: recipes.iter().map(column).collect(),
+    }
 }
 
 fn print(table: &Table) {

@@ -25,6 +25,8 @@ list!(calls, Scene:
     digests_equal_the_vectors,
 );
 
+const YEAR_2001_MS: u64 = 978_307_200_000;
+
 fn a_run_takes_two_commands_and_a_repeat_one(scene: &mut Scene) {
     let once = scene.open(json!({}));
     once.executes("k");
@@ -38,6 +40,7 @@ fn a_run_takes_two_commands_and_a_repeat_one(scene: &mut Scene) {
     once.idle().expect("idle");
     assert_eq!(scene.proxy.take(), "BEGIN COMPLETE BEGIN");
     // The age needs no command of its own, and a step takes two as well.
+    let once = scene.open_resumable(json!({}));
     let mut call = once.operating_with("aged", json!({"created_at_ms": now_ms()}));
     call.runs("s", 1).returns(7).expect("executed 7");
     once.idle().expect("idle");
@@ -118,6 +121,9 @@ fn invalid_input_sends_nothing(scene: &mut Scene) {
         ("k", json!({"retention_ms": 0}), "retention"),
         ("k", json!({"retention_ms": 604_800_001}), "retention"),
         ("k", json!({"created_at_ms": -1}), "created_at"),
+        // Seconds that were taken for milliseconds would put every operation in doubt.
+        ("k", json!({"created_at_ms": now_ms() / 1000}), "created_at"),
+        ("k", json!({"created_at_ms": YEAR_2001_MS - 1}), "created_at"),
         ("k", json!({"created_at_ms": now_ms() + 90_000}), "created_at"),
     ] {
         assert_invalid(&once.run_with(key, fields).outcome(), word);

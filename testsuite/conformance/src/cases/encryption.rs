@@ -26,7 +26,7 @@ list!(encryption, Scene:
 );
 
 /// Opens an executor with the key file of the vectors, in which `changes` replace fields.
-fn try_open(scene: &Scene, changes: Value, options: Value) -> Result<Executor, Value> {
+pub(super) fn try_open(scene: &Scene, changes: Value, options: Value) -> Result<Executor, Value> {
     let dir = TestDir::new("keys", 1);
     let file = dir.path().join("keys.json");
     std::fs::write(
@@ -39,6 +39,10 @@ fn try_open(scene: &Scene, changes: Value, options: Value) -> Result<Executor, V
 
 fn encrypting(scene: &Scene) -> Executor {
     try_open(scene, json!({}), json!({})).unwrap()
+}
+
+fn encrypting_steps(scene: &Scene) -> Executor {
+    try_open(scene, json!({}), json!({"resumable": true})).unwrap()
 }
 
 fn plant(scene: &Scene, key: &str, fingerprint: &str, result: &[u8]) {
@@ -68,7 +72,7 @@ fn the_format_equals_the_vectors(scene: &mut Scene) {
     }
     // Another language reads what this library writes, also for a step.
     let fields = json!({"operation": true, "fingerprint": "f"});
-    let mut call = encrypting(scene).run_with("k", fields.clone());
+    let mut call = encrypting_steps(scene).run_with("k", fields.clone());
     call.step("s", "").returns(1).tell("no_effect").expect("began");
     for event in ["began s", "stepped s 1", "error no_effect"] {
         call.expect(event);
@@ -76,15 +80,15 @@ fn the_format_equals_the_vectors(scene: &mut Scene) {
     let mark = vectors("/encryption/owner_mark");
     assert!(scene.field("k#s", "owner").starts_with(mark.as_str().unwrap()));
     scene.use_own_agent(Library::Rust);
-    let mut call = encrypting(scene).run_with("k", fields);
+    let mut call = encrypting_steps(scene).run_with("k", fields);
     call.step("s", "").expect("began");
     call.expect("stepped s 1");
 }
 
 fn step_inputs_equal_the_vectors(scene: &mut Scene) {
     let executors = [
-        (scene.open(json!({})), "step_fingerprint"),
-        (encrypting(scene), "step_fingerprint_with_ring"),
+        (scene.open_resumable(json!({})), "step_fingerprint"),
+        (encrypting_steps(scene), "step_fingerprint_with_ring"),
     ];
     for (index, vector) in vector_list("/step_inputs").iter().enumerate() {
         for (once, field) in &executors {
@@ -107,7 +111,8 @@ fn no_file_contains_a_result(scene: &mut Scene) {
     let node = &cluster[cluster.freeze_roles()];
     scene.server = node.address;
     let once = try_open(scene, json!({}), json!({"resolver": true})).unwrap();
-    let mut call = once.run_with("k", json!({"operation": true, "fingerprint": "secret-card"}));
+    let resumable = encrypting_steps(scene);
+    let mut call = resumable.run_with("k", json!({"operation": true, "fingerprint": "secret-card"}));
     call.step("s", "").returns("secret-step").returns("secret-result");
     for event in [
         "began",
@@ -229,7 +234,7 @@ fn plaintext_needs_the_migration_option(scene: &mut Scene) {
 /// After an abort, the operation gets the hidden fingerprint, but its step still has the plain one.
 fn a_migration_finds_the_steps_of_a_plain_attempt(scene: &mut Scene) {
     let fields = json!({"operation": true, "fingerprint": "f"});
-    let mut call = scene.open(json!({})).run_with("k", fields.clone());
+    let mut call = scene.open_resumable(json!({})).run_with("k", fields.clone());
     let input = json!({"fingerprint": "input"});
     call.step("s", "")
         .returns(1)
@@ -239,7 +244,12 @@ fn a_migration_finds_the_steps_of_a_plain_attempt(scene: &mut Scene) {
         call.expect(event);
     }
     scene.resolve("k", None);
-    let migrating = try_open(scene, json!({}), json!({"allow_plaintext": true})).unwrap();
+    let migrating = try_open(
+        scene,
+        json!({}),
+        json!({"allow_plaintext": true, "resumable": true}),
+    )
+    .unwrap();
     let mut call = migrating.run_with("k", fields);
     call.step("s", "").expect("began");
     call.expect("stepped s 1");

@@ -53,7 +53,7 @@ fn a_failover_and_a_slot_move_cause_no_doubt(scene: &mut Scene) {
     let slots = shards[0].record().owned.to_string();
     // The hash tag puts all records on the source.
     let (tag, created) = (key_in("", &slots), aged(0));
-    let once = scene.open(json!({}));
+    let once = scene.open_resumable(json!({}));
     let begin = |name: &str| once.operating_with(&format!("{{{tag}}}{name}"), created.clone());
     let mut running = begin("running");
     let cluster = shards[0].cluster();
@@ -191,7 +191,7 @@ fn a_late_retry_is_forgotten(scene: &mut Scene) {
 
 /// An age from before a long outage would hide that the record has expired since.
 fn each_begin_has_a_new_age(scene: &mut Scene) {
-    let once = scene.open(json!({"retry_for_ms": 60_000, "wait_ms": 60_000}));
+    let once = scene.open_resumable(json!({"retry_for_ms": 60_000, "wait_ms": 60_000}));
     let created_at_ms = now_ms() - HOUR_MS;
     for name in ["BEGIN", "BEGIN#s"] {
         // Either series of pauses takes 310 ms.
@@ -209,8 +209,7 @@ fn each_begin_has_a_new_age(scene: &mut Scene) {
         assert!(has_grown && is_true, "{name}: {ages:?}");
     }
     // The clock of the operation's creator may be ahead.
-    once.run_with("future", json!({"created_at_ms": now_ms() + 55_000}))
-        .expect("began");
+    once.operating_with("future", json!({"created_at_ms": now_ms() + 55_000}));
     assert_eq!(scene.proxy.commands("BEGIN").pop().unwrap().age_ms(), 0);
 }
 
@@ -236,7 +235,7 @@ fn steps_of_a_new_server_are_not_in_doubt(scene: &mut Scene) {
     // A library that counts from the sending of BEGIN adds this delay to the age.
     let delay = Fault::Delay(Duration::from_millis(300), Duration::ZERO);
     scene.proxy.once("BEGIN", delay);
-    let mut call = scene.open(json!({})).operating("k");
+    let mut call = scene.open_resumable(json!({})).operating("k");
     for name in (0..10).map(|number| format!("s{number}")) {
         call.step(&name, "").expect(&format!("began {name}"));
         assert!(scene.number(&format!("k#{name}"), "created_ms") >= scene.number("k", "created_ms"));
@@ -261,7 +260,9 @@ fn steps_live_for_resume_for(scene: &mut Scene) {
             options["resume_for_ms"] = json!(days * DAY_MS);
         }
         let fields = json!({"retention_ms": of_call.map(|days: u64| days * DAY_MS)});
-        let mut call = scene.open(options).operating_with(&expected.to_string(), fields);
+        let mut call = scene
+            .open_resumable(options)
+            .operating_with(&expected.to_string(), fields);
         call.runs("s", 1);
         let begin = scene.proxy.commands("BEGIN#s").pop().unwrap();
         assert_eq!(
@@ -273,7 +274,7 @@ fn steps_live_for_resume_for(scene: &mut Scene) {
 
 /// A provider forgets its idempotency keys too, typically after 24 hours.
 fn a_step_is_repeatable_only_for_repeat_for(scene: &mut Scene) {
-    let once = scene.open(json!({"retention_ms": 7 * DAY_MS}));
+    let once = scene.open_resumable(json!({"retention_ms": 7 * DAY_MS}));
     let rows = [
         (22, json!({"resolver": true}), true, "began s"),
         (23, json!({}), false, "error abandoned s"),
@@ -324,7 +325,7 @@ fn a_repeat_never_releases_its_step(scene: &mut Scene) {
 
 /// After any other lost reply, the library gives its token back with ABORT.
 fn a_lost_reply_does_not_release_a_repeated_step(scene: &mut Scene) {
-    let once = scene.open(json!({}));
+    let once = scene.open_resumable(json!({}));
     scene.abandon_step("k");
     let mut call = once.operating("k");
     scene
@@ -343,7 +344,7 @@ fn a_lost_reply_does_not_release_a_repeated_step(scene: &mut Scene) {
 /// An operator has listed the abandoned step, and aborts it after the repeat has begun.
 fn a_repeat_has_its_own_owner_and_hold(scene: &mut Scene) {
     scene.abandon_step("k");
-    let mut call = scene.open(json!({})).operating("k");
+    let mut call = scene.open_resumable(json!({})).operating("k");
     call.step("s", "repeatable").expect("began s");
     assert!(!scene.is_abandoned("k#s"));
     let fingerprint = vectors("/operations/0/step_fingerprint");

@@ -75,6 +75,8 @@ fn each_resolver_gets_the_key_and_the_derived_id(scene: &mut Scene) {
     call.tell("run_again").expect("began");
     call.send(json!({"do": "derive", "name": "bank"}));
     let id = call.expect_any("derived")["value"].take();
+    call.tell("no_effect").expect("error no_effect");
+    let mut call = scene.open_resumable(json!({})).operating("k");
     let of_step = call.step("s", "resolver").expect("resolving");
     for event in [of_call, of_step] {
         assert_eq!((&event["key"], &event["derived"]), (&json!("k"), &id));

@@ -6,6 +6,7 @@ mod encryption;
 mod forgetting;
 mod holds;
 mod renewal;
+mod repeats;
 mod retries;
 mod settling;
 mod steps;
@@ -19,6 +20,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
         renewal::CASES,
         connections::CASES,
         forgetting::CASES,
+        repeats::CASES,
         retries::CASES,
         steps::CASES,
         settling::CASES,

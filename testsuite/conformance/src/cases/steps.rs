@@ -22,7 +22,7 @@ list!(steps, Scene:
     a_step_is_aborted_unrun_after_the_hold,
     a_step_waits_for_its_twin,
     an_abandoned_step_ends_the_attempt,
-    abort_on_error_ignores_the_error_of_a_step,
+    steps_need_resumable,
     an_abandoned_step_needs_a_decision,
     an_unstored_step_ends_the_attempt,
     a_step_of_another_request_is_a_conflict,
@@ -42,7 +42,7 @@ fn fence(began: &Value) -> u64 {
 
 fn a_step_is_renewed_with_its_operation(scene: &mut Scene) {
     let mut call = scene
-        .open(json!({"hold_ms": 4500, "renew_for_ms": 600_000}))
+        .open_resumable(json!({"hold_ms": 4500, "renew_for_ms": 600_000}))
         .operating("k");
     call.step("s", "").expect("began s");
     scene.proxy.wait_for("EXTEND#s", 4);
@@ -57,7 +57,7 @@ fn a_step_is_renewed_across_a_slot_move(scene: &mut Scene) {
     let slots = shards[0].record().owned.to_string();
     // The hash tag puts the operation and its first step on the source.
     let key = format!("{{{}}}", key_in("", &slots));
-    let once = scene.open(json!({"hold_ms": 6000, "renew_for_ms": 600_000}));
+    let once = scene.open_resumable(json!({"hold_ms": 6000, "renew_for_ms": 600_000}));
     let mut call = once.operating(&key);
     call.step("s", "").expect("began s");
     shards.move_slots(0, 1, &slots);
@@ -125,7 +125,7 @@ fn a_step_is_aborted_unrun_after_the_hold(scene: &mut Scene) {
     let delay = Fault::Delay(Duration::ZERO, Duration::from_millis(2200));
     scene.proxy.once("COMPLETE#first", delay.clone());
     scene.proxy.once("BEGIN#late", delay);
-    let mut call = scene.open(json!({"hold_ms": 4300})).operating("k");
+    let mut call = scene.open_resumable(json!({"hold_ms": 4300})).operating("k");
     call.runs("first", 1);
     assert_eq!(call.step("late", "").outcome()["kind"], "hold_lost");
     scene.proxy.wait_for("ABORT#late", 1);
@@ -134,7 +134,7 @@ fn a_step_is_aborted_unrun_after_the_hold(scene: &mut Scene) {
 
 fn a_step_waits_for_its_twin(scene: &mut Scene) {
     scene.plant_step("k", 600_000);
-    let mut call = scene.open(json!({})).operating("k");
+    let mut call = scene.open_resumable(json!({})).operating("k");
     call.step("s", "repeatable");
     scene.proxy.wait_for("BEGIN#s", 3);
     scene.resolve("k#s", Some("8"));
@@ -142,7 +142,7 @@ fn a_step_waits_for_its_twin(scene: &mut Scene) {
 
     scene.plant_step("slow", 600_000);
     let mut call = scene
-        .open(json!({"hold_ms": 4500, "renew_for_ms": 600_000}))
+        .open_resumable(json!({"hold_ms": 4500, "renew_for_ms": 600_000}))
         .operating("slow");
     call.step("s", "repeatable").ends("error pending s");
 }
@@ -160,18 +160,22 @@ fn an_abandoned_step_ends_the_attempt(scene: &mut Scene) {
     assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s");
 }
 
-/// The step may have had its effect, so its operation must stay visible.
-fn abort_on_error_ignores_the_error_of_a_step(scene: &mut Scene) {
-    scene.abandon_step("k");
-    let once = scene.open(json!({"abort_on_error": true}));
-    once.operating("k").step("s", "").returns(7).outcome();
-    once.idle().expect("idle");
-    assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s");
+/// The resolver of such an executor would complete an abandoned operation, and its remaining steps would never run.
+fn steps_need_resumable(scene: &mut Scene) {
+    for (key, options) in [json!({}), json!({"resolver": true}), json!({"repeatable": true})]
+        .into_iter()
+        .enumerate()
+    {
+        let once = scene.open(options);
+        let mut call = once.operating(&key.to_string());
+        assert_invalid(&call.step("s", "").returns(7).outcome(), "resumable");
+        once.idle().expect("idle");
+        assert_eq!(scene.proxy.take(), "BEGIN");
+    }
 }
 
 fn an_abandoned_step_needs_a_decision(scene: &mut Scene) {
-    // The resolver of the operation knows nothing about its steps.
-    let once = scene.open(json!({"resolver": true}));
+    let once = scene.open_resumable(json!({}));
     let reach = |key, flag, next| {
         scene.abandon_step(key);
         let mut call = once.operating(key);
@@ -196,7 +200,7 @@ fn an_abandoned_step_needs_a_decision(scene: &mut Scene) {
 }
 
 fn an_unstored_step_ends_the_attempt(scene: &mut Scene) {
-    let mut call = scene.open(json!({})).operating("resolved");
+    let mut call = scene.open_resumable(json!({})).operating("resolved");
     call.step("s", "").expect("began s");
     scene.resolve("resolved#s", Some("8"));
     assert_eq!(call.returns(1).returns(7).outcome()["kind"], "hold_lost");
@@ -204,7 +208,9 @@ fn an_unstored_step_ends_the_attempt(scene: &mut Scene) {
     scene
         .proxy
         .always("COMPLETE#s", Fault::refuse("MISCONF The disk is full"));
-    let mut call = scene.open(json!({"settle_for_ms": 200})).operating("unsettled");
+    let mut call = scene
+        .open_resumable(json!({"settle_for_ms": 200}))
+        .operating("unsettled");
     call.step("s", "").expect("began s");
     // The error has no value, because the caller would take it for that of the operation.
     call.returns(1).ends("error unsettled s");
@@ -213,7 +219,7 @@ fn an_unstored_step_ends_the_attempt(scene: &mut Scene) {
 
     scene.proxy.once("BEGIN#s", Fault::LoseReply);
     scene
-        .open(json!({}))
+        .open_resumable(json!({}))
         .operating("lost")
         .step("s", "")
         .ends("error store s");
@@ -221,7 +227,7 @@ fn an_unstored_step_ends_the_attempt(scene: &mut Scene) {
 }
 
 fn a_step_of_another_request_is_a_conflict(scene: &mut Scene) {
-    let once = scene.open(json!({}));
+    let once = scene.open_resumable(json!({}));
     once.operating("k").runs("s", 1);
     scene.resolve("k", None);
     let mut call = once.run_with("k", json!({"operation": true, "fingerprint": "another amount"}));
@@ -231,7 +237,7 @@ fn a_step_of_another_request_is_a_conflict(scene: &mut Scene) {
 
 /// A loop numbers its steps, and the next attempt sees its items in another order.
 fn a_step_with_another_input_is_a_conflict(scene: &mut Scene) {
-    let once = scene.open(json!({}));
+    let once = scene.open_resumable(json!({}));
     let mut first = once.operating("k");
     for (name, payee) in [("payout-0", "ann"), ("payout-1", "bob")] {
         first.step_with(name, json!({"fingerprint": payee})).returns(1);
@@ -250,7 +256,7 @@ fn a_step_with_another_input_is_a_conflict(scene: &mut Scene) {
 
 /// The work catches the failure of one bank, and tries another. The next attempt would charge the first bank too.
 fn a_failed_step_ends_the_attempt(scene: &mut Scene) {
-    let once = scene.open(json!({"abort_on_error": true}));
+    let once = scene.open_resumable(json!({}));
     for (flag, failure, last, kind, commands) in [
         ("", "no_effect", "return", "no_effect", "BEGIN BEGIN#a ABORT#a"),
         ("", "no_effect", "fail", "no_effect", "BEGIN BEGIN#a ABORT#a"),
@@ -274,7 +280,7 @@ fn a_failed_step_ends_the_attempt(scene: &mut Scene) {
 
 /// An agent's work does one thing at a time, so the failing step runs inside the other one.
 fn a_running_step_is_stored_after_another_has_failed(scene: &mut Scene) {
-    let mut call = scene.open(json!({})).operating("k");
+    let mut call = scene.open_resumable(json!({})).operating("k");
     call.step("outer", "").expect("began outer");
     call.step("inner", "").tell("fail").expect("began inner");
     call.returns(1).returns(7);
@@ -291,6 +297,7 @@ fn no_effect_aborts_only_the_innermost_record(scene: &mut Scene) {
     once.began("k").tell("no_effect").expect("error no_effect");
     once.operating("k").tell("no_effect").expect("error no_effect");
     assert_eq!(scene.proxy.take(), "BEGIN ABORT BEGIN ABORT");
+    let once = scene.open_resumable(json!({}));
     let mut call = once.operating("k");
     call.step("s", "").tell("no_effect").expect("began s");
     assert_eq!(call.tell("rethrow").outcome()["kind"], "no_effect");
@@ -300,7 +307,7 @@ fn no_effect_aborts_only_the_innermost_record(scene: &mut Scene) {
 
 fn keys_equal_the_vectors(scene: &mut Scene) {
     for vector in vector_list("/operations") {
-        let once = scene.open(json!({"prefix": vector["prefix"], "hold_ms": 50_000}));
+        let once = scene.open_resumable(json!({"prefix": vector["prefix"], "hold_ms": 50_000}));
         let fields = json!({"operation": true, "fingerprint": vector["fingerprint"], "retention_ms": 70_000});
         let (mut call, name) = (
             once.run_with(vector["key"].as_str().unwrap(), fields),
@@ -320,10 +327,10 @@ fn keys_equal_the_vectors(scene: &mut Scene) {
 }
 
 fn bad_names_are_refused(scene: &mut Scene) {
-    let once = scene.open(json!({}));
+    let once = scene.open_resumable(json!({}));
     once.operate("a#b").expect("error invalid");
     scene
-        .open(json!({"prefix": "a#"}))
+        .open_resumable(json!({"prefix": "a#"}))
         .operate("b")
         .expect("error invalid");
     assert_eq!(scene.proxy.take(), "");
@@ -354,7 +361,7 @@ fn bad_options_are_refused(scene: &mut Scene) {
         ),
         (json!({}), json!({"fingerprint": "x".repeat(129)}), "fingerprint"),
     ] {
-        let mut call = scene.open(options).operating(name);
+        let mut call = scene.open_resumable(options).operating(name);
         assert_invalid(&call.step_with("s", step).returns(7).outcome(), name);
         assert_eq!(scene.proxy.take(), "BEGIN");
     }

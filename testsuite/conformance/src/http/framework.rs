@@ -28,6 +28,8 @@ pub enum Framework {
     Express,
     /// Express and our package, after a minifying bundler.
     ExpressMinified,
+    /// NestJS on Express.
+    Nestjs,
     /// Go's `net/http`.
     NetHttp,
     /// gin.
@@ -64,8 +66,13 @@ impl Framework {
     pub(super) fn allows_no_response(self) -> bool {
         !matches!(
             self,
-            Framework::Axum | Framework::Fastapi | Framework::Spring | Framework::Gateway
+            Framework::Axum | Framework::Fastapi | Framework::Nestjs | Framework::Spring | Framework::Gateway
         )
+    }
+
+    /// Whether the end of the hold stops a handler that ignores all signals.
+    pub(super) fn drops_handlers(self) -> bool {
+        matches!(self, Framework::Axum | Framework::Gateway)
     }
 
     /// Whether the variant with telemetry is a program of its own, which only `IDEM_TELEMETRY=1 apps/build` builds.
@@ -107,14 +114,14 @@ impl Framework {
 }
 
 /// A running application or gateway.
-pub(super) struct Application {
-    pub(super) process: Daemon,
-    pub(super) address: SocketAddr,
+pub(crate) struct Application {
+    pub(crate) process: Daemon,
+    pub(crate) address: SocketAddr,
 }
 
 impl Application {
     /// Waits until the application listens.
-    pub(super) fn when_ready(process: Daemon) -> Application {
+    pub(crate) fn when_ready(process: Daemon) -> Application {
         let line = process.next_line(START_TIMEOUT);
         let line =
             line.unwrap_or_else(|_| panic!("the application is not ready; stderr:\n{}", process.stderr()));
@@ -124,14 +131,13 @@ impl Application {
         Application { process, address }
     }
 
-    /// Starts idem-gateway with the options that apps/README.md gives each adapter.
-    pub(super) fn gateway(store: SocketAddr, backend: SocketAddr, provider: SocketAddr) -> Application {
+    /// Starts idem-gateway with further `flags`.
+    pub(crate) fn gateway(store: SocketAddr, backend: SocketAddr, flags: &str) -> Application {
         let flags = format!(
-            "--listen 127.0.0.1:0 --store redis://{store} --upstream http://{backend} --require-key yes \
-             --namespace shop --scope fixed=shop --principal auth-url=http://{provider}/gateway/auth \
-             --key-prefix payments: --release-status 307,308,401,403,429,423 --resolve-url http://{provider}/gateway/resolve"
+            "--listen 127.0.0.1:0 --store redis://{store} --upstream http://{backend} \
+             --namespace shop --scope fixed=shop {flags}"
         );
-        let process = Daemon::start(Command::new(binaries::gateway()).args(flags.split(' ')));
+        let process = Daemon::start(Command::new(binaries::gateway()).args(flags.split_whitespace()));
         let line = process.ready_line();
         let address = idem_harness::process::ready::field(&line, "addr")
             .unwrap()

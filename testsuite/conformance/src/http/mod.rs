@@ -3,16 +3,20 @@
 //! The cases of one framework run one after the other on an empty server, so the only record belongs to the running case.
 
 mod framework;
+mod holds;
+mod logs;
 mod mutations;
 mod operator;
 mod oracle;
 mod provider;
+mod repeats;
 mod requests;
 mod results;
 mod shop;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+pub(crate) use framework::Application;
 pub use framework::{Framework, Variant};
 pub use mutations::run_mutations;
 use shop::Shop;
@@ -31,12 +35,19 @@ pub enum Verdict {
     Impossible,
 }
 
-/// All cases.
+/// All cases. One takes over half a minute, and needs `IDEM_LONG=1`.
 pub fn cases() -> impl Iterator<Item = Case> {
-    [results::CASES, requests::CASES, operator::CASES]
-        .into_iter()
-        .flatten()
-        .copied()
+    let is_long = std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1");
+    let files = [
+        results::CASES,
+        requests::CASES,
+        repeats::CASES,
+        holds::CASES,
+        operator::CASES,
+        logs::CASES,
+    ];
+    let is_wanted = move |case: &Case| is_long || case.name != holds::LONG_CASE;
+    files.into_iter().flatten().copied().filter(is_wanted)
 }
 
 /// Starts the framework's application with and without idemd, and runs the cases.

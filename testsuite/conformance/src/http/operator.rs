@@ -8,8 +8,9 @@ use idem_harness::process::binaries;
 use idem_harness::process::program::{Output, run};
 use serde_json::{Value, json};
 
+use super::framework::Framework;
 use super::provider::CHARGE;
-use super::shop::{KEY, Shop};
+use super::shop::{KEY, PAYMENTS, Shop, TIPS};
 use crate::case::list;
 
 list!(operator, Shop:
@@ -22,6 +23,7 @@ list!(operator, Shop:
     the_runbook_completes_one_key,
     the_runbook_aborts_one_key,
     idemctl_shows_a_stored_response,
+    idemctl_computes_the_key_of_a_request,
 );
 
 const RUNBOOK: &str = include_str!("../../../../docs/guides/runbook.md");
@@ -107,6 +109,22 @@ fn idemctl_shows_a_stored_response(shop: &mut Shop) {
         let shown = succeeds(shop, runbook_command("idemctl inspect"));
         let has_status = |line: &str| line.split_whitespace().eq(["status", &status.to_string()]);
         assert!(shown.lines().any(has_status), "{shown}");
+    }
+}
+
+/// A customer gives support only the `Idempotency-Key`.
+fn idemctl_computes_the_key_of_a_request(shop: &mut Shop) {
+    for route in [PAYMENTS, TIPS] {
+        shop.reset();
+        shop.first(&shop.request(route), 201);
+        let identity = match (shop.framework, route) {
+            (Framework::Spring, PAYMENTS) => "--namespace charge --no-scope",
+            (Framework::Spring, _) => "--namespace tip --scope shop",
+            (Framework::Gateway, _) => "--namespace shop --scope shop --auth-type gateway",
+            _ => "--namespace shop --scope shop --auth-type Bearer",
+        };
+        let command = format!("idemctl key {KEY} --principal ada --prefix payments: {identity}");
+        assert_eq!(succeeds(shop, &command).trim_end(), shop.key().unwrap());
     }
 }
 

@@ -14,6 +14,8 @@ pub(super) const CHARGE: &str = "ch_1";
 pub(super) struct Books {
     /// The `answer` and the `status` for a charge.
     pub(super) answer: (&'static str, u16),
+    /// The `charge` in the answer exceeds the limit of a stored response.
+    pub(super) is_verbose: bool,
     /// The `answer` for a lookup.
     pub(super) finding: &'static str,
     /// Charges of the application with idemd get no answer while this is set.
@@ -77,11 +79,16 @@ impl Provider {
     fn charge(&self, charge: Value) -> Value {
         let mut books = self.books();
         let (answer, status) = books.answer;
+        let id = if books.is_verbose {
+            CHARGE.repeat(20_000)
+        } else {
+            CHARGE.to_owned()
+        };
         if charge["id"] != "" {
             books.charges.push(charge);
             drop(self.shared.1.wait_while(books, |books| books.is_slow));
         }
-        json!({"answer": answer, "status": status, "charge": CHARGE})
+        json!({"answer": answer, "status": status, "charge": id})
     }
 
     fn look_up(&self, lookup: Value) -> Value {

@@ -1,9 +1,10 @@
 //! Which requests count as the same operation, and which ones the adapter refuses.
 
-use idem_harness::http::Connection;
+use idem_harness::http::Message;
 use idem_harness::wait::wait_until;
 
-use super::shop::{KEY, Shop};
+use super::framework::Framework;
+use super::shop::{KEY, Shop, TIPS};
 use crate::case::list;
 
 list!(requests, Shop:
@@ -16,6 +17,9 @@ list!(requests, Shop:
     another_host_name_gets_the_replay,
     a_duplicate_does_not_run_beside_the_first_request,
     a_lost_client_still_gets_its_result,
+    a_body_that_a_check_has_kept_is_compared,
+    a_body_that_a_check_has_consumed_never_counts_as_empty,
+    a_request_without_an_optional_key_gets_a_new_id,
 );
 
 fn a_replay_is_authorized(shop: &mut Shop) {
@@ -63,9 +67,10 @@ fn a_quoted_key_is_the_same_key(shop: &mut Shop) {
 
 fn another_body_is_a_conflict(shop: &mut Shop) {
     let first = shop.first(&shop.payment(), 201);
-    let mut other = shop.payment();
-    other.body = other.body.replace("4200", "5");
-    shop.refuses(&other, 409, "reused");
+    shop.refuses(&with_body(&shop.payment(), "4200", "5"), 409, "reused");
+    // The application need not list the fields that matter.
+    let with_date = with_body(&shop.payment(), "}", r#","date":"2027-01-02"}"#);
+    shop.refuses(&with_date, 409, "reused");
     shop.replay(&shop.payment(), &first);
 }
 
@@ -76,7 +81,7 @@ fn another_host_name_gets_the_replay(shop: &mut Shop) {
 }
 
 fn a_duplicate_does_not_run_beside_the_first_request(shop: &mut Shop) {
-    let mut connection = begin_slow_payment(shop);
+    let mut connection = shop.begin_slowly(&shop.payment());
     shop.refuses(&shop.payment(), 409, "in-progress");
     assert!(shop.send(&shop.payment()).header("retry-after").is_some());
     shop.provider.catch_up();
@@ -85,7 +90,7 @@ fn a_duplicate_does_not_run_beside_the_first_request(shop: &mut Shop) {
 }
 
 fn a_lost_client_still_gets_its_result(shop: &mut Shop) {
-    drop(begin_slow_payment(shop));
+    drop(shop.begin_slowly(&shop.payment()));
     // This round trip gives the server time to notice the closed connection.
     shop.refuses(&shop.payment(), 409, "in-progress");
     shop.provider.catch_up();
@@ -95,11 +100,53 @@ fn a_lost_client_still_gets_its_result(shop: &mut Shop) {
     assert!(replay.is_replay() && shop.charges() == 1, "{replay:?}");
 }
 
-/// Returns when the handler waits for the provider.
-fn begin_slow_payment(shop: &Shop) -> Connection {
-    shop.provider.books().is_slow = true;
-    let mut connection = shop.connect();
-    connection.write(shop.payment().encode()).unwrap();
-    wait_until("the provider has the charge", || shop.charges() == 1);
-    connection
+/// An outer check, such as that of a signature, reads the body and keeps it in the framework's usual way.
+fn a_body_that_a_check_has_kept_is_compared(shop: &mut Shop) {
+    for send in [Shop::send, Shop::send_chunked] {
+        shop.reset();
+        let request = shop.payment().set("x-peek", "keep");
+        let first = send(shop, &request);
+        assert_eq!(first.status(), 201, "{first:?}");
+        send(shop, &with_body(&request, "4200", "50000")).assert_problem(409, "reused");
+        let replay = send(shop, &request);
+        assert!(replay.is_replay() && replay.body == first.body, "{replay:?}");
+    }
+}
+
+/// The adapter may refuse such a request. It must not take all of them for one request without a body.
+fn a_body_that_a_check_has_consumed_never_counts_as_empty(shop: &mut Shop) {
+    for send in [Shop::send, Shop::send_chunked] {
+        shop.reset();
+        let request = shop.payment().set("x-peek", "consume");
+        send(shop, &request);
+        let other = send(shop, &with_body(&request, "4200", "50000"));
+        assert!(other.status() >= 400 && !other.is_replay(), "{other:?}");
+    }
+}
+
+/// A live API has clients that send no key yet. Its handler must work for both kinds.
+fn a_request_without_an_optional_key_gets_a_new_id(shop: &mut Shop) {
+    let keyless = shop.request(TIPS).without("idempotency-key");
+    for _ in 0..2 {
+        shop.first(&keyless, 201);
+    }
+    assert_eq!(shop.state(), "missing");
+    // The gateway passes such a request on unchanged.
+    if shop.framework != Framework::Gateway {
+        let charges = shop.provider.books().charges.clone();
+        assert!(
+            charges.len() == 2 && charges[0]["id"] != charges[1]["id"],
+            "{charges:?}"
+        );
+    }
+    let first = shop.first(&shop.request(TIPS), 201);
+    shop.replay(&shop.request(TIPS), &first);
+    shop.refuses(&keyless.set("idempotency-key", "a b"), 400, "missing-or-invalid");
+}
+
+fn with_body(request: &Message, old: &str, new: &str) -> Message {
+    Message {
+        body: request.body.replace(old, new),
+        ..request.clone()
+    }
 }

@@ -19,6 +19,8 @@ list!(results, Shop:
     a_refused_connection_releases_the_key,
     a_listed_status_releases_the_key,
     an_invalid_body_is_rejected_as_before,
+    a_large_refusal_keeps_its_status,
+    any_other_large_response_stays_pending,
 );
 
 /// What happens to the record.
@@ -41,7 +43,7 @@ fn fate_of_response(framework: Framework, status: u16) -> Fate {
 /// The fate after an error that the application has rendered.
 fn fate_of_error(framework: Framework, status: u16) -> Fate {
     match status {
-        401 | 403 | 408 | 429 | 500.. if framework.sees_errors() => Fate::Pending,
+        408 | 429 | 500.. if framework.sees_errors() => Fate::Pending,
         _ => fate_of_response(framework, status),
     }
 }
@@ -109,12 +111,12 @@ fn a_decline_is_a_result(shop: &mut Shop) {
 }
 
 fn a_client_error_is_a_result(shop: &mut Shop) {
-    check_errors(shop, &[400, 402, 404, 409, 422]);
+    check_errors(shop, &[400, 401, 402, 403, 404, 409, 422]);
 }
 
 /// A provider's client often raises these, so they do not show that the operation is over.
 fn an_error_that_a_retry_may_cure_stays_pending(shop: &mut Shop) {
-    check_errors(shop, &[401, 403, 408, 429]);
+    check_errors(shop, &[408, 429]);
 }
 
 fn a_server_error_stays_pending(shop: &mut Shop) {
@@ -186,5 +188,31 @@ fn an_invalid_body_is_rejected_as_before(shop: &mut Shop) {
             shop.first(&request, first.status());
         }
         assert_eq!(shop.charges(), 0);
+    }
+}
+
+/// Any caller can provoke a long list of validation errors, and would leave an operation for the operator.
+fn a_large_refusal_keeps_its_status(shop: &mut Shop) {
+    for (answer, status) in [("respond", 303), ("respond", 422), ("decline", 402)] {
+        shop.reset_with(answer, status);
+        shop.provider.books().is_verbose = true;
+        let first = shop.send(&shop.payment());
+        first.assert_problem(status, "too large");
+        let replay = shop.send(&shop.payment());
+        replay.assert_problem(status, "too large");
+        assert!(
+            !first.is_replay() && replay.is_replay() && shop.charges() == 1,
+            "{replay:?}"
+        );
+    }
+}
+
+/// A success without its body would be a wrong result.
+fn any_other_large_response_stays_pending(shop: &mut Shop) {
+    for status in [200, 500] {
+        shop.reset_with("respond", status);
+        shop.provider.books().is_verbose = true;
+        shop.send(&shop.payment()).assert_problem(500, "over the limit");
+        shop.refuses(&shop.payment(), 409, "in-progress");
     }
 }

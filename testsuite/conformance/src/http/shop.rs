@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use idem_harness::http::{Connection, Message};
 use idem_harness::nodes::{Node, options, text};
@@ -12,9 +13,27 @@ use idem_protocol::resp::value::Value as Reply;
 use super::framework::{Application, Framework, Variant};
 use super::oracle::Oracle;
 use super::provider::{Books, Provider};
+use crate::records;
 
 /// The `Idempotency-Key` of [`Shop::payment`].
 pub(super) const KEY: &str = "order-17";
+
+/// The default options.
+pub(super) const PAYMENTS: &str = "/payments";
+/// With `repeatable`.
+pub(super) const ORDERS: &str = "/orders";
+/// With an optional key.
+pub(super) const TIPS: &str = "/tips";
+/// With a hold of three seconds.
+pub(super) const TRANSFERS: &str = "/transfers";
+
+/// The routes, and the gateway's flags for each.
+const ROUTES: [(&str, &str); 4] = [
+    (PAYMENTS, "--require-key yes"),
+    (ORDERS, "--require-key yes --repeatable"),
+    (TIPS, ""),
+    (TRANSFERS, "--require-key yes --hold-ms 3000"),
+];
 
 /// An application under test. Only the cases use its members.
 pub struct Shop {
@@ -23,7 +42,8 @@ pub struct Shop {
     pub(super) server: Node,
     pub(super) is_case_impossible: bool,
     plain: Application,
-    covered: Application,
+    /// One application for all routes, or one gateway for each of [`ROUTES`].
+    covered: Vec<Application>,
 }
 
 impl Shop {
@@ -36,8 +56,15 @@ impl Shop {
         let plain = Application::when_ready(plain);
         let provider = Provider::start(plain.address);
         let covered = match covered {
-            Some(process) => Application::when_ready(process),
-            None => Application::gateway(server.address, plain.address, provider.address),
+            Some(process) => vec![Application::when_ready(process)],
+            None => Vec::from(ROUTES.map(|(_, flags)| {
+                let provider = provider.address;
+                let flags = format!(
+                    "{flags} --principal auth-url=http://{provider}/gateway/auth --key-prefix payments: \
+                     --release-status 307,308,401,403,429,423 --resolve-url http://{provider}/gateway/resolve"
+                );
+                Application::gateway(server.address, plain.address, &flags)
+            })),
         };
         Shop {
             framework,
@@ -55,7 +82,7 @@ impl Shop {
         command
             .env("IDEMD_URL", url(&self.server))
             .env("IDEMD_PACKAGE", directory);
-        self.covered = Application::when_ready(Daemon::start(&mut command));
+        self.covered = vec![Application::when_ready(Daemon::start(&mut command))];
     }
 
     /// Forgets all requests. The provider then approves each charge, and knows nothing in a lookup.
@@ -67,6 +94,7 @@ impl Shop {
             ..Books::default()
         };
         assert_eq!(self.server.ask("FLUSHALL"), "OK");
+        assert_eq!(self.server.ask("HORIZON CLEAR"), "OK");
         self.is_case_impossible = false;
     }
 
@@ -78,20 +106,45 @@ impl Shop {
 
     /// A valid request of the user `ada`.
     pub(super) fn payment(&self) -> Message {
-        Message::post("/payments", KEY, r#"{"card":"visa","cents":4200}"#)
+        self.request(PAYMENTS)
+    }
+
+    /// Like [`Shop::payment`], for any route.
+    pub(super) fn request(&self, route: &str) -> Message {
+        Message::post(route, KEY, r#"{"card":"visa","cents":4200}"#)
             .set("content-type", "application/json")
             .set("accept", "*/*")
             .set("x-provider", &format!("http://{}", self.provider.address))
     }
 
-    pub(super) fn connect(&self) -> Connection {
-        Connection::open(self.covered.address).unwrap()
+    /// The process with idemd that serves the request.
+    fn covering(&self, request: &Message) -> &Application {
+        let route = ROUTES.iter().position(|(route, _)| request.start.contains(route));
+        self.covered.get(route.unwrap()).unwrap_or(&self.covered[0])
+    }
+
+    /// Sends a request to the application with idemd, and returns when its handler waits for the provider.
+    pub(super) fn begin_slowly(&self, request: &Message) -> Connection {
+        self.provider.books().is_slow = true;
+        let mut connection = Connection::open(self.covering(request).address).unwrap();
+        connection.write(request.encode()).unwrap();
+        wait_until("the provider has the charge", || self.charges() == 1);
+        connection
+    }
+
+    /// Sends a request without a length to the application with idemd.
+    pub(super) fn send_chunked(&self, request: &Message) -> Message {
+        let head = request.clone().set("transfer-encoding", "chunked").head();
+        let chunks = format!("{:x}\r\n{}\r\n0\r\n\r\n", request.body.len(), request.body);
+        let mut connection = Connection::open(self.covering(request).address).unwrap();
+        connection.write(format!("{head}\r\n{chunks}")).unwrap();
+        connection.read().expect("the application responds")
     }
 
     /// Sends a request to the application with idemd.
     #[track_caller]
     pub(super) fn send(&self, request: &Message) -> Message {
-        call(self.covered.address, request)
+        call(self.covering(request).address, request)
     }
 
     /// Also sends the request to the application without idemd.
@@ -171,10 +224,10 @@ impl Shop {
     /// A field of INSPECT for the only record, or `missing`.
     #[track_caller]
     pub(super) fn field(&self, name: &str) -> String {
-        let record = self.key().map(|key| self.call(&["IDEM", &key, "INSPECT"]));
-        record
-            .and_then(|record| record.entry(name.as_bytes()).map(text))
-            .unwrap_or("missing".to_owned())
+        let field = self
+            .key()
+            .and_then(|key| records::field(&self.server, &key, name));
+        field.unwrap_or("missing".to_owned())
     }
 
     /// `missing`, `pending` or `completed`.
@@ -185,41 +238,50 @@ impl Shop {
 
     /// Leaves an abandoned payment whose charge has reached the provider. The provider then approves again.
     pub(super) fn abandon(&mut self) {
-        // The gateway cannot tell a crash from a 500 that the handler has chosen.
-        let (answer, status) = match self.framework {
+        self.fail(PAYMENTS);
+        self.end_hold();
+    }
+
+    /// Starts afresh, and leaves a request with an unknown outcome. The provider then approves again.
+    pub(super) fn fail(&mut self, route: &str) {
+        let (answer, status) = self.failure();
+        self.reset_with(answer, status);
+        assert_eq!(self.send(&self.request(route)).status(), status);
+        self.provider.books().answer = ("approve", 0);
+    }
+
+    /// The provider's answer that leaves an outcome unknown, and its status.
+    pub(super) fn failure(&self) -> (&'static str, u16) {
+        match self.framework {
+            // The gateway cannot tell a crash from a 500 that the handler has chosen.
             Framework::Gateway => ("respond", 504),
             _ => ("crash", 500),
-        };
-        self.reset_with(answer, status);
-        assert_eq!(self.send(&self.payment()).status(), status);
-        self.provider.books().answer = ("approve", 0);
-        // The default hold lasts for minutes. This is the same record with a hold that has ended.
-        let (key, fingerprint, owner) = (
-            self.key().unwrap(),
-            self.field("fingerprint"),
-            self.field("owner"),
-        );
-        assert_eq!(
-            self.call(&["IDEM", &key, "ABORT", &fingerprint, &owner]),
-            Reply::Int(1)
-        );
-        wait_until("the hold has ended", || {
-            let reply = self.call(&["IDEM", &key, "BEGIN", &fingerprint, &owner, "600000", "HOLD", "1"]);
-            text(&reply.as_items().unwrap()[0]) == "abandoned"
-        });
+        }
+    }
+
+    /// The default hold lasts for minutes, so this ends that of the only record at once.
+    pub(super) fn end_hold(&self) {
+        self.replant(&self.field("owner"), Duration::ZERO);
+    }
+
+    /// Replaces the only record with an abandoned one of this owner and age.
+    pub(super) fn replant(&self, owner: &str, age: Duration) {
+        records::replant(&self.server, &self.key().unwrap(), owner, age);
+    }
+
+    /// The log of the process that serves `/payments`.
+    pub(super) fn log(&self) -> String {
+        self.covered[0].process.stderr()
     }
 
     pub(super) fn end_of_log(&self) -> String {
-        let log = self.covered.process.stderr();
+        let log = self.log();
         let lines = Vec::from_iter(log.lines());
         lines[lines.len().saturating_sub(30)..].join("\n")
     }
 
-    fn call(&self, words: &[&str]) -> Reply {
-        self.server
-            .client()
-            .call(&Vec::from_iter(words.iter().map(|word| word.as_bytes())))
-            .unwrap()
+    pub(super) fn call(&self, words: &[&str]) -> Reply {
+        records::call(&self.server, words)
     }
 }
 

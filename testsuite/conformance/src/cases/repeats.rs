@@ -1,0 +1,197 @@
+//! `repeatable` for a whole operation: a retry takes an abandoned attempt over, but only while that is safe.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::encryption;
+use crate::agent::{Executor, assert_invalid, merged, now_ms};
+use crate::case::list;
+use crate::proxy::Fault;
+use crate::scene::{Scene, vectors};
+
+list!(repeats, Scene:
+    a_retry_takes_failed_work_over,
+    a_repeatable_call_takes_two_commands,
+    only_a_marked_attempt_is_repeated,
+    the_mark_follows_that_of_encryption,
+    a_forgotten_operation_is_repeated,
+    an_operation_is_repeatable_only_for_repeat_for,
+    only_a_first_attempt_aborts,
+    each_repeat_follows_its_own_abandoned,
+    wrong_combinations_name_both_options,
+    pending_says_when_to_retry,
+);
+
+const HOUR_MS: u64 = 3_600_000;
+const WEEK_MS: u64 = 7 * 24 * HOUR_MS;
+
+/// The owner of a dead worker whose work was repeatable.
+const MARKED: &str = "repeatable-dead";
+
+fn repeating(scene: &Scene, options: Value) -> Executor {
+    scene.open(merged(
+        json!({"repeatable": true, "retention_ms": WEEK_MS}),
+        options,
+    ))
+}
+
+/// The value of REPEAT in each BEGIN so far, or `-`.
+fn repeats(scene: &Scene) -> String {
+    let begins = scene.proxy.commands("BEGIN");
+    Vec::from_iter(
+        begins
+            .iter()
+            .map(|begin| begin.after("REPEAT").unwrap_or("-".to_owned())),
+    )
+    .join(" ")
+}
+
+fn a_retry_takes_failed_work_over(scene: &mut Scene) {
+    let once = repeating(scene, json!({"hold_ms": 4000}));
+    once.began("k").tell("fail").expect("error work");
+    scene.wait_until_abandoned("k");
+    // The repeat has the mark too, so it can fail in turn.
+    once.began("k").tell("fail").expect("error work");
+    scene.wait_until_abandoned("k");
+    once.executes("k");
+    once.run("k").expect("replayed 7");
+    assert_eq!(repeats(scene), "- - 82800000 - 82800000 -");
+    assert_eq!(scene.proxy.take(), "BEGIN BEGIN BEGIN BEGIN BEGIN COMPLETE BEGIN");
+}
+
+fn a_repeatable_call_takes_two_commands(scene: &mut Scene) {
+    let once = repeating(scene, json!({}));
+    let mut call = once.began("k");
+    once.run("k").expect("pending");
+    call.returns(7).expect("executed 7");
+    let begin = scene.proxy.commands("BEGIN").remove(0);
+    assert_eq!(begin.terms(), format!("{WEEK_MS} HOLD 60000 KEEP"));
+    assert!(begin.owner().starts_with("repeatable-"), "{}", begin.owner());
+    once.idle().expect("idle");
+    assert_eq!(scene.proxy.take(), "BEGIN BEGIN COMPLETE");
+}
+
+/// Older code may have charged without the provider's key. After a rollback, the running code may do so.
+fn only_a_marked_attempt_is_repeated(scene: &mut Scene) {
+    let once = repeating(scene, json!({}));
+    for owner in ["dead", "dead-repeatable-1", "resumable-dead", "enc-01234567-dead"] {
+        scene.abandon_as(owner, owner);
+        once.run(owner).expect("abandoned");
+    }
+    scene.abandon_as("marked", MARKED);
+    scene.open(json!({})).run("marked").expect("abandoned");
+    assert_eq!(repeats(scene), "- - - - -");
+
+    let mut call = repeating(scene, json!({"resolver": true})).run("dead");
+    call.returns(8).expect("resolving");
+    call.expect("replayed 8");
+}
+
+fn the_mark_follows_that_of_encryption(scene: &mut Scene) {
+    let once = encryption::try_open(scene, json!({}), json!({"repeatable": true})).unwrap();
+    let mark = format!(
+        "{}repeatable-",
+        vectors("/encryption/owner_mark").as_str().unwrap()
+    );
+    scene.abandon_as("k", &format!("{mark}dead"));
+    let mut call = once.began("k");
+    assert!(scene.field("k", "owner").starts_with(&mark));
+    call.returns(7).expect("executed 7");
+}
+
+/// The provider still knows the key of an operation that the server has forgotten.
+fn a_forgotten_operation_is_repeated(scene: &mut Scene) {
+    let once = repeating(scene, json!({"retention_ms": HOUR_MS}));
+    let mut call = once.run_with("young", json!({"created_at_ms": now_ms() - 2 * HOUR_MS}));
+    call.returns(7).expect("began");
+    call.expect("executed 7");
+    assert_eq!(repeats(scene), "- 82800000");
+    let mut call = once.run_with("old", json!({"created_at_ms": now_ms() - 24 * HOUR_MS}));
+    assert_eq!(call.expect("abandoned")["forgotten"], true);
+}
+
+/// Only the server knows the age, because these calls have no `created_at`.
+fn an_operation_is_repeatable_only_for_repeat_for(scene: &mut Scene) {
+    let rows = [
+        (22, json!({"resolver": true}), "began"),
+        (23, json!({}), "abandoned"),
+        (23, json!({"resolver": true}), "resolving"),
+        (2, json!({"repeat_for_ms": HOUR_MS}), "abandoned"),
+        (30, json!({"repeat_for_ms": 31 * HOUR_MS}), "began"),
+        (140, json!({"repeat_unlimited": true}), "began"),
+    ];
+    for (key, (hours, options, expected)) in rows.into_iter().enumerate() {
+        let age_ms = hours * HOUR_MS;
+        scene.ask(&format!(
+            "IDEM {key} BEGIN - {MARKED} {WEEK_MS} HOLD 1 KEEP AGE {age_ms}"
+        ));
+        scene.wait_until_abandoned(&key.to_string());
+        let mut call = repeating(scene, options).run(&key.to_string());
+        call.returns(7).expect(expected);
+    }
+}
+
+/// The earlier attempt may have charged. A released record would let a retry run after `repeat_for`.
+fn only_a_first_attempt_aborts(scene: &mut Scene) {
+    let once = repeating(scene, json!({}));
+    once.began("first").tell("no_effect").expect("error no_effect");
+    assert_eq!(scene.proxy.take(), "BEGIN ABORT");
+
+    scene.abandon_as("refused", MARKED);
+    once.began("refused").tell("no_effect").expect("error no_effect");
+    scene.abandon_as("lost", MARKED);
+    scene
+        .proxy
+        .once("BEGIN", Fault::Delay(Duration::ZERO, Duration::ZERO));
+    scene.proxy.once("BEGIN", Fault::LoseReply);
+    once.run("lost").expect("error store");
+    once.idle().expect("idle");
+    assert_eq!(scene.proxy.take(), "BEGIN BEGIN BEGIN BEGIN");
+    assert_eq!([scene.state("refused"), scene.state("lost")], ["pending"; 2]);
+}
+
+/// While this call waits, older code can acquire the operation and abandon it.
+fn each_repeat_follows_its_own_abandoned(scene: &mut Scene) {
+    scene.abandon("k");
+    let abandoned = format!("*3\r\n$9\r\nabandoned\r\n$15\r\n{MARKED}\r\n$1\r\n1\r\n");
+    for reply in [abandoned, "*1\r\n$7\r\npending\r\n".to_owned()] {
+        scene.proxy.once("BEGIN", Fault::Reply(reply));
+    }
+    repeating(scene, json!({"wait_ms": 60_000}))
+        .run("k")
+        .expect("abandoned");
+    assert_eq!(repeats(scene), "- 82800000 -");
+}
+
+fn wrong_combinations_name_both_options(scene: &mut Scene) {
+    for (options, other) in [
+        (
+            json!({"repeatable": true, "abort_on_error": true}),
+            "abort_on_error",
+        ),
+        (json!({"repeatable": true, "resumable": true}), "resumable"),
+        (
+            json!({"repeatable": true, "keep_unresolved": false}),
+            "keep_unresolved",
+        ),
+        (json!({"repeat_for_ms": HOUR_MS}), "repeat_for"),
+    ] {
+        let error = scene.try_open(options).err().expect(other);
+        assert_invalid(&error, "repeatable");
+        assert_invalid(&error, other);
+    }
+    let never = scene.try_open(json!({"repeatable": true, "repeat_for_ms": 0}));
+    assert_invalid(&never.err().expect("repeat_for is 0"), "repeat_for");
+}
+
+/// A queue with a few quick attempts would use them all within the hold.
+fn pending_says_when_to_retry(scene: &mut Scene) {
+    let mut first = scene.open(json!({})).began("k");
+    let once = scene.open(json!({"hold_ms": 45_000}));
+    let error = once
+        .run_with("k", json!({"value_only": true}))
+        .expect("error pending");
+    assert_eq!(error["retry_after_ms"], 45_000);
+    first.returns(7).expect("executed 7");
+}
