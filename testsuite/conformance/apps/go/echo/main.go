@@ -13,7 +13,6 @@ import (
 	"github.com/labstack/echo/v4"
 	"github.com/labstack/echo/v4/middleware"
 
-	"idemd.example/idemd"
 	"idemd.example/idemd/idemecho"
 	"idemd.example/idemd/idemhttp"
 )
@@ -31,13 +30,16 @@ func main() {
 	e.Use(middleware.Recover())
 	instrument(e)
 
-	outside := []echo.MiddlewareFunc{authenticate, authorize}
-	if url := os.Getenv("IDEMD_URL"); url != "" {
-		principal := func(c echo.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.Get("user").(string)} }
-		scope := func(echo.Context) string { return "shop" }
-		outside = append(outside, shop.Must(idemecho.New(shop.Must(idemd.Open(url)), "shop", principal, scope, shop.Config)).Wrap)
+	principal := func(c echo.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.Get("user").(string)} }
+	scope := func(echo.Context) string { return "shop" }
+	store := shop.OpenStore()
+	for path, config := range shop.Routes() {
+		outside := []echo.MiddlewareFunc{peek, authenticate, authorize}
+		if store != nil {
+			outside = append(outside, shop.Must(idemecho.New(store, "shop", principal, scope, config)).Wrap)
+		}
+		e.POST(path, inEnglish(createPayment), outside...)
 	}
-	e.POST("/payments", inEnglish(createPayment), outside...)
 	shop.Serve(e)
 }
 
@@ -76,7 +78,7 @@ func renderError(err error, c echo.Context) {
 		return
 	}
 	if declined, ok := errors.AsType[*shop.DeclinedError](err); ok {
-		c.JSON(http.StatusPaymentRequired, echo.Map{"message": err.Error(), "code": declined.Code})
+		c.JSON(http.StatusPaymentRequired, echo.Map{"message": err.Error(), "code": declined.Code, "charge": declined.Charge})
 	} else if errors.Is(err, shop.ErrUnreachable) {
 		c.JSON(http.StatusServiceUnavailable, echo.Map{"message": shop.ErrUnreachable.Error()})
 	} else {
@@ -87,6 +89,13 @@ func renderError(err error, c echo.Context) {
 func logRequest(c echo.Context, v middleware.RequestLoggerValues) error {
 	log.Printf("%s: %d, %d bytes, order %v, error %v", v.URI, v.Status, v.ResponseSize, c.Get("order_id"), v.Error)
 	return nil
+}
+
+func peek(next echo.HandlerFunc) echo.HandlerFunc {
+	return func(c echo.Context) error {
+		shop.Peek(c.Request())
+		return next(c)
+	}
 }
 
 func authenticate(next echo.HandlerFunc) echo.HandlerFunc {

@@ -5,14 +5,12 @@ import (
 	"errors"
 	"log"
 	"net/http"
-	"os"
 	"strings"
 
 	"apps/shop"
 
 	"github.com/gin-gonic/gin"
 
-	"idemd.example/idemd"
 	"idemd.example/idemd/idemgin"
 	"idemd.example/idemd/idemhttp"
 )
@@ -27,13 +25,16 @@ func main() {
 	instrument(router)
 	router.Use(renderErrors)
 
-	payments := router.Group("/payments", authenticate, authorize)
-	if url := os.Getenv("IDEMD_URL"); url != "" {
-		principal := func(c *gin.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.GetString("user")} }
-		scope := func(*gin.Context) string { return "shop" }
-		payments.Use(shop.Must(idemgin.New(shop.Must(idemd.Open(url)), "shop", principal, scope, shop.Config)).Handler(renderErrors))
+	principal := func(c *gin.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.GetString("user")} }
+	scope := func(*gin.Context) string { return "shop" }
+	store := shop.OpenStore()
+	for path, config := range shop.Routes() {
+		route := router.Group(path, peek, authenticate, authorize)
+		if store != nil {
+			route.Use(shop.Must(idemgin.New(store, "shop", principal, scope, config)).Handler(renderErrors))
+		}
+		route.POST("", inEnglish, createPayment)
 	}
-	payments.POST("", inEnglish, createPayment)
 	shop.Serve(router)
 }
 
@@ -42,7 +43,7 @@ func createPayment(c *gin.Context) {
 		Card  string `json:"card" binding:"required"`
 		Cents int    `json:"cents" binding:"required,gt=0"`
 	}
-	if err := c.ShouldBindJSON(&payment); err != nil {
+	if err := c.ShouldBindBodyWithJSON(&payment); err != nil {
 		c.JSON(http.StatusBadRequest, gin.H{"error": err.Error()})
 		return
 	}
@@ -72,7 +73,7 @@ func renderErrors(c *gin.Context) {
 	}
 	err := c.Errors.Last().Err
 	if declined, ok := errors.AsType[*shop.DeclinedError](err); ok {
-		c.JSON(http.StatusPaymentRequired, gin.H{"error": err.Error(), "code": declined.Code})
+		c.JSON(http.StatusPaymentRequired, gin.H{"error": err.Error(), "code": declined.Code, "charge": declined.Charge})
 	} else if errors.Is(err, shop.ErrUnreachable) {
 		c.JSON(http.StatusServiceUnavailable, gin.H{"error": shop.ErrUnreachable.Error()})
 	} else {
@@ -88,6 +89,15 @@ func renderPanic(c *gin.Context, _ any) {
 func logRequests(c *gin.Context) {
 	c.Next()
 	log.Printf("%s %s: %d, %d bytes, order %q", c.Request.Method, c.Request.URL, c.Writer.Status(), c.Writer.Size(), c.GetString("order_id"))
+}
+
+func peek(c *gin.Context) {
+	switch c.GetHeader("X-Peek") {
+	case "keep":
+		c.ShouldBindBodyWithJSON(&gin.H{}) // The handler rejects an invalid body.
+	case "consume":
+		c.GetRawData()
+	}
 }
 
 func authenticate(c *gin.Context) {

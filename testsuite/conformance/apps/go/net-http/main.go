@@ -8,12 +8,10 @@ import (
 	"errors"
 	"log"
 	"net/http"
-	"os"
 	"strings"
 
 	"apps/shop"
 
-	"idemd.example/idemd"
 	"idemd.example/idemd/idemhttp"
 )
 
@@ -21,14 +19,16 @@ import (
 var instrument = func(app http.Handler) http.Handler { return app }
 
 func main() {
-	payments := inEnglish(appHandler(createPayment))
-	if url := os.Getenv("IDEMD_URL"); url != "" {
-		principal := func(r *http.Request) idemhttp.Principal { return idemhttp.Principal{Subject: visitOf(r).user} }
-		scope := func(*http.Request) string { return "shop" }
-		payments = shop.Must(idemhttp.New(shop.Must(idemd.Open(url)), "shop", principal, scope, shop.Config)).Wrap(payments)
+	principal := func(r *http.Request) idemhttp.Principal { return idemhttp.Principal{Subject: visitOf(r).user} }
+	scope := func(*http.Request) string { return "shop" }
+	store, mux := shop.OpenStore(), http.NewServeMux()
+	for path, config := range shop.Routes() {
+		handler := inEnglish(appHandler(createPayment))
+		if store != nil {
+			handler = shop.Must(idemhttp.New(store, "shop", principal, scope, config)).Wrap(handler)
+		}
+		mux.Handle("POST "+path, peek(authenticate(authorize(handler))))
 	}
-	mux := http.NewServeMux()
-	mux.Handle("POST /payments", authenticate(authorize(payments)))
 	shop.Serve(logRequests(recoverPanics(instrument(mux))))
 }
 
@@ -84,7 +84,7 @@ func (handle appHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if declined, ok := errors.AsType[*shop.DeclinedError](err); ok {
-		writeJSON(w, http.StatusPaymentRequired, object{"error": err.Error(), "code": declined.Code})
+		writeJSON(w, http.StatusPaymentRequired, object{"error": err.Error(), "code": declined.Code, "charge": declined.Charge})
 	} else if status, ok := errors.AsType[statusError](err); ok {
 		writeJSON(w, int(status), object{"error": err.Error()})
 	} else if errors.Is(err, shop.ErrUnreachable) {
@@ -129,6 +129,13 @@ func recoverPanics(next http.Handler) http.Handler {
 				writeError(w, r, statusError(http.StatusInternalServerError))
 			}
 		}()
+		next.ServeHTTP(w, r)
+	})
+}
+
+func peek(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		shop.Peek(r)
 		next.ServeHTTP(w, r)
 	})
 }

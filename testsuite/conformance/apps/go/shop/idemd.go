@@ -3,18 +3,35 @@ package shop
 import (
 	"encoding/json"
 	"net/http"
+	"os"
+	"time"
 
 	"idemd.example/idemd"
 	"idemd.example/idemd/idemhttp"
 )
 
-// Config has the settings of each adapter.
-var Config = idemhttp.Config{
-	KeyPrefix:       "payments:",
-	ReplayHeaders:   []string{"Location"},
-	ReleaseStatuses: []int{http.StatusLocked},
-	NoEffectFor:     []error{ErrUnreachable},
-	Resolve:         resolve,
+// Routes returns the adapter's settings for each path.
+func Routes() map[string]idemhttp.Config {
+	payments := idemhttp.Config{
+		KeyPrefix:       "payments:",
+		ReplayHeaders:   []string{"Location"},
+		ReleaseStatuses: []int{http.StatusLocked},
+		NoEffectFor:     []error{ErrUnreachable},
+		Resolve:         resolve,
+	}
+	orders, tips, transfers := payments, payments, payments
+	tips.KeyOptional = true
+	transfers.Hold = 3 * time.Second
+	return map[string]idemhttp.Config{"/payments": payments, "/orders": orders, "/tips": tips, "/transfers": transfers}
+}
+
+// OpenStore returns the store that all routes share, or nil for an application without idemd.
+func OpenStore() idemd.Store {
+	url := os.Getenv("IDEMD_URL")
+	if url == "" {
+		return nil
+	}
+	return Must(idemd.Open(url))
 }
 
 func resolve(w http.ResponseWriter, r *http.Request, abandoned idemhttp.Abandoned) (idemd.Resolution, error) {

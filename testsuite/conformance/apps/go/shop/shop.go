@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log"
 	"net"
 	"net/http"
@@ -28,7 +29,7 @@ type Reply struct {
 }
 
 // DeclinedError means that the provider has declined the card.
-type DeclinedError struct{ Code string }
+type DeclinedError struct{ Code, Charge string }
 
 func (e *DeclinedError) Error() string { return "the card was declined" }
 
@@ -37,12 +38,12 @@ var ErrUnreachable = errors.New("the provider is unreachable")
 
 // Pay charges a card at the provider that the request names.
 func Pay(r *http.Request, charge Charge) (Reply, error) {
-	reply, err := post(r.Context(), r.Header.Get("X-Provider")+"/charges", charge)
+	reply, err := post(context.WithoutCancel(r.Context()), r.Header.Get("X-Provider")+"/charges", charge)
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return reply, fmt.Errorf("%w: %v", ErrUnreachable, err)
 	case reply.Answer == "decline":
-		return reply, &DeclinedError{Code: "card_declined"}
+		return reply, &DeclinedError{Code: "card_declined", Charge: reply.Charge}
 	case reply.Answer == "crash":
 		panic("the provider's reply has triggered a bug")
 	}
@@ -66,6 +67,17 @@ func post(ctx context.Context, url string, value any) (reply Reply, _ error) {
 	defer response.Body.Close()
 	err = json.NewDecoder(response.Body).Decode(&reply)
 	return reply, err
+}
+
+// Peek reads the body if the request asks for that, as the check of a signature would.
+func Peek(r *http.Request) {
+	switch r.Header.Get("X-Peek") {
+	case "keep":
+		body, _ := io.ReadAll(r.Body) // The handler rejects a truncated body.
+		r.Body = io.NopCloser(bytes.NewReader(body))
+	case "consume":
+		io.Copy(io.Discard, r.Body)
+	}
 }
 
 // Serve listens on a free port, and reports it to the runner.
