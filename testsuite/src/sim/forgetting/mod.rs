@@ -5,14 +5,20 @@
 //! clocks differ by an hour. Workers die, lose replies and fail without effect, and ABORTs arrive late and repeatedly.
 //! In every other seed, an operator merges copies of any earlier moment, at any time.
 //!
+//! [`Callers::Repeating`] take abandoned operations over with REPEAT. Their provider deduplicates, but forgets a key two holds
+//! after `repeat_for`. Half of their operations have no AGE, and some of those also meet older code without a key.
+//!
 //! | check | property |
 //! |---|---|
 //! | `one_effect` | No operation has two effects. |
-//! | `grant_follows_abort` | A second owner acquires a key only after an ABORT. |
+//! | `grant_follows_abort` | A second owner acquires a key only after an ABORT, or with REPEAT. |
 //! | `kept_stays` | A kept record ends only by a result, ABORT or an injected loss. |
 //! | `no_needless_doubt` | A young operation that was created after the last loss is never in doubt. |
 //! | `age_is_true` | The age in `acquired` is that of the operation, on whichever shard. |
 //! | `operations_end` | Each operation completes once the faults have stopped. |
+//! | `old_needs_resolver` | No abandoned operation runs unasked after `repeat_for`. |
+//! | `no_needless_refusal` | REPEAT takes a younger one over. |
+//! | `one_at_a_time` | Before the effect, no takeover overlaps another worker, unless that worker began before a loss. |
 //! | `merged_replays` | After the merge of a live result, a BEGIN without AGE gets that result. |
 //! | `result_stays` | A merge changes no result. |
 //! | `never_younger` | A merged operation is as old as its copy says, and as old as the record that it replaces. |
@@ -25,6 +31,7 @@ mod lowering;
 mod merge;
 mod operation;
 mod reached;
+mod repeat;
 mod safeguard;
 mod shard;
 mod stale;
@@ -48,11 +55,26 @@ const OUTAGE_MS: u64 = HOLD_MS / 2;
 /// An operation needs this many deliveries at most: it waits for two holds, and meets two abandoned records.
 const FINAL_DELIVERIES: usize = 8;
 
+/// What the callers of a history do with an abandoned operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Callers {
+    /// They ask their resolver.
+    Resolving,
+    /// They send REPEAT, and ask their resolver only if they may not or the server refuses.
+    Repeating,
+}
+
 /// Runs one history without the `missing` safeguard. The violation of a check ends with the trace.
-pub fn simulate(seed: u64, missing: Option<Safeguard>, reached: &mut Reached) -> Result<(), Violation> {
+pub fn simulate(
+    seed: u64,
+    callers: Callers,
+    missing: Option<Safeguard>,
+    reached: &mut Reached,
+) -> Result<(), Violation> {
     let mut world = World {
         rng: Rng::new(seed),
         shards: Shards::new(missing),
+        callers,
         operations: Vec::new(),
         has_merges: seed.is_multiple_of(2),
     };
@@ -65,6 +87,7 @@ pub fn simulate(seed: u64, missing: Option<Safeguard>, reached: &mut Reached) ->
 struct World {
     rng: Rng,
     shards: Shards,
+    callers: Callers,
     operations: Vec<Operation>,
     has_merges: bool,
 }
@@ -155,6 +178,10 @@ impl World {
 
     fn create(&mut self) {
         let key = format!("order-{}", self.operations.len());
-        self.operations.push(Operation::new(key, &self.shards));
+        let mut operation = Operation::new(key, &self.shards);
+        if self.callers == Callers::Repeating {
+            operation.make_repeatable(&mut self.rng, &self.shards);
+        }
+        self.operations.push(operation);
     }
 }

@@ -19,4 +19,14 @@ pub struct Reached {
     pub merges_across_clocks: u64,
     /// Pending records that the result of another owner has replaced.
     pub superseded: u64,
+    /// Abandoned records that a REPEAT has replaced.
+    pub takeovers: u64,
+    /// Takeovers for which only the record knew the age.
+    pub takeovers_without_age: u64,
+    /// Takeovers of an operation that had been in doubt.
+    pub takeovers_after_doubt: u64,
+    /// REPEATs that came too late, and went to the resolver.
+    pub refused_repeats: u64,
+    /// Second runs that the provider has recognized by their key.
+    pub deduplicated: u64,
 }

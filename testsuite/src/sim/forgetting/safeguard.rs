@@ -1,6 +1,7 @@
 //! The rules that a run can switch off, to prove that its checks can fail.
 
-/// A necessary rule of KEEP, AGE, the horizon or a merge. The simulation undoes its effect on the engine from outside.
+/// A necessary rule of KEEP, AGE, REPEAT, the horizon or a merge. The simulation undoes its effect on the engine from outside,
+/// or lets the callers break it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Safeguard {
     /// A kept record does not expire.
@@ -43,11 +44,27 @@ pub enum Safeguard {
     ConvertMergedCreation,
     /// A merge into an earlier clock makes the time of BEGIN earlier, so that it stays before the horizon.
     ConvertMergedBegin,
+    /// REPEAT acquires nothing once the operation has the age `repeat_for`.
+    RefuseOldRepeat,
+    /// A takeover keeps the creation time of the record that it replaces.
+    InheritCreation,
+    /// REPEAT replaces only a record whose hold has ended.
+    RepeatAfterHold,
+    /// A takeover that fails without effect sends no ABORT.
+    KeepFailedTakeover,
+    /// A REPEAT whose reply is lost is not followed by ABORT.
+    KeepUnansweredTakeover,
+    /// A caller sends REPEAT only if the abandoned owner has the mark.
+    RequireMark,
+    /// Code that charges without a key is gone before the first repeatable caller sends AGE.
+    ShipKeyFirst,
+    /// The provider knows a key for longer than `repeat_for`.
+    LeaveMargin,
 }
 
 impl Safeguard {
     /// Every safeguard.
-    pub const ALL: [Safeguard; 20] = [
+    pub const ALL: [Safeguard; 28] = [
         Safeguard::KeepPending,
         Safeguard::Release,
         Safeguard::DoubtOldOperations,
@@ -68,5 +85,13 @@ impl Safeguard {
         Safeguard::ConvertMergedDeadline,
         Safeguard::ConvertMergedCreation,
         Safeguard::ConvertMergedBegin,
+        Safeguard::RefuseOldRepeat,
+        Safeguard::InheritCreation,
+        Safeguard::RepeatAfterHold,
+        Safeguard::KeepFailedTakeover,
+        Safeguard::KeepUnansweredTakeover,
+        Safeguard::RequireMark,
+        Safeguard::ShipKeyFirst,
+        Safeguard::LeaveMargin,
     ];
 }

@@ -1,10 +1,12 @@
-//! One operation: its workers, its resolvers, the provider that counts its effects, and the checks of its replies.
+//! One operation: its workers, its resolvers, and the provider that counts its effects.
 
-use idem_protocol::idem::{IdemRecord, IdemState, Origin};
+mod begin;
+
 use idem_protocol::resp::value::Value;
 
 use super::merge::Copied;
 use super::reached::Reached;
+use super::repeat::{self, Repeatable};
 use super::safeguard::Safeguard;
 use super::shard::Shards;
 use crate::rng::Rng;
@@ -12,8 +14,6 @@ use crate::sim::invariants::{Violation, require};
 
 pub(super) const TTL_MS: u64 = 5000;
 pub(super) const HOLD_MS: u64 = 400;
-/// The highest age at which the retention causes no doubt.
-const SURE_AGE_MS: u64 = TTL_MS / 10 * 9;
 /// A caller understates the age by this much at most.
 const AGE_ERROR_MS: u64 = 20;
 
@@ -24,17 +24,20 @@ pub(super) enum Behaviour {
     Reliable,
     /// The worker or its resolver acts in later events, if at all.
     Slow { age_error_ms: u64 },
-    /// The reply is lost, and the worker gives its token back later.
+    /// The reply is lost, and the worker gives its token back later, unless it has sent REPEAT.
     LosesReply,
 }
 
 pub(super) struct Operation {
     pub(super) key: String,
     created_at: u64,
+    /// The server must count the age from this time or earlier. Without AGE, it may start anew after an ABORT.
+    aged_since: u64,
+    repeatable: Option<Repeatable>,
     attempts: u64,
     effects: u64,
-    /// The workers that have the grant and have not acted, with the ends of their holds.
-    running: Vec<(String, u64)>,
+    /// The workers that have the grant and have not acted.
+    running: Vec<Worker>,
     /// The COMPLETEs and ABORTs that were sent, with their times. Each can arrive late, and more than once.
     in_flight: Vec<(Ending, u64)>,
     /// The key's records in all copies so far.
@@ -46,12 +49,49 @@ pub(super) struct Operation {
     /// No ABORT has succeeded since the last grant.
     is_granted: bool,
     was_in_doubt: bool,
+    was_completed: bool,
+    /// An injected loss has hit the key or its shard.
+    has_met_loss: bool,
+}
+
+/// One BEGIN, and the work that it may allow.
+struct Worker {
+    owner: String,
+    begun_at: u64,
+    has_repeat: bool,
+    /// The worker got its grant after `repeat_for`, although an earlier attempt was unresolved.
+    is_overdue: bool,
+}
+
+impl Worker {
+    fn new(owner: String, has_repeat: bool, shards: &Shards) -> Worker {
+        Worker {
+            owner,
+            begun_at: shards.now,
+            has_repeat,
+            is_overdue: false,
+        }
+    }
+
+    fn may_act(&self, shards: &Shards) -> bool {
+        shards.now < self.begun_at + HOLD_MS
+    }
+
+    /// The ABORT of a worker that has had no effect. A takeover sends one only without the safeguard `rule`.
+    fn abort(self, rule: Safeguard, shards: &Shards) -> Option<Ending> {
+        match self.has_repeat {
+            true => shards.lacks(rule).then_some(Ending::AbortTakeover(self.owner)),
+            false => Some(Ending::Abort(self.owner)),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
 enum Ending {
     Complete(String),
     Abort(String),
+    /// Unlike other ABORTs, this one does not know that the operation has had no effect.
+    AbortTakeover(String),
 }
 
 impl Operation {
@@ -59,6 +99,8 @@ impl Operation {
         Operation {
             key,
             created_at: shards.now,
+            aged_since: shards.now,
+            repeatable: None,
             attempts: 0,
             effects: 0,
             running: Vec::new(),
@@ -68,16 +110,36 @@ impl Operation {
             kept_by: None,
             is_granted: false,
             was_in_doubt: false,
+            was_completed: false,
+            has_met_loss: false,
         }
     }
 
+    pub(super) fn make_repeatable(&mut self, rng: &mut Rng, shards: &Shards) {
+        self.repeatable = Some(Repeatable::new(rng, shards));
+    }
+
+    fn has_age(&self) -> bool {
+        self.repeatable
+            .as_ref()
+            .is_none_or(|repeatable| repeatable.has_age)
+    }
+
+    /// Without AGE, the promise ends when the record is lost or the result expires. The callers stop there.
+    fn is_beyond_promise(&self, shards: &Shards) -> bool {
+        let has_result = || shards.stored(&self.key).is_some_and(|stored| stored.is_result());
+        !self.has_age() && (self.has_met_loss || (self.was_completed && !has_result()))
+    }
+
     pub(super) fn note_loss(&mut self, shards: &Shards, shard: usize) {
-        self.kept_by.take_if(|_| shards.owner_of(&self.key) == shard);
+        if shards.owner_of(&self.key) == shard {
+            (self.kept_by, self.has_met_loss) = (None, true);
+        }
     }
 
     pub(super) fn delete(&mut self, shards: &mut Shards) {
         shards.delete(&self.key);
-        self.kept_by = None;
+        (self.kept_by, self.has_met_loss) = (None, true);
     }
 
     /// A backup or an old directory preserves the present record.
@@ -142,17 +204,18 @@ impl Operation {
         reached: &mut Reached,
     ) -> Result<(), Violation> {
         // No worker acts after its hold.
-        self.running.retain(|(_, until)| shards.now < *until);
+        self.running.retain(|worker| worker.may_act(shards));
         match rng.below(10) {
             0..3 if !self.running.is_empty() => {
-                let (owner, _) = self.running.swap_remove(rng.index(self.running.len()));
+                let worker = self.running.swap_remove(rng.index(self.running.len()));
                 let ending = match rng.chance(60) {
-                    true => self.take_effect(owner, shards)?,
-                    false => Ending::Abort(owner),
+                    true => Some(self.take_effect(worker, shards, reached)?),
+                    false => worker.abort(Safeguard::KeepFailedTakeover, shards),
                 };
                 // Otherwise the worker dies.
-                self.in_flight
-                    .extend(rng.chance(70).then_some((ending, shards.now)));
+                if rng.chance(70) {
+                    self.in_flight.extend(ending.map(|ending| (ending, shards.now)));
+                }
             }
             3..6 if !self.in_flight.is_empty() => {
                 let range = rng.pick(&[1, usize::MAX]).min(self.in_flight.len());
@@ -162,17 +225,23 @@ impl Operation {
                 let slow = Behaviour::Slow {
                     age_error_ms: rng.below(AGE_ERROR_MS),
                 };
-                self.deliver(
-                    shards,
-                    rng.pick(&[slow, slow, slow, Behaviour::LosesReply]),
-                    reached,
-                )?;
+                let behaviour = rng.pick(&[slow, slow, slow, Behaviour::LosesReply]);
+                let due = self
+                    .repeatable
+                    .as_mut()
+                    .and_then(|repeatable| repeatable.take_due(rng, shards));
+                match due {
+                    Some(owner) => {
+                        self.attempt(Worker::new(owner, true, shards), shards, behaviour, reached)?
+                    }
+                    None => self.deliver(shards, behaviour, reached)?,
+                };
             }
         }
         Ok(())
     }
 
-    /// The queue delivers the operation to a new worker. Returns true if that worker knows the result.
+    /// The queue delivers the operation to a new worker. Returns true if the operation needs no further delivery.
     pub(super) fn deliver(
         &mut self,
         shards: &mut Shards,
@@ -180,24 +249,57 @@ impl Operation {
         reached: &mut Reached,
     ) -> Result<bool, Violation> {
         self.attempts += 1;
-        let owner = format!("worker-{}", self.attempts);
-        let reply = self.begin(&owner, shards, behaviour, reached)?;
+        let mark = self
+            .repeatable
+            .as_ref()
+            .map_or("", |repeatable| repeatable.mark_of(self.attempts));
+        let worker = Worker::new(format!("{mark}worker-{}", self.attempts), false, shards);
+        self.attempt(worker, shards, behaviour, reached)
+    }
+
+    fn attempt(
+        &mut self,
+        mut worker: Worker,
+        shards: &mut Shards,
+        behaviour: Behaviour,
+        reached: &mut Reached,
+    ) -> Result<bool, Violation> {
+        if self.is_beyond_promise(shards) {
+            return Ok(true);
+        }
+        let reply = self.begin(&mut worker, shards, behaviour, reached)?;
         let ending = match (reply[0].as_str(), behaviour) {
             (_, Behaviour::LosesReply) => {
                 if shards.lacks(Safeguard::RenameForgottenOwner) {
                     self.in_flight
-                        .push((Ending::Abort(format!("{owner}-forgotten")), shards.now));
+                        .push((Ending::Abort(format!("{}-forgotten", worker.owner)), shards.now));
                 }
-                Ending::Abort(owner)
+                let Some(abort) = worker.abort(Safeguard::KeepUnansweredTakeover, shards) else {
+                    return Ok(false);
+                };
+                abort
             }
             ("completed", _) => return Ok(true),
             ("pending", _) => return Ok(false),
-            ("acquired", Behaviour::Reliable) => self.take_effect(owner, shards)?,
+            ("acquired", Behaviour::Reliable) => self.take_effect(worker, shards, reached)?,
             ("acquired", _) => {
-                self.running.push((owner, shards.now + HOLD_MS));
+                self.running.push(worker);
                 return Ok(false);
             }
-            // The resolver asks the provider.
+            ("abandoned", _) if !worker.has_repeat && repeat::follows(&worker.owner, &reply[1], shards) => {
+                if let Behaviour::Reliable = behaviour {
+                    return self.attempt(
+                        Worker::new(worker.owner, true, shards),
+                        shards,
+                        behaviour,
+                        reached,
+                    );
+                }
+                let repeatable = self.repeatable.as_mut().expect("the owner has the mark");
+                repeatable.postpone(worker.owner, shards.now);
+                return Ok(false);
+            }
+            // The resolver asks the provider, which remembers a charge even after it has forgotten the key.
             ("abandoned", _) if self.effects > 0 => Ending::Complete(reply[1].clone()),
             ("abandoned", _) => Ending::Abort(reply[1].clone()),
             _ => unreachable!("every BEGIN has the same fingerprint: {reply:?}"),
@@ -209,82 +311,29 @@ impl Operation {
         Ok(false)
     }
 
-    fn begin(
+    fn take_effect(
         &mut self,
-        owner: &str,
+        worker: Worker,
         shards: &mut Shards,
-        behaviour: Behaviour,
         reached: &mut Reached,
-    ) -> Result<Vec<String>, Violation> {
-        self.check_kept(shards)?;
-        let (key, true_age_ms) = (self.key.clone(), shards.now - self.created_at);
-        let mut age_ms = match behaviour {
-            Behaviour::Slow { age_error_ms } => true_age_ms.saturating_sub(age_error_ms),
-            Behaviour::Reliable | Behaviour::LosesReply => true_age_ms,
-        };
-        if shards.lacks(Safeguard::DoubtOldOperations) {
-            age_ms = age_ms.min(SURE_AGE_MS);
-        }
-        undo_before_begin(&key, shards);
-        let doubts = shards.doubts(&key);
-        let line = format!("IDEM {key} BEGIN f {owner} {TTL_MS} HOLD {HOLD_MS} KEEP AGE {age_ms} FENCE");
-        let Value::Array(words) = shards.call(&key, &line) else {
-            unreachable!("BEGIN replies with an array")
-        };
-        let reply = Vec::from_iter(words.iter().map(crate::nodes::text));
-        let is_young = true_age_ms <= SURE_AGE_MS && self.created_at >= shards.last_loss_at + shards.drift_ms;
-        if shards.doubts(&key) > doubts {
-            (self.was_in_doubt, reached.doubts) = (true, reached.doubts + 1);
-            require("no_needless_doubt", !is_young, format!("{key} is in doubt"))?;
-            if shards.lacks(Safeguard::HoldForgotten) {
-                shards.edit(&key, |record, now_ms| {
-                    Some(IdemRecord {
-                        state: record.state.with_hold_until(now_ms),
-                        ..record
-                    })
-                });
-            }
-        } else if reply[0] == "acquired" {
-            reached.lifted_doubts += u64::from(self.was_in_doubt);
-            reached.grants_after_move += u64::from(is_young && shards.drift_ms > 0);
-            self.note_grant(owner, reply[2].parse().expect("the age is a number"), shards)?;
-        }
-        Ok(reply)
-    }
-
-    fn note_grant(&mut self, owner: &str, age_ms: u64, shards: &mut Shards) -> Result<(), Violation> {
-        let (key, true_age_ms) = (&self.key, shards.now - self.created_at);
-        let age_ms_max = if self.has_merged_attempt {
-            u64::MAX
+    ) -> Result<Ending, Violation> {
+        let (key, owner) = (&self.key, worker.owner);
+        if self
+            .repeatable
+            .as_mut()
+            .is_some_and(|repeatable| repeatable.deduplicates(&owner, shards))
+        {
+            reached.deduplicated += 1;
+            shards.note(&format!("the provider replays {key} to {owner}"));
         } else {
-            true_age_ms
-        };
-        let ages_ms = true_age_ms.saturating_sub(AGE_ERROR_MS + shards.drift_ms)..=age_ms_max;
-        let is_age_true = ages_ms.contains(&age_ms) || shards.lacks(Safeguard::DoubtOldOperations);
-        require(
-            "age_is_true",
-            is_age_true,
-            format!("{key} is {true_age_ms} ms old, not {age_ms}"),
-        )?;
-        require(
-            "grant_follows_abort",
-            !self.is_granted,
-            format!("{key} was granted again"),
-        )?;
-        (self.is_granted, self.kept_by) = (true, Some(owner.to_owned()));
-        if shards.lacks(Safeguard::KeepPending) {
-            shards.call(key, &format!("PEXPIRE {key} {TTL_MS}"));
+            self.effects += 1;
+            shards.note(&format!("{key} takes effect through {owner}"));
         }
-        Ok(())
-    }
-
-    fn take_effect(&mut self, owner: String, shards: &mut Shards) -> Result<Ending, Violation> {
-        self.effects += 1;
-        shards.note(&format!("{} takes effect through {owner}", self.key));
+        require("one_effect", self.effects == 1, format!("{key} has two effects"))?;
         require(
-            "one_effect",
-            self.effects == 1,
-            format!("{} has two effects", self.key),
+            "old_needs_resolver",
+            !worker.is_overdue,
+            format!("{key} has run unasked after repeat_for"),
         )?;
         Ok(Ending::Complete(owner))
     }
@@ -294,17 +343,21 @@ impl Operation {
         let key = &self.key;
         let line = match ending {
             Ending::Complete(owner) => format!("IDEM {key} COMPLETE f {owner} receipt"),
-            Ending::Abort(owner) => format!("IDEM {key} ABORT f {owner}"),
+            Ending::Abort(owner) | Ending::AbortTakeover(owner) => format!("IDEM {key} ABORT f {owner}"),
         };
         if shards.call(key, &line) != Value::Int(1) {
             return Ok(());
         }
         self.kept_by = None;
-        if let Ending::Abort(_) = ending {
-            self.is_granted = false;
-            if shards.lacks(Safeguard::Release) {
-                shards.call(key, &format!("DEL {key}"));
+        match ending {
+            Ending::Complete(_) => self.was_completed = true,
+            Ending::Abort(_) => {
+                self.is_granted = false;
+                if shards.lacks(Safeguard::Release) {
+                    shards.call(key, &format!("DEL {key}"));
+                }
             }
+            Ending::AbortTakeover(_) => {}
         }
         Ok(())
     }
@@ -320,25 +373,5 @@ impl Operation {
             is_kept,
             format!("{} has lost the record of {owner}", self.key),
         )
-    }
-}
-
-/// Changes a released record so that BEGIN treats it as an engine without the missing safeguard would.
-fn undo_before_begin(key: &str, shards: &mut Shards) {
-    if shards.lacks(Safeguard::LiftDoubt) {
-        shards.edit(key, |record, _| {
-            record.state.is_released().then_some(IdemRecord {
-                fingerprint: b"other",
-                ..record
-            })
-        });
-    } else if shards.lacks(Safeguard::DistrustOldRelease) {
-        shards.edit(key, |record, begun_ms| match record.state {
-            IdemState::Released(origin) => Some(IdemRecord {
-                state: IdemState::Released(Origin { begun_ms, ..origin }),
-                ..record
-            }),
-            _ => None,
-        });
     }
 }
