@@ -45,9 +45,11 @@ groups:
           description: Stop the old primary, then follow "Promote a replica" in docs/guides/recovery.md.
 
       # With key-prefixes, the label `prefix` lets Alertmanager route this alert and the next two to a team.
-      # Forgotten operations are left to IdemOperationsInDoubt.
+      # Forgotten operations are left to IdemOperationsInDoubt. A retry often heals an abandoned operation, so the alert waits.
+      # It sees only a count, and thus also fires if different operations are abandoned at every scrape for that long.
       - alert: IdemAbandonedOperations
         expr: max by (job, prefix) ((idem_prefix_abandoned_records - idem_prefix_forgotten_records) or on (job, instance) (idem_abandoned_records - idem_forgotten_records) or on (job, instance) idem_abandoned_records) > 0
+        for: 15m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} has {{ $value }} operations{{ with $labels.prefix }} with the prefix {{ . }}{{ end }} whose workers died or outlived their hold."

@@ -188,6 +188,7 @@ fn check_syntax(dir: &Path, pages: &[String], dashboard: &Value) {
 }
 
 /// Each series has a sample every 15 seconds, or `_` for none. The fault begins at minute 30, and is over by minute 60.
+/// The alert for abandoned operations waits 15 minutes, and the others fire at once.
 #[test]
 #[ignore = "needs promtool"]
 fn the_alerts_about_stuck_operations_fire() {
@@ -214,8 +215,9 @@ fn the_alerts_about_stuck_operations_fire() {
             ],
             "IdemOperationsInDoubt",
         ),
+        // Retries heal the operations of minutes 15 to 28, which therefore do not shorten the wait.
         (
-            &[("idem_abandoned_records", "0x119 50x79 0x40")],
+            &[("idem_abandoned_records", "0x59 3x55 0x3 50x79 0x40")],
             "IdemAbandonedOperations",
         ),
         (
@@ -233,7 +235,11 @@ fn the_alerts_about_stuck_operations_fire() {
     ];
     let tests = cases.map(|(series, alert)| {
         let series = series.iter().map(|(name, values)| json!({ "series": format!("{name}{{job=\"idemd\"}}"), "values": values }));
-        let checks = ["29m", "30m", "60m"].into_iter().zip([0, 1, 0]).map(|(time, count)| {
+        let times = match alert {
+            "IdemAbandonedOperations" => ["44m45s", "45m", "60m"],
+            _ => ["29m", "30m", "60m"],
+        };
+        let checks = times.into_iter().zip([0, 1, 0]).map(|(time, count)| {
             let expr = format!("count(ALERTS{{alertname=\"{alert}\",alertstate=\"firing\"}}) or vector(0)");
             json!({ "expr": expr, "eval_time": time, "exp_samples": [{ "labels": "{}", "value": count }] })
         });
