@@ -6,7 +6,7 @@ using System.Text.RegularExpressions;
 using StackExchange.Redis;
 using static System.Environment;
 
-TimeSpan retention = TimeSpan.FromDays(1), hold = TimeSpan.FromMinutes(1), retryFor = TimeSpan.FromSeconds(15);
+TimeSpan retention = TimeSpan.FromDays(7), hold = TimeSpan.FromMinutes(1), retryFor = TimeSpan.FromSeconds(15);
 
 // The library asks each node for its role, so it needs no cluster name. The disabled commands are probes that idemd does not need.
 var options = ConfigurationOptions.Parse((GetEnvironmentVariable("IDEMD_NODES") ?? "127.0.0.1:6379")
@@ -16,12 +16,13 @@ var options = ConfigurationOptions.Parse((GetEnvironmentVariable("IDEMD_NODES") 
 options.BacklogPolicy = BacklogPolicy.FailFast; // A queued command would wait for the old primary.
 using var server = await ConnectionMultiplexer.ConnectAsync(options);
 
-while (Console.ReadLine()?.Split(' ') is [var order, var amount])
+while (Console.ReadLine()?.Split(' ') is [var order, var amount, .. var created])
 {
     try
     {
         var fingerprint = Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(amount)));
-        Console.WriteLine($"{order} " + await RunOnce($"payments:{order}", fingerprint, () =>
+        DateTimeOffset? createdAt = created is [var seconds] ? DateTimeOffset.FromUnixTimeSeconds(long.Parse(seconds)) : null;
+        Console.WriteLine($"{order} " + await RunOnce($"payments:{order}", fingerprint, createdAt, () =>
         {
             Console.WriteLine($"charged {order}");
             return Task.FromResult(Guid.NewGuid().ToString());
@@ -33,12 +34,17 @@ while (Console.ReadLine()?.Split(' ') is [var order, var amount])
     }
 }
 
-// Returns the result of the work, which runs now or has run before. Failed work leaves the key pending.
-async Task<string> RunOnce(RedisKey key, string fingerprint, Func<Task<string>> work)
+// Returns the result of the work, which runs now or has run before. Failed work leaves the key pending until it is resolved.
+// With createdAt, an order that the server may have forgotten is abandoned. Take it from the order, and never from the clock.
+async Task<string> RunOnce(RedisKey key, string fingerprint, DateTimeOffset? createdAt, Func<Task<string>> work)
 {
+    if (createdAt > DateTimeOffset.UtcNow.AddMinutes(1))
+        throw new ArgumentOutOfRangeException(nameof(createdAt), "The time is over a minute in the future.");
+    // Each repeat of BEGIN computes the age anew, because a stale age could hide a loss of records.
+    object[] Age() => createdAt is { } time ? ["AGE", Math.Max(0, (long)(DateTimeOffset.UtcNow - time).TotalMilliseconds)] : [];
     var (owner, began) = (RandomNumberGenerator.GetHexString(32), Stopwatch.StartNew());
-    var reply = (string[])(await Idem(key, "BEGIN", fingerprint, owner, (long)retention.TotalMilliseconds,
-        "HOLD", (long)hold.TotalMilliseconds, "RETRYABLE"))!;
+    var reply = (string[])(await Idem(() => [key, "BEGIN", fingerprint, owner, (long)retention.TotalMilliseconds,
+        "HOLD", (long)hold.TotalMilliseconds, "KEEP", .. Age(), "RETRYABLE"]))!;
     if (reply[0] == "completed") return reply[1];
     if (reply[0] == "pending") throw new PendingException();
     if (reply[0] == "conflict") throw new ConflictException();
@@ -46,19 +52,19 @@ async Task<string> RunOnce(RedisKey key, string fingerprint, Func<Task<string>> 
     if (reply[0] != "acquired" || began.Elapsed >= hold) throw new AbandonedException();
     var result = await work();
     Exception? cause = null;
-    try { if ((bool)await Idem(key, "COMPLETE", fingerprint, owner, result)) return result; }
+    try { if ((bool)await Idem(() => [key, "COMPLETE", fingerprint, owner, result])) return result; }
     catch (Exception error) { cause = error; }
     throw new InvalidOperationException("the work ran, but its result may not be stored", cause);
 }
 
 // Repeats a command through a failover. BEGIN with RETRYABLE and COMPLETE are safe to repeat.
-async Task<RedisResult> Idem(params object[] arguments)
+async Task<RedisResult> Idem(Func<object[]> arguments)
 {
     for (var began = Stopwatch.StartNew(); ; await Task.Delay(100))
     {
         try
         {
-            return await server.GetDatabase().ExecuteAsync("IDEM", arguments, CommandFlags.DemandMaster);
+            return await server.GetDatabase().ExecuteAsync("IDEM", arguments(), CommandFlags.DemandMaster);
         }
         // The library cancels a command whose connection closes before the write.
         catch (Exception error) when (began.Elapsed < retryFor
