@@ -115,6 +115,7 @@ class Proxy:
         self.faults = {}
         self.actions = []
         self.commands = []
+        self.connections = []
         self._address = ("127.0.0.1", server.port)
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"redis://127.0.0.1:{self._listener.getsockname()[1]}"
@@ -140,6 +141,7 @@ class Proxy:
                 threading.Thread(target=self._serve, args=[self._listener.accept()[0]], daemon=True).start()
 
     def _serve(self, client):
+        self.connections.append(client)
         with client, client.makefile("rb") as stream, suppress(OSError):
             while command := stream.readline():
                 for _ in range(int(command[1:])):

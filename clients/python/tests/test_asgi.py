@@ -21,7 +21,7 @@ from starlette.responses import FileResponse, JSONResponse, Response, StreamingR
 from starlette.routing import Mount, Route
 from support import PATIENCE, ROOT, VECTORS, example, lose_command, never, until
 
-from idemd import Completed, InvalidError, RunAgain
+from idemd import Completed, InvalidError, MemoryStore, RunAgain
 from idemd._http._keys import hash_fields
 from idemd._http._problems import _TITLES, Problem
 from idemd._http._response import Response as Stored
@@ -99,7 +99,9 @@ def test_problem_documents_match_the_rust_layer(server):
         (Problem.QUERY, {}, {"target": "/?" + "q" * 8193}),
         (Problem.CONTENT_TYPE_REPEATED, {}, {"headers": [("content-type", "a")] * 2}),
         (Problem.REQUEST_TOO_LARGE, {}, {"chunks": [bytes(65536), b"x", b"y"]}),
-        *[(Problem.REQUEST_LENGTH, {}, {"headers": [("content-length", length)]}) for length in ["1", "+0"]],
+        *[(Problem.REQUEST_LENGTH, {}, {"headers": [("content-length", n)], "chunks": [b"x"]}) for n in ["0", "+1"]],
+        *[(Problem.BODY_READ, {}, {"headers": [("content-length", "2")], "chunks": [rest]}) for rest in [b"", b"x"]],
+        (Problem.LENGTH_REQUIRED, {}, {"headers": [("transfer-encoding", "chunked")]}),
         (Problem.REQUEST_BROKEN, {}, {"chunks": [b"x", None]}),
     ],
 )
@@ -232,7 +234,7 @@ async def raises(*_):
     [
         (Problem.RESPONSE_BROKEN, lambda *_: asyncio.sleep(0)),
         (Problem.RESPONSE_TOO_LARGE, StreamingResponse(endless(bytes(4096)))),
-        (Problem.TIMEOUT, StreamingResponse(endless(b""))),
+        (Problem.HOLD_ENDED, StreamingResponse(endless(b""))),
         (Problem.EVENT_STREAM, StreamingResponse(endless(b""), media_type="text/event-stream")),
         (Problem.INFORMATIONAL, raw(101)),
         (Problem.PARTIAL, raw(206)),
@@ -242,9 +244,10 @@ async def raises(*_):
         (Problem.HEADER_BYTES, raw(200, [(b"etag", b"x" * 8193)])),
     ],
 )
-def test_an_unstorable_response_stays_pending(server, problem, app):
-    response = call(layer(server, app, response_timeout=0.05 if problem is Problem.TIMEOUT else 30))
-    check(response, problem)
+def test_an_unstorable_response_stays_pending(problem, app):
+    # The clock of this store stands still, so the short hold ends only in the adapter.
+    server = SimpleNamespace(url=MemoryStore())
+    check(call(layer(server, app, hold=1 if problem is Problem.HOLD_ENDED else PATIENCE)), problem)
     retry = call(layer(server, never))
     check(retry, Problem.PENDING)
     assert retry.headers["retry-after"] == "1"
@@ -369,19 +372,15 @@ def test_the_notes_of_earlier_versions_are_not_replayed(server):
     assert set(call(layer(server, never)).headers) == {"x-a", "idempotent-replayed", "content-length"}
 
 
-def test_the_handler_is_cancelled_when_the_hold_ends(server):
-    app = layer(server, lambda *_: asyncio.Event().wait(), hold=0.1)
-    # On a slow machine, the hold can end before the handler starts.
-    check(until(lambda: (response := call(app)).status != 503 and response), Problem.HOLD_ENDED)
-
-
-def test_a_response_is_not_sent_unless_it_is_stored(server, proxy, caplog):
+def test_a_response_is_not_sent_unless_it_is_stored(server, proxy, caplog, monkeypatch):
     proxy.once("COMPLETE", lambda forward: server.redis.delete(KEY) and forward())
     check(call(layer(proxy, raw(201))), Problem.COMPLETION_REFUSED)
     proxy.faults["COMPLETE"] = lose_command
-    shared = policy(proxy, response_timeout=0.05)
+    monkeypatch.setattr("idemd._http._policy.COMPLETE_SECONDS_MAX", 0.05)
+    shared = policy(proxy)
     check(call(IdempotencyMiddleware(raw(201), shared)), Problem.COMPLETION_UNKNOWN)
-    assert "the handler ran, but the operation is not settled" in caplog.text
+    [refused, unknown] = caplog.messages
+    assert ("was not stored" in refused, "is not settled" in unknown, KEY in refused, KEY in unknown) == (True,) * 4
     proxy.faults.clear()
     assert asyncio.run(shared.idle(PATIENCE))
     assert call(layer(server, never)).status == 201
@@ -421,6 +420,55 @@ def test_abandoned_requests(server, decision, status):
     assert call(layer(server, never)).status == status
 
 
+@pytest.mark.parametrize(
+    "app",
+    [
+        raw(303, [(b"location", b"x" * 8192)]),
+        raw(304, [(b"etag", b"x" * 8193)]),
+        raw(422, [(b"content-encoding", b"gzip")], gzip.compress(bytes(65537))),
+        StreamingResponse([bytes(65536), b"x", b"y"], 422, {"etag": "1"}),
+    ],
+)
+def test_each_overflow_of_a_refusal_keeps_only_the_status(server, app):
+    first, replay = (call(layer(server, each, replay_headers=["Location"])) for each in (app, never))
+    assert replay.headers.pop("idempotent-replayed") == "true"
+    assert (first.status, first.headers, first.body) == (replay.status, replay.headers, replay.body)
+    assert set(first.headers) <= {"content-type", "content-length"}
+    assert first.status == 304 or json.loads(first.body)["status"] == first.status
+
+
+def test_a_large_response_with_an_excluded_status_frees_the_key(server):
+    assert call(layer(server, raw(503, body=bytes(65537)), store_status=lambda status: status != 503)).status == 503
+    assert server.state(KEY) == "missing"
+
+
+def test_the_log_says_how_many_lines_it_has_dropped(caplog, monkeypatch):
+    now, app = [0], layer(SimpleNamespace(url=MemoryStore()), raises)
+    monkeypatch.setattr("idemd._http._log.monotonic", lambda: now[0])
+    for number, now[0] in enumerate([0] * 13 + [1] * 2):
+        call(app, key=str(number))
+    assert ["3 earlier lines" in each for each in caplog.messages] == [False] * 10 + [True, False]
+
+
+def test_with_options_shares_the_connections_and_idle(server, proxy, monkeypatch):
+    monkeypatch.setattr("idemd._http._policy.COMPLETE_SECONDS_MAX", 0.05)
+    first = policy(proxy)
+    second = first.with_options(repeatable=True, created_at=lambda *_: time.time())
+    assert second._attempts.store is first._attempts.store
+    proxy.faults["COMPLETE"] = lose_command
+    call(IdempotencyMiddleware(raw(201), second))
+    assert not asyncio.run(first.idle(0))
+    proxy.faults.clear()
+    assert (asyncio.run(first.idle(PATIENCE)), server.state(KEY)) == (True, "completed")
+    for options, text in [
+        ({"repeatable": True, "keep_unresolved": False}, "repeatable excludes keep_unresolved"),
+        ({"repeat_for": 60}, "repeat_for needs repeatable"),
+        ({"store": server.url}, "cannot change store"),
+    ]:
+        with pytest.raises(InvalidError, match=text):
+            first.with_options(**options)
+
+
 def test_keep_unresolved_is_off_by_default(server):
     for options, is_kept in [({}, False), ({"keep_unresolved": True}, True)]:
         assert call(layer(server, raises, **options)).error
@@ -440,12 +488,12 @@ def test_created_at_can_read_the_key_and_the_body(server):
         return call(covered, key=f'"{key}"', chunks=[json.dumps(seconds).encode()])
 
     outcomes = []
-    for invalid in (None, -1, time.time() + 3600):
+    for invalid in (None, 978_307_199, time.time() + 3600):
         check(post("new", invalid), Problem.CREATED_AT)
     assert server.redis.dbsize() == 0
     assert post("new", time.time(), raw(201)).status == 201
-    check(post("old", 0), Problem.FORGOTTEN)
-    assert post("old", 0, raw(201), resolve_abandoned=lambda _, old: old.forgotten and RunAgain()).status == 201
+    check(post("old", 1e9), Problem.FORGOTTEN)
+    assert post("old", 1e9, raw(201), resolve_abandoned=lambda _, old: old.forgotten and RunAgain()).status == 201
     assert outcomes == ["refused"] * 3 + ["executed", "abandoned", "executed"]
 
 

@@ -274,6 +274,30 @@ def test_the_middleware_of_django_and_a_logger_pass_a_replay(cover, rest):
     assert [post(view).json() for _ in range(2)] == [{"id": 1}] * 2
 
 
+def consuming_middleware(inner):
+    def handle(request):
+        request.read(int(request.headers["Read"]))
+        request.POST.get("token")
+        return inner(request)
+
+    return handle
+
+
+@pytest.mark.parametrize("rest", [False, True])
+@pytest.mark.parametrize("content_type", ["application/json", "application/x-www-form-urlencoded"])
+@override_settings(MIDDLEWARE=[f"{__name__}.consuming_middleware", *MIDDLEWARE])
+def test_a_consumed_body_is_not_an_empty_form(cover, server, rest, content_type):
+    route(decorators.api_view(["POST"])(cover(never)) if rest else cover(never))
+    for size in ("1", "99"):
+        refusal = Client().post("/pay", "cents=5", content_type, headers={"Idempotency-Key": "k", "Read": size})
+        assert (refusal.status_code, refusal.json()["detail"]) == (500, Problem.BODY_READ.detail)
+    assert server.redis.dbsize() == 0
+
+
+def test_a_chunked_body_that_django_drops_under_wsgi_is_refused(cover):
+    assert post(cover(never), **{"Transfer-Encoding": "chunked"}).status_code == 411
+
+
 def atomic_middleware(inner):
     return transaction.atomic(inner)
 

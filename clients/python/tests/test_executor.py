@@ -102,8 +102,17 @@ def test_created_at_is_an_aware_datetime_or_unix_seconds(executor, proxy, method
 
 def test_other_types_and_units_of_created_at_send_nothing(executor, proxy):
     naive = datetime.datetime.now()
-    for created_at in (naive, naive.date(), naive.isoformat(), time.time() * 1000, 10**400, float("nan"), True):
-        with pytest.raises(idemd.InvalidError, match=r"created_at .* from 1970 to 60 seconds in the future"):
+    for created_at in (
+        naive,
+        naive.date(),
+        naive.isoformat(),
+        time.time() * 1000,
+        time.time() / 1000,
+        10**400,
+        float("nan"),
+        True,
+    ):
+        with pytest.raises(idemd.InvalidError, match=r"created_at .* from 2001 to 60 seconds in the future"):
             executor(proxy.url).run_once("k", never, created_at=created_at)
     assert proxy.actions == []
 
@@ -113,7 +122,7 @@ def test_a_task_takes_created_at_from_its_arguments():
     charge = once.task("{order}", created_at=lambda order, created: created)(lambda order, created: order)
     assert charge("new", time.time()) == "new"
     with pytest.raises(idemd.AbandonedError) as raised:
-        charge("old", created=0)
+        charge("old", created=1e9)
     assert pickle.loads(pickle.dumps(raised.value)).forgotten
     with pytest.raises(idemd.InvalidError, match="created_at function returned None"):
         charge("undated", None)

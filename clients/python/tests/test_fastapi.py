@@ -1,7 +1,10 @@
 """The route class, with FastAPI's dependencies, transactions and background tasks."""
 
 import asyncio
+import json
 import sqlite3
+import threading
+from types import SimpleNamespace
 from typing import Annotated
 
 import pytest
@@ -13,11 +16,15 @@ from opentelemetry import trace
 from pydantic import BaseModel
 from slowapi import Limiter
 from slowapi.errors import RateLimitExceeded
+from starlette.applications import Starlette
+from starlette.middleware import Middleware
+from starlette.routing import Route
 from support import PATIENCE, fail
 
-from idemd import InvalidError
+from idemd import InvalidError, MemoryStore
 from idemd._http._problems import Problem
-from idemd.fastapi import idempotent_route
+from idemd.asgi import IdempotencyMiddleware
+from idemd.fastapi import idempotent_route, operation_key
 
 
 def application(server, endpoint, *dependencies, **options):
@@ -186,6 +193,89 @@ def test_the_headers_of_a_dependency_are_on_replays_and_problem_documents(server
         cookies = [value.partition("=")[0] for name, value in each.pairs if name == "set-cookie"]
         assert cookies == (["session", "receipt"] if each is first else ["session"])
         assert (each.pairs.count(["content-language", "en"]), each.headers["remaining"]) == (1, "9")
+
+
+def with_a_short_hold(framework, endpoint, *dependencies):
+    """The clock of this store stands still, so the hold ends only in the adapter."""
+    server = SimpleNamespace(url=MemoryStore())
+    if framework is FastAPI:
+        return application(server, endpoint, *dependencies, hold=0.5)
+    covered = [Middleware(IdempotencyMiddleware, policy=policy(server, hold=0.5))]
+    return Starlette(routes=[Route("/payments", endpoint, methods=["POST"], middleware=covered)])
+
+
+@pytest.mark.parametrize("framework", [FastAPI, Starlette])
+@pytest.mark.parametrize("finishes", [False, True])
+def test_an_async_endpoint_is_cancelled_when_its_hold_ends(framework, finishes, caplog):
+    async def pay(request: Request):
+        try:
+            await asyncio.Event().wait()
+        except asyncio.CancelledError:
+            if not finishes:
+                raise
+        return Response(status_code=201)
+
+    app = with_a_short_hold(framework, pay)
+    first, retry = call(app), call(app)
+    if finishes:
+        assert (first.status, retry.headers["idempotent-replayed"], caplog.messages) == (201, "true", [])
+    else:
+        check(first, Problem.HOLD_ENDED)
+        check(retry, Problem.PENDING)
+        assert caplog.text.count(Problem.HOLD_ENDED.detail) == 1
+
+
+@pytest.mark.parametrize("framework", [FastAPI, Starlette])
+def test_a_def_endpoint_keeps_its_session_after_the_hold_and_its_response_is_stored(framework):
+    began, proceed, events = threading.Event(), threading.Event(), []
+
+    async def session():
+        try:
+            yield
+        finally:
+            events.append("closed")
+
+    def pay(request: Request):
+        began.set()
+        proceed.wait(PATIENCE)
+        events.append("inserted")
+        return Response(status_code=201)
+
+    async def main():
+        first = asyncio.create_task(request(app))
+        await asyncio.to_thread(began.wait, PATIENCE)
+        # The loop runs its timers in order, so the hold ends before this one.
+        asyncio.get_running_loop().call_later(0.6, proceed.set)
+        return await first
+
+    app = with_a_short_hold(framework, pay, session)
+    assert (asyncio.run(main()).status, events[0]) == (201, "inserted")
+    assert call(app).headers["idempotent-replayed"] == "true"
+
+
+@pytest.mark.parametrize(("name", "required"), [("Idempotency-Key", True), ("X-Request-Key", False)])
+def test_openapi_has_the_header_once(server, name, required):
+    def headers(endpoint, path="/payments", method="post"):
+        paths = application(server, endpoint, key_header=name, key_required=required).openapi()["paths"]
+        parameters = paths[path][method].get("parameters", [])
+        return [(each["name"], each["required"]) for each in parameters if each["in"] == "header"]
+
+    def pay(cents: int): ...
+
+    def own_header(key: Annotated[str, Header(alias=name.lower())]): ...
+
+    assert headers(pay) == headers(pay, "/v2/payments") == [(name, required)]
+    assert (headers(own_header), headers(pay, "/balance", "get")) == ([(name.lower(), True)], [])
+
+
+def test_a_request_without_an_optional_key_derives_its_own_stable_ids(server):
+    def pay(request: Request):
+        assert operation_key(request).derive("a") == operation_key(request).derive("a")
+        return [operation_key(request).derive(name) for name in "ab"]
+
+    app = application(server, pay, key_required=False)
+    assert len({each for _ in range(2) for each in json.loads(call(app, key=None).body)}) == 4
+    assert server.redis.dbsize() == 0
 
 
 def test_a_callback_may_use_the_thread_pool_that_a_def_endpoint_needs(server):

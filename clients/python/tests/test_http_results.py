@@ -29,6 +29,7 @@ import idemd.django
 import idemd.fastapi
 import idemd.flask
 from idemd import MemoryStore, NoEffect
+from idemd._http._fate import Fate, fate_of
 from idemd.testing import assert_idempotent, assert_idempotent_async
 
 ADA = idemd.asgi.Principal("", "", "ada")
@@ -120,9 +121,10 @@ CONFORMANCE_ROWS = {
     "returned 503": (lambda: 503, 503, "completed"),
     "returned 401": (lambda: 401, 401, "completed"),
     "raised 402": (lambda: fail(ShopError(402)), 402, "completed"),
+    "raised 403": (lambda: fail(ShopError(403)), 403, "completed"),
     **{
         f"raised {status}": (lambda status=status: fail(ShopError(status)), status, "pending")
-        for status in (401, 403, 408, 429, 503)
+        for status in (408, 429, 503)
     },
     "returned a released status": (lambda: 423, 423, "aborted"),
     "raised a released status": (lambda: fail(ShopError(500)), 500, "aborted"),
@@ -160,6 +162,36 @@ def test_the_table_of_results(shop, handler, status, record):
     assert post("/pay", headers={"Idempotency-Key": "k"}).status_code == (409 if record == "pending" else status)
     expected = {"completed": ["executed", "replayed"], "pending": ["failed", "pending"], "aborted": ["not_stored"] * 2}
     assert outcomes == expected[record]
+
+
+@pytest.mark.parametrize(
+    ("facts", "completed", "others"),
+    [
+        ("", [201, 303, 400, 402, 403, 408, 429, 500], Fate.PENDING),
+        ("was_raised", [400, 402, 403], Fate.PENDING),
+        ("is_repeatable", [201, 303, 400, 402, 403], Fate.PENDING),
+        ("is_repeatable was_raised", [400, 402, 403], Fate.PENDING),
+        ("is_repeatable is_takeover", [201, 303, 402], Fate.PENDING),
+        ("is_repeatable is_takeover was_raised", [402], Fate.PENDING),
+        ("had_no_effect", [], Fate.ABORT),
+        ("had_no_effect is_repeatable was_raised", [], Fate.ABORT),
+        ("had_no_effect is_repeatable is_takeover", [], Fate.PENDING),
+    ],
+)
+def test_the_fate_of_a_response(facts, completed, others):
+    flags = {name: name in facts for name in ("had_no_effect", "was_raised", "is_repeatable", "is_takeover")}
+    for status in (None, 201, 303, 400, 402, 403, 408, 429, 500):
+        assert fate_of(status, **flags) is (Fate.COMPLETE if status in completed else others), status
+
+
+@pytest.mark.parametrize("shop", SHOPS)
+def test_the_log_has_the_route_and_no_text_of_the_error(shop, caplog):
+    shop(lambda: fail(ShopError("secret")), lambda _: 503)("/pay?secret", headers={"Idempotency-Key": "secret"})
+    [line] = [each.getMessage() for each in caplog.records if each.name == "idemd"]
+    assert idemd.asgi.storage_key("shop", ADA, "acme", "secret") in line
+    # Older versions of Starlette do not publish the route.
+    assert line.endswith("route=/pay") or (shop is starlette_shop and line.endswith("route=unknown"))
+    assert "secret" not in line
 
 
 def test_flask_frees_the_key_when_it_propagates_a_listed_error():
@@ -209,10 +241,10 @@ def test_the_helper_accepts_a_covered_route(shop):
 )
 def test_the_helper_names_the_cause(fault, cause):
     app, charges, numbers = flask.Flask("shop"), [], itertools.count()
-    app.testing = True
+    app.testing, revoked = True, []
 
     def authorize():
-        if "Viewer" in flask.request.headers:
+        if revoked:
             flask.abort(403)
 
     def pay():
@@ -238,5 +270,5 @@ def test_the_helper_names_the_cause(fault, cause):
             lambda key: post("/pay", headers={} if fault == "another header" else key),
             lambda: len(charges),
             ignore=["n"],
-            refused=lambda key: post("/pay", headers={**key, "Viewer": "1"}),
+            revoke=lambda: revoked.append(True),
         )

@@ -14,6 +14,7 @@ from types import SimpleNamespace
 
 import celery
 import pytest
+from asgi_client import call, layer, raw
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
@@ -57,13 +58,13 @@ def test_the_examples_of_the_manual():
     module["mail"].send = effects.append
     assert (module["pay"](order), len(effects)) == ("auth", 3)
     with pytest.raises(idemd.AbandonedError, match=r"step 'authorize'.*forgotten"):
-        module["pay"]({"id": "old", "created_at": 0})
+        module["pay"]({"id": "old", "created_at": 1e9})
 
 
 def test_a_call_without_renewal_starts_no_thread(server, monkeypatch):
     monkeypatch.setattr(threading.Thread, "start", never)
-    once = Executor(server.url, prefix="t:")
-    assert once.run_once("a", lambda: 1) == once.run_operation("b", lambda op: op.step("s", lambda: 1)) == 1
+    once = Executor(server.url, prefix="t:", resumable=True)
+    assert once.run_operation("a", lambda _: 1) == once.run_operation("b", lambda op: op.step("s", lambda: 1)) == 1
 
 
 def test_renewal_does_not_need_the_settler_and_its_thread_ends():
@@ -85,7 +86,7 @@ def test_threads_cannot_share_a_step_name():
                 pool.submit(op.step, "s", lambda: runs.append(1))
 
     with pytest.raises(idemd.InvalidError, match="used the name"):
-        Executor(MemoryStore(), prefix="t:").run_operation("k", work)
+        Executor(MemoryStore(), prefix="t:", resumable=True).run_operation("k", work)
     assert len(runs) <= 1
 
 
@@ -95,7 +96,7 @@ def test_work_that_returns_before_its_step_does_not_complete():
 
     store = MemoryStore()
     with pytest.raises(idemd.InvalidError, match="await or join"):
-        asyncio.run(AsyncExecutor(store, prefix="t:").run_operation("k", work))
+        asyncio.run(AsyncExecutor(store, prefix="t:", resumable=True).run_operation("k", work))
     assert Executor(store, prefix="t:").execute_once("k", never) == Pending()
 
 
@@ -110,7 +111,7 @@ def test_a_failed_gather_waits_for_its_running_step():
         await began.wait()
         raise idemd.NoEffect
 
-    once = AsyncExecutor(store, prefix="t:")
+    once = AsyncExecutor(store, prefix="t:", resumable=True)
     with pytest.raises(idemd.NoEffectError):
         asyncio.run(once.run_operation("k", lambda op: asyncio.gather(op.step("a", slow), op.step("b", refused))))
     store.advance(60)
@@ -134,7 +135,7 @@ def test_the_cost_of_a_step_does_not_grow_with_the_running_steps(loses_hold):
         def work(op):
             return asyncio.gather(*(op.step(f"payee-{number}", effect) for number in range(steps)))
 
-        once = AsyncExecutor(store, prefix="t:", hold=PATIENCE, renew_for=600)
+        once = AsyncExecutor(store, prefix="t:", hold=PATIENCE, renew_for=600, resumable=True)
         with cProfile.Profile() as profile, pytest.raises(idemd.HoldLostError) if loses_hold else nullcontext():
             asyncio.run(once.run_operation("k", work))
         return sum(each.callcount for each in profile.getstats()) / steps
@@ -148,7 +149,9 @@ def test_a_frozen_exception_passes_through():
         pass
 
     with pytest.raises(DeclinedError):
-        Executor(MemoryStore(), prefix="t:").run_operation("k", lambda op: op.step("s", lambda: fail(DeclinedError())))
+        Executor(MemoryStore(), prefix="t:", resumable=True).run_operation(
+            "k", lambda op: op.step("s", lambda: fail(DeclinedError()))
+        )
 
 
 def test_digest_sorts_the_text_of_keys():
@@ -157,7 +160,7 @@ def test_digest_sorts_the_text_of_keys():
 
 def test_an_operation_ends_with_its_work():
     once, kept = Executor(MemoryStore(), prefix="t:"), []
-    once.run_operation("k", kept.append)
+    once.run_operation("k", kept.append, resumable=True)
     with pytest.raises(ValueError, match="the call has ended"):
         kept[0].step("late", never)
 
@@ -175,7 +178,7 @@ def test_an_operation_ends_with_its_work():
 def test_the_error_of_a_step_survives_pickle(step, kind):
     once = Executor(MemoryStore(), prefix="t:")
     with pytest.raises(idemd.IdemError) as raised:
-        once.run_operation("k", step)
+        once.run_operation("k", step, resumable=True)
     error = pickle.loads(pickle.dumps(raised.value))
     assert (error.kind, error.step, str(error).count("step 's'")) == (kind, "s", 1)
     assert once.execute_once("k", never) == Pending()
@@ -222,7 +225,7 @@ def test_a_lost_hold_cancels_the_steps_of_other_tasks():
 
     async def main():
         with pytest.raises(idemd.HoldLostError):
-            await AsyncExecutor(store, prefix="t:", hold=3, renew_for=600).run_operation("k", work)
+            await AsyncExecutor(store, prefix="t:", hold=3, renew_for=600, resumable=True).run_operation("k", work)
         with pytest.raises(idemd.HoldLostError, match="step 's'"):
             await asyncio.wait_for(tasks[0], PATIENCE)
         await asyncio.sleep(0)
@@ -239,7 +242,7 @@ def test_cancelling_a_call_ends_its_renewal_and_leaves_a_repeatable_step_pending
         await asyncio.sleep(PATIENCE)
 
     async def main():
-        once = AsyncExecutor(store, prefix="t:", renew_for=600)
+        once = AsyncExecutor(store, prefix="t:", renew_for=600, resumable=True)
         with pytest.raises(asyncio.CancelledError):
             await asyncio.create_task(once.run_operation("k", lambda op: op.step("s", cancel, repeatable=True)))
         assert await once.idle(PATIENCE)
@@ -263,7 +266,7 @@ def test_a_step_that_times_out_ends_the_attempt():
 
     store = MemoryStore()
     with pytest.raises(idemd.WorkError, match="step 'bank-a'"):
-        asyncio.run(AsyncExecutor(store, prefix="t:", abort_on_error=True).run_operation("k", work))
+        asyncio.run(AsyncExecutor(store, prefix="t:", resumable=True).run_operation("k", work))
     assert list(store._records) == [b"t:k", b"t:k#bank-a"]
 
 
@@ -280,7 +283,7 @@ def test_a_task_group_fails_with_the_error_of_its_first_failed_step():
             group.create_task(op.step("failed", lambda: effect(lambda: 1 / 0)))
 
     with pytest.raises(ZeroDivisionError):
-        asyncio.run(AsyncExecutor(MemoryStore(), prefix="t:").run_operation("k", work))
+        asyncio.run(AsyncExecutor(MemoryStore(), prefix="t:", resumable=True).run_operation("k", work))
 
 
 def test_the_queue_does_not_see_the_operation():
@@ -298,6 +301,21 @@ def test_the_queue_does_not_see_the_operation():
         once.task("c{order}", resumable=True)
 
 
+def test_a_task_has_its_own_repeatable():
+    store = MemoryStore()
+    once = Executor(store, prefix="t:", repeatable=True, repeat_for=100)
+    for name, options, runs in [("a", {}, 2), ("b", {"repeatable": False}, 1), ("c", {"repeat_for": 150}, 3)]:
+        task = once.task(name + "{order}", **options)(lambda order: 1 / 0)
+        for error in [ZeroDivisionError] * runs + [idemd.AbandonedError]:
+            with pytest.raises(error):
+                task(1)
+            store.advance(60)
+    with pytest.raises(idemd.InvalidError, match="repeatable excludes resumable"):
+        once.task("d{order}", operation=True, resumable=True)
+    with pytest.raises(idemd.InvalidError, match="repeatable excludes abort_on_error"):
+        Executor(store, prefix="t:", abort_on_error=True).task("{order}", repeatable=True)
+
+
 def test_spans_have_only_an_outcome():
     exporter, provider = InMemorySpanExporter(), TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
@@ -309,7 +327,7 @@ def test_spans_have_only_an_outcome():
         await op.step("secret2", lambda: fail(ValueError("secret")))
 
     with pytest.raises(ValueError):
-        asyncio.run(AsyncExecutor(store, prefix="t:").run_operation("secret", work))
+        asyncio.run(AsyncExecutor(store, prefix="t:", resumable=True).run_operation("secret", work))
     once = Executor(store, prefix="t:", resumable=True)
     assert once.execute_operation("secret", never) == Pending()
     store.advance(60)
@@ -317,12 +335,16 @@ def test_spans_have_only_an_outcome():
         once.run_operation("secret", lambda op: [op.step(name, never) for name in ("secret", "secret2")])
     with pytest.raises(ValueError):
         once.run_operation("", never)
+    app = layer(SimpleNamespace(url=store), raw(201))
+    assert [call(app, key=key).status for key in ("secret", "secret", None)] == [201, 201, 400]
     spans = exporter.get_finished_spans()
     exporter.shutdown()
     calls = {each.context.span_id: each for each in spans if each.name == "idem_execute_once"}
     steps = [each for each in spans if each.name == "idem_step" and each.parent.span_id in calls]
     assert [each.attributes["outcome"] for each in calls.values()] == ["work", "pending", "abandoned", "invalid"]
     assert [each.attributes["outcome"] for each in steps] == ["executed", "work", "replayed", "abandoned"]
+    requests = [dict(each.attributes) for each in spans if each.name == "idempotent_request"]
+    assert requests == [{"outcome": each} for each in ("executed", "replayed", "refused")]
     assert not any("secret" in each.to_json() for each in spans)
 
 
@@ -331,7 +353,8 @@ def test_the_optional_packages_are_optional(spawn):
 import sys, types
 sys.modules.update(opentelemetry=None, cryptography=None)
 import idemd, pytest
-assert idemd.Executor(idemd.MemoryStore(), prefix="t:").run_operation("k", lambda op: op.step("s", int)) == 0
+once = idemd.Executor(idemd.MemoryStore(), prefix="t:", resumable=True)
+assert once.run_operation("k", lambda op: op.step("s", int)) == 0
 ring = types.SimpleNamespace(fingerprint_secret=bytes(32), current=print, lookup=print)
 with pytest.raises(ImportError, match="pip install cryptography"):
     idemd.Executor(idemd.MemoryStore(), prefix="t:", key_ring=ring)

@@ -5,6 +5,7 @@ import os
 import pickle
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -20,12 +21,14 @@ import pytest
 from support import ROOT, example, never
 
 import idemd
-from idemd import Completed, Executor, InvalidError, MemoryStore, PendingError, UnstorableError
+from idemd import Completed, Executor, InvalidError, MemoryStore, PendingError, UndecodableError, UnstorableError
 
 if TYPE_CHECKING:
     from shop import Order
 
 Currency = enum.Enum("Currency", {"EUR": "eur"})
+State = enum.StrEnum("State", "PAID")
+Level = enum.IntEnum("Level", "LOW")
 
 
 @dataclass
@@ -107,6 +110,22 @@ class Login(pydantic.BaseModel):
     secret: pydantic.SecretStr | None = None
 
 
+class Token(pydantic.BaseModel):
+    secret: pydantic.SecretStr
+
+
+class Revealed(Token):
+    @pydantic.field_serializer("secret")
+    def reveal(self, secret):
+        return secret.get_secret_value()
+
+
+@dataclass
+class Tokens:
+    old: Token
+    new: Token
+
+
 class Page(pydantic.BaseModel, Generic[T], extra="allow"):
     items: list[T] = []
     _request: object = pydantic.PrivateAttr(default_factory=object)
@@ -124,6 +143,11 @@ CAPTURED.state = "captured"
         (Sequence[Receipt], (RECEIPT,)),
         (dict[UUID, frozenset[Currency]], {UUID(int=1): frozenset(Currency)}),
         (Money, Money(0)),
+        (Approved, Approved(State.PAID)),
+        (tuple[State, float, set[int]], ["paid", Level.LOW, frozenset(Level)]),
+        (tuple[dict[str, int]], (Counter([State.PAID]),)),
+        (Login, Login()),
+        (Revealed, Revealed(secret="a")),
         (Page[Charge], Page(items=[CHARGE], cursor="a")),
         (Page[Receipt], Page[Receipt]()),
     ],
@@ -143,7 +167,8 @@ def test_an_ordinary_value_counts_as_unchanged(result_type, value):
         (Login, Login(note="a"), "value.note"),
         (Login, Login(secret="a"), "value.secret"),
         (Page, Page(fee=Decimal(1)), "from Decimal to str"),
-        (set[int], {enum.IntEnum("Level", "LOW").LOW}, "from Level to int"),
+        (Approved, Approved(Currency.EUR), "from Currency to str"),
+        (State | enum.StrEnum("Refund", "PAID"), enum.StrEnum("Other", "PAID").PAID, "from Other to State"),
         (dict[Any, Decimal], {1: Decimal(1)}, "other contents"),
     ],
 )
@@ -165,7 +190,11 @@ def test_a_value_that_would_change_is_not_stored(result_type, value, text):
     with pytest.raises(PendingError):
         once.run_once("k", never)
     refused(lambda: once.task("{order}")(charge)(1))
-    refused(lambda: once.run_operation("op", lambda op: op.step("s", lambda: value, result_type=result_type)))
+    refused(
+        lambda: once.run_operation(
+            "op", lambda op: op.step("s", lambda: value, result_type=result_type), resumable=True
+        )
+    )
     store.advance(60)
     refused(lambda: resolving.run_once("k", never, result_type=result_type))
 
@@ -199,7 +228,9 @@ def test_a_task_uses_its_return_annotation_through_other_decorators():
     assert ([charge(1), charge(1)], runs) == ([[RECEIPT]] * 2, [1])
 
 
-@pytest.mark.parametrize("result_type", [SdkObject, list[SdkObject], Callable[[], int], "Order"])
+@pytest.mark.parametrize(
+    "result_type", [SdkObject, list[SdkObject], Callable[[], int], "Order", Token, Tokens, pydantic.SecretBytes]
+)
 def test_an_unsupported_type_is_refused_before_begin(proxy, result_type):
     def charge(order) -> result_type:
         never()
@@ -210,8 +241,67 @@ def test_an_unsupported_type_is_refused_before_begin(proxy, result_type):
             call()
     assert proxy.actions == []
     with pytest.raises(InvalidError, match="step 's'"):
-        once.run_operation("k", lambda op: op.step("s", never, result_type=result_type))
+        once.run_operation("k", lambda op: op.step("s", never, result_type=result_type), resumable=True)
     assert proxy.actions == ["BEGIN"]
+
+
+@dataclass
+class Verdict:
+    id: str
+    refused: bool = False
+
+
+class VerdictModel(pydantic.BaseModel):
+    id: str
+    refused: bool = False
+
+
+class RequiredVerdict(pydantic.BaseModel):
+    id: str
+    refused: bool
+
+
+class VerdictDict(TypedDict):
+    id: str
+    refused: bool
+
+
+class AliasedModel(pydantic.BaseModel):
+    id: str
+    refused: bool = pydantic.Field(False, validation_alias=pydantic.AliasChoices("refused", "declined"))
+
+
+@dataclass
+class AliasedVerdict:
+    id: str
+    refused: Annotated[bool, pydantic.Field(alias="declined")]
+
+
+def replay(stored, result_type):
+    once = Executor(MemoryStore(), prefix="t:")
+    once.run_once("k", lambda: stored)
+    return once.run_once("k", never, result_type=result_type)
+
+
+@pytest.mark.parametrize("kind", [Verdict, VerdictModel, RequiredVerdict, VerdictDict])
+def test_a_renamed_field_is_undecodable_at_any_depth(kind):
+    old = {"id": "secret", "declined": True}
+    cases = [(old, kind), ({"a": [None, old]}, dict[str, list[kind | None]])]
+    if kind is not VerdictDict:
+        cases += [({"items": [old]}, Page[kind]), ([old], pydantic.RootModel[tuple[kind]])]
+    for stored, result_type in cases:
+        with pytest.raises(UndecodableError, match=r"'declined'.*'refused'") as raised:
+            replay(stored, result_type)
+        assert "secret" not in str(raised.value)
+
+
+def test_an_alias_and_an_added_or_a_removed_field_are_harmless():
+    for kind in (AliasedModel, AliasedVerdict):
+        assert replay({"id": "1", "declined": True, "removed": 1}, kind).refused
+    for kind in (Verdict, VerdictModel):
+        assert replay([{"id": "1"}, {"id": "1", "refused": False, "removed": 1}], list[kind]) == [kind(id="1")] * 2
+    assert replay({"1.50": "1"}, dict[float, Decimal]) == {1.5: 1}
+    assert replay({"id": "1", "other": "1"}, VerdictDict | dict[str, str]) == {"id": "1", "other": "1"}
 
 
 def test_only_a_type_beyond_json_needs_pydantic(monkeypatch):

@@ -16,9 +16,9 @@ from unittest.mock import Mock
 import pytest
 import redis
 import rq
-from support import PATIENCE, ROOT, example, free_port, lose_command, lose_reply, never, until
+from support import PATIENCE, ROOT, example, fail, free_port, lose_command, lose_reply, never, until
 
-from idemd import ConflictError, MemoryStore, NoEffectError, PendingError, UnstorableError
+from idemd import AbandonedError, ConflictError, MemoryStore, PendingError, UnstorableError
 
 NOW = time.time()
 
@@ -42,22 +42,30 @@ def test_the_first_call(server, capsys):
     assert f"```text\n{capsys.readouterr().out}```" in (ROOT / "clients/python/README.md").read_text()
 
 
-def test_the_payment():
+def test_the_payment(monkeypatch):
     def pay(order, cents=5, created_at=NOW):
-        return module["pay"](SimpleNamespace(id=order, card="visa", cents=cents, created_at=created_at))
+        return module["pay"](SimpleNamespace(id=order, cents=cents, created_at=created_at))
 
-    store, bank = MemoryStore(), Mock(Declined=PermissionError, ConnectionRefused=ConnectionRefusedError)
-    exec(example("payments.py", "URL").replace('"URL"', "store"), module := {"store": store, "bank": bank})
-    bank.charge.side_effect = [bank.Declined, bank.ConnectionRefused, TimeoutError]
+    store, rows, bank = MemoryStore(), {}, Mock(Declined=PermissionError)
+    db = SimpleNamespace(find_order=rows.get, insert_order=lambda *_: fail(OSError))
+    exec(example("shop.py", ""), shop := {"bank": bank, "db": db})
+    monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(**shop))
+    exec(example("payments.py", "URL").replace('"URL"', "store"), module := {"store": store})
+    bank.charge.side_effect = [bank.Declined, TimeoutError, "ch_1", "ch_1"]
     assert pay("a") == pay("a") == {"declined": True}
-    for error in (NoEffectError, TimeoutError, PendingError):
+    for error in (TimeoutError, OSError):
         with pytest.raises(error):
             pay("b")
-    store.advance(60)
-    bank.find_payment.return_value = {"charge": "ch_1"}
-    assert pay("b") == pay("forgotten", created_at=0) == {"charge": "ch_1"}
+        with pytest.raises(PendingError) as pending:
+            pay("b")
+        store.advance(pending.value.retry_after)
+    db.insert_order = lambda order_id, charge, cents: rows.setdefault(order_id, {"charge": charge})
+    assert pay("b") == pay("b") == {"charge": "ch_1"}
+    assert [call.kwargs["idempotency_key"] for call in bank.charge.call_args_list[1:]] == [*rows] * 3
     with pytest.raises(ConflictError):
         pay("b", cents=6)
+    with pytest.raises(AbandonedError):
+        pay("forgotten", created_at=NOW - 30 * 86_400)
 
 
 def test_worker(server):
@@ -84,23 +92,6 @@ def test_async_worker(server):
         assert asyncio.run(module["handle"]({"id": "a", "cents": 5, "created_at": NOW})) == "receipt"
     with pytest.raises(ConflictError):
         asyncio.run(module["handle"]({"id": "a", "cents": 6, "created_at": NOW}))
-
-
-def test_a_worker_is_killed_after_the_charge(server, spawn, charges):
-    code = example("payments.py", server.url)
-    die = """
-import contextlib, idemd, os, shop
-while True:
-    with contextlib.suppress(idemd.StoreError):
-        once.run_once("a", lambda: shop.charge("a", 5) and os.kill(os.getpid(), 9), hold=0.2)
-"""
-    assert spawn(sys.executable, "-c", code + die).wait(PATIENCE) == -9
-    owner = server.inspect("shop:charge:a")["owner"]
-    module = {"bank": SimpleNamespace(find_payment=lambda reference: reference in charges() and {"charge": "receipt"})}
-    exec(code, module)
-    assert until(lambda: module["once"].run_once("a", never), PendingError) == {"charge": "receipt"}
-    assert (server.state("shop:charge:a"), server.inspect("shop:charge:a")["owner"]) == ("completed", owner)
-    assert charges() == ["a"]
 
 
 def test_parent_and_forked_child_each_settle_before_they_exit(server, proxy, spawn):
@@ -169,8 +160,10 @@ type(app.backend).mark_as_retry = lambda *args, **options: None
     spawn(sys.executable, "-m", "celery", "-A", "tasks", "worker", *options)
     task = runpy.run_path(str(tmp_path / "tasks.py"), run_name="tasks")["charge_order"]
 
+    amounts = {"a": 5, "rich": 7, "unstorable": 8}
+
     def results(*orders):
-        ids = [task.delay(order, cents=5, created=datetime.now(UTC)).id for order in orders]
+        ids = [task.delay(order, cents=amounts[order], created=datetime.now(UTC)).id for order in orders]
         return [
             until(
                 lambda id=id: (
@@ -185,7 +178,7 @@ type(app.backend).mark_as_retry = lambda *args, **options: None
     assert isinstance(results("unstorable")[0], UnstorableError)
     with pytest.raises(ConflictError):
         task("a", cents=6, created=NOW)
-    assert charges() == ["a", "rich", "unstorable"]
+    assert charges() == ["plain", "rich", "unstorable"]
 
 
 def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
@@ -193,7 +186,7 @@ def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
     module = runpy.run_path(str(tmp_path / "jobs.py"), run_name="jobs")
     queue = rq.Queue(connection=redis.from_url(redis_url))
     jobs = [module["enqueue"](queue, "a", 5, NOW) for _ in range(3)]
-    permanent = [module["enqueue"](queue, "unstorable", 5, NOW), module["enqueue"](queue, "a", 6, NOW)]
+    permanent = [module["enqueue"](queue, "unstorable", 8, NOW), module["enqueue"](queue, "a", 6, NOW)]
     proxy.once("BEGIN", lose_reply)
     proxy.once("ABORT", slowly_lose_command)
     spawn(sys.executable, "-m", "rq.cli", "worker", "--url", redis_url)
@@ -201,7 +194,7 @@ def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
     until(lambda: permanent[-1].get_status() == "failed")
     assert [job.return_value() for job in jobs] == [None, {"cents": 5}, {"cents": 5}]
     assert [job.get_status() for job in [jobs[0], *permanent]] == ["scheduled", "failed", "failed"]
-    assert charges() == ["a", "unstorable"]
+    assert charges() == ["plain", "unstorable"]
 
 
 @pytest.mark.parametrize("queue", ["celery", "rq"])

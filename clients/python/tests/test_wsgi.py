@@ -12,8 +12,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support import PATIENCE, example, free_port, until
+from support import PATIENCE, example, free_port, lose_command, until
 
+from idemd import Executor, MemoryStore
 from idemd._http._problems import Problem
 from idemd.flask import Principal, storage_key
 
@@ -85,6 +86,7 @@ def test_a_record_replays_in_the_other_adapters(site, writer):
     for reader in readers:
         replay = site.post(reader, **request)
         assert (replay.status, replay.body, replay.replayed) == (201, first.body, "true")
+        assert replay.headers["Location"] == first.headers["Location"]
     check(site.post("flask", **request | {"target": target.replace("%2F", "/").replace("=5", "=6")}), Problem.REUSED)
     assert site.runs() == 1
 
@@ -189,6 +191,39 @@ def test_django_views_keep_their_transactions(site):
     for route, options in [("function", {}), ("optional", {"key": None}), ("class", {"method": "GET"})]:
         assert site.post("django", f"/{route}/atomic", **options).body == b"[True, True]"
     assert site.post("django", "/exempt/atomic", key="other").body == b"[True, False]"
+
+
+def test_gevent_patches_a_worker_that_has_already_loaded_the_policy(server, proxy, spawn, tmp_path):
+    """Two requests wait for the store's restart. Neither may block the other, or the worker's other greenlets."""
+
+    def send(key):
+        client = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
+        client.request("POST", "/payments?cents=5", headers={"Authorization": "ada", "Idempotency-Key": key})
+        return client
+
+    shutil.copy(Path(__file__).parent / "sites/shop.py", tmp_path)
+    code = example("app.py", proxy.url).replace("hold=30", f"hold={PATIENCE}, wait={PATIENCE}")
+    (tmp_path / "app.py").write_text(code)
+    port = free_port()
+    options = "--no-control-socket", "-k", "gevent", "--preload", "--bind", f"127.0.0.1:{port}"
+    spawn(sys.executable, "-m", "gunicorn", *options, "app:app")
+    proxy.faults["COMPLETE"] = lose_command
+    clients = [until(lambda key=key: send(key), ConnectionRefusedError) for key in "ab"]
+    until(lambda: len(set(proxy.owners("COMPLETE"))) == 2 and proxy.actions.count("COMPLETE") > 4)
+    server.stop()
+    server.start()
+    proxy.faults.clear()
+    assert [each.getresponse().status for each in [*clients, send("a")]] == [201] * 3
+    assert len((tmp_path / "charges").read_text().split()) == 2
+
+
+def test_a_pause_uses_the_sleep_that_gevent_has_patched(monkeypatch):
+    store = MemoryStore()
+    once = Executor(store, prefix="t:", hold=1, wait=PATIENCE, repeatable=True)
+    with pytest.raises(ZeroDivisionError):
+        once.run_once("k", lambda: 1 / 0)
+    monkeypatch.setattr("time.sleep", lambda _: store.advance(1))
+    assert once.run_once("k", lambda: 1) == 1
 
 
 TEST_CLIENTS = {

@@ -59,6 +59,8 @@ def options(fields, *names):
 def describe(error):
     kind, retryable = (error.kind, error.retryable) if isinstance(error, idemd.IdemError) else ("work", True)
     fields = {name: getattr(error, name) for name in ERROR_FIELDS if getattr(error, name, None) is not None}
+    if isinstance(error, idemd.PendingError):
+        fields["retry_after_ms"] = round(1000 * error.retry_after)
     message = "".join(traceback.format_exception(error, limit=0))
     return {"kind": kind, "retryable": retryable, "message": message, **fields}
 
@@ -87,6 +89,8 @@ class Request:
         tls = {TLS_OPTIONS[name]: path for name, path in options(store.get("tls") or {}).items()}
         store = idemd.Store(urls, shards=store["kind"] == "shards", **options(store, "deployment", "timeout_ms"), **tls)
         given = options(fields.get("options") or {})
+        if given.pop("repeat_unlimited", False):
+            given["repeat_for"] = math.inf
         if given.pop("resolver", False):
             given["resolve_abandoned"] = native(lambda *args: current.get().resolve(*args))
         executors[id] = (idemd.Executor if BLOCKING else idemd.AsyncExecutor)(store, **given)

@@ -14,7 +14,9 @@ Age: TypeAlias = Callable[[], int]
 
 # The clock of the message's producer may be ahead.
 FUTURE_SECONDS_MAX = 60
-EXPECTED = f"an aware datetime or Unix seconds, from 1970 to {FUTURE_SECONDS_MAX} seconds in the future"
+# 2001-01-01T00:00Z. An earlier time is a missing value or has another unit, and would put the operation in doubt.
+UNIX_SECONDS_MIN = 978_307_200
+EXPECTED = f"an aware datetime or Unix seconds, from 2001 to {FUTURE_SECONDS_MAX} seconds in the future"
 
 
 def age_since(created_at: object) -> Age:
@@ -28,7 +30,7 @@ def age_since(created_at: object) -> Age:
         seconds = created_at
     else:
         raise InvalidError(f"created_at has the type {type(created_at).__name__}, expected {EXPECTED}")
-    if not 0 <= seconds <= time() + FUTURE_SECONDS_MAX:
+    if not UNIX_SECONDS_MIN <= seconds <= time() + FUTURE_SECONDS_MAX:
         raise InvalidError(f"created_at is {created_at}, expected {EXPECTED}")
     return lambda: max(0, int(1000 * (time() - seconds)))
 

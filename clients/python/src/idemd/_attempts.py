@@ -2,7 +2,7 @@
 
 * Only a RETRYABLE BEGIN is repeated after a lost reply. No BEGIN follows the ABORT of its owner token.
 * An owner token that is given up after a lost reply gets ABORT.
-* An attempt with REPEAT never gets ABORT.
+* Each BEGIN with REPEAT follows its own `abandoned`. Such an attempt is a takeover, and never gets ABORT.
 * COMPLETE is repeated until the server replies. No ABORT follows it.
 * Results enter and leave this layer as plaintext.
 """
@@ -10,7 +10,6 @@
 import asyncio
 import itertools
 import logging
-import secrets
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -19,6 +18,7 @@ from functools import partial
 from time import monotonic
 from typing import TypeAlias
 
+from . import _owner
 from . import _validate as validate
 from ._age import Age, growing_age
 from ._encryption import Encryption, EncryptionKey
@@ -58,13 +58,12 @@ class Attempt:
     keep: bool = False
     age: Age | None = None
     fenced: bool = False
-    mark: bytes = b""
-    """Tells idemctl what kind of record this is: `resumable-` or `http-`."""
+    kind: _owner.Kind = _owner.Kind.PLAIN
     step: str | None = None
     repeat_for_ms: int | None = None
-    """An abandoned step is taken over while its operation is younger."""
-    is_repeat: bool = False
-    """BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the step run at any age."""
+    """Makes the attempt repeatable: it takes an abandoned record over while the operation is younger."""
+    is_takeover: bool = False
+    """BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the work run at any age."""
     check: Callable[[], None] | None = None
     """Raises if the step must no longer begin."""
     encryption_key: EncryptionKey | None = None
@@ -88,9 +87,13 @@ class Attempt:
         """Returns the time at which the repeats of a new COMPLETE or ABORT end. A kept record has no deadline."""
         return monotonic() + self.retention_ms / 1000 if self.keep else self.deadline
 
-    def new_owner(self, ring_mark: bytes) -> None:
-        """idemctl needs the marks before the random part to resolve the record correctly."""
-        self.owner, self.tries, self.unanswered = ring_mark + self.mark + secrets.token_hex(16).encode(), 0, False
+    def new_owner(self, ring_id: bytes | None) -> None:
+        is_marked = self.repeat_for_ms is not None and self.step is None
+        self.owner, self.tries, self.unanswered = _owner.new_owner(ring_id, self.kind, is_marked), 0, False
+
+    def may_take_over(self, abandoned: Abandoned) -> bool:
+        """An operation needs the mark, because older code may have charged without the provider's key."""
+        return self.repeat_for_ms is not None and (self.step is not None or _owner.is_repeatable(abandoned.owner))
 
 
 class Attempts:
@@ -149,10 +152,10 @@ class Attempts:
 
     async def _begin_or_resolve(self, attempt: Attempt, resolve: Resolver) -> Begin:
         reply = await self._begin(attempt)
-        if isinstance(reply, Abandoned) and attempt.repeat_for_ms:
-            attempt.is_repeat = True
+        if isinstance(reply, Abandoned) and attempt.may_take_over(reply):
+            attempt.is_takeover = True
             reply = await self._begin(attempt)
-            attempt.is_repeat = isinstance(reply, Acquired)
+            attempt.is_takeover = isinstance(reply, Acquired)
         for resolutions in range(RESOLUTIONS_MAX):
             if not isinstance(reply, Abandoned) or (resolutions > 0 and not reply.forgotten):
                 break
@@ -161,7 +164,7 @@ class Attempts:
                 case None:
                     break
                 case Completed(result):
-                    if await self.complete(abandoned, result, own_result=False):
+                    if await self.complete(abandoned, result, logs_loss=False):
                         return Completed(result)
                 case RunAgain():
                     await self._abort(abandoned)
@@ -171,13 +174,13 @@ class Attempts:
             reply = await self._begin(attempt)
         return reply
 
-    async def complete(self, attempt: Attempt, result: bytes, *, own_result: bool = True) -> bool:
+    async def complete(self, attempt: Attempt, result: bytes, *, logs_loss: bool = True) -> bool:
         """Returns the reply, or raises `StoreError`. After a transient error, the repeats continue."""
         if attempt.encryption_key:
             result = attempt.encryption_key.encrypt(attempt.key, attempt.fingerprint, result)
         command = partial(self.store.complete, attempt.key, attempt.fingerprint, attempt.owner, result)
         size_bytes = len(attempt.key) + len(result)
-        settlement = Settlement(attempt.key, command, size_bytes, attempt.settle_until(), own_result=own_result)
+        settlement = Settlement(attempt.key, command, size_bytes, attempt.settle_until(), logs_loss=logs_loss)
         return await self._settle(settlement)
 
     async def abort(self, attempt: Attempt) -> bool:
@@ -231,7 +234,7 @@ class Attempts:
         while True:
             if attempt.check:
                 attempt.check()
-            attempt.new_owner(self.encryption.mark())
+            attempt.new_owner(self.encryption.ring_id())
             reply = await self._repeat_begin(attempt, until)
             if isinstance(reply, Acquired):
                 if monotonic() < attempt.hold_until:
@@ -282,7 +285,7 @@ class Attempts:
                 attempt.hold_start = monotonic()
             claim = attempt.key, attempt.fingerprint, attempt.owner, attempt.retention_ms, attempt.hold_ms
             age_ms = attempt.age() if attempt.age else None
-            repeat_ms = attempt.repeat_for_ms if attempt.is_repeat else None
+            repeat_ms = attempt.repeat_for_ms if attempt.is_takeover else None
             try:
                 reply = self.store.begin(
                     *claim,
@@ -337,7 +340,7 @@ class Attempts:
 
     def _abort_command(self, attempt: Attempt) -> Settlement:
         abort = partial(self.store.abort, attempt.key, attempt.fingerprint, attempt.owner)
-        command = (lambda: False) if attempt.is_repeat else abort
+        command = (lambda: False) if attempt.is_takeover else abort
         return Settlement(attempt.key, command, len(attempt.key), attempt.settle_until())
 
 

@@ -15,6 +15,7 @@ from ._hold import Hold
 from ._key_ring import KeyRing
 from ._operation import BaseOperation
 from ._outcomes import Outcome
+from ._owner import Kind
 from ._runner import ResolveAbandoned, Runner, run_again
 from ._runtime import Asyncio, Runtime
 from ._task_key import TaskKeys
@@ -35,6 +36,8 @@ class CallOptions(NamedTuple):
     """The class of the work's argument, if the work takes one."""
     created_at: Instant | None = None
     result_type: object = None
+    repeatable: bool | None = None
+    repeat_for: Duration | None = None
 
 
 class BaseExecutor:
@@ -57,6 +60,8 @@ class BaseExecutor:
         settle_for: Duration = 30,
         abort_on_error: bool = False,
         resolve_abandoned: ResolveAbandoned | None = None,
+        repeatable: bool = False,
+        repeat_for: Duration | None = None,
         resumable: bool = False,
         codec: Codec | None = None,
         key_ring: KeyRing | None = None,
@@ -85,7 +90,12 @@ class BaseExecutor:
             abort_on_error: Frees the key when the work raises or is cancelled. A retry then runs the work again.
             resolve_abandoned: Gets the key without the prefix, and finds out whether abandoned or forgotten work took
                 effect.
-            resumable: Promises that all effects are in steps, so a call takes an abandoned operation over.
+            repeatable: Promises that every effect of the work is safe to repeat, so a call runs abandoned work again.
+                It excludes `abort_on_error`, `resumable` and `keep_unresolved=False`.
+            repeat_for: How long the provider deduplicates: 23 hours by default, at most 90 days, or `math.inf`. An
+                older operation is left to the resolver or an operator.
+            resumable: Promises that all effects are in steps, so a call takes an abandoned operation over. Steps
+                need it.
             codec: Replaces JSON, and converts every result type by itself.
             key_ring: Encrypts results, and hides fingerprints.
             key_file: The path of a key file, instead of `key_ring`.
@@ -104,6 +114,8 @@ class BaseExecutor:
         validate.callback("resolve_abandoned", resolve_abandoned, may_be_async=self._runtime_class is Asyncio)
         self._resolve_abandoned = resolve_abandoned
         self._resumable = validate.flag("resumable", resumable)
+        self._repeatable, self._repeat_for = validate.flag("repeatable", repeatable), repeat_for
+        self._repeat_for_ms(CallOptions(hold, retention, renew_for, repeat_for=repeat_for))
         self._resolver(resumable, has_operation=True)
         self._task_keys = TaskKeys()
         store = open_store(store, deployment)
@@ -127,6 +139,17 @@ class BaseExecutor:
         renew_for_ms = validate.renew_for_ms(options.renew_for, self._renew_for_ms, hold_ms, retention_ms)
         return retention_ms, hold_ms, renew_for_ms
 
+    def _repeat_for_ms(self, options: CallOptions) -> int | None:
+        """Returns `None` unless the call is repeatable."""
+        repeatable = self._repeatable if options.repeatable is None else options.repeatable
+        repeat_for = self._repeat_for if repeatable and options.repeat_for is None else options.repeat_for
+        if repeatable:
+            resumable = self._resumable if options.resumable is None else options.resumable
+            validate.excluded_by_repeatable("resumable", resumable)
+            validate.excluded_by_repeatable("abort_on_error", self._abort_on_error)
+            validate.excluded_by_repeatable("keep_unresolved=False", not self._keep_unresolved)
+        return validate.repeat_for_ms(repeat_for, repeatable)
+
     def _resolver(self, resumable: bool | None, has_operation: bool) -> ResolveAbandoned | None:
         if not (self._resumable if resumable is None else validate.flag("resumable", resumable)):
             return self._resolve_abandoned
@@ -146,7 +169,7 @@ class BaseExecutor:
             validate.arguments(work, takes_operation=options.operation is not None)
             resolver = self._resolver(options.resumable, options.operation is not None)
             attempt = self._new_attempt(key, fingerprint, options)
-            attempt.mark = b"resumable-" if resolver is run_again else b""
+            attempt.kind = Kind.RESUMABLE if resolver is run_again else Kind.PLAIN
             runner = self._runner.with_type(options.result_type)
             traced.outcome = "work"
             outcome = await runner.begin(attempt, key, resolver) or await self._run(runner, attempt, key, work, options)
@@ -161,6 +184,7 @@ class BaseExecutor:
         durations_ms = self._durations_ms(options)
         attempt = Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms)
         attempt.keep, attempt.fenced = self._keep_unresolved, bool(options.operation)
+        attempt.repeat_for_ms = self._repeat_for_ms(options)
         if options.created_at is not None:
             validate.needs_keep("created_at", self._keep_unresolved)
             attempt.age = age_since(options.created_at)

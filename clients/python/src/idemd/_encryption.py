@@ -73,9 +73,9 @@ class Encryption:
         hidden = self.fingerprint(fingerprint)
         return [hidden, fingerprint] if self.allow_plaintext and hidden != fingerprint else [hidden]
 
-    def mark(self) -> bytes:
-        """The start of each owner token."""
-        return b"" if self._ring is None else b"enc-%s-" % self.fingerprint(b"owner")[:8]
+    def ring_id(self) -> bytes | None:
+        """Identifies the fingerprint secret in each owner token."""
+        return None if self._ring is None else self.fingerprint(b"owner")[:8]
 
     async def current(self, key: bytes) -> EncryptionKey | None:
         if self._ring is None:

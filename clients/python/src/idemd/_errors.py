@@ -24,9 +24,16 @@ class NotCompleted(IdemError):
 
 
 class PendingError(NotCompleted):
-    """Another call is running the work, or a run failed and its hold has not ended."""
+    """Another call is running the work, or a run failed and its hold has not ended.
+
+    `retry_after` is this call's own hold in seconds. A queue that retries sooner may use up its attempts in that hold.
+    """
 
     kind = "pending"
+
+    def __init__(self, message: str, retry_after: float | None = None) -> None:
+        super().__init__(message)
+        self.retry_after = retry_after
 
 
 class ConflictError(NotCompleted):

@@ -76,7 +76,7 @@ class Executor(BaseExecutor):
         The value passes through JSON, also in the first call. For any other value, `result_type` names its type: a
         dataclass, a Pydantic model, `Decimal`, `list[Receipt]` or another type that Pydantic converts.
 
-        `created_at` is the time at which the operation was created: an aware `datetime` or Unix seconds, from 1970 to a
+        `created_at` is the time at which the operation was created: an aware `datetime` or Unix seconds, from 2001 to a
         minute in the future. It must be the same in every delivery, and not after the first attempt. With it, an
         operation that the server may have forgotten is abandoned, instead of running again.
         """
@@ -249,6 +249,8 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         renew_for: Duration | None = None,
+        repeatable: bool | None = None,
+        repeat_for: Duration | None = None,
         resumable: bool | None = None,
         result_type: object = None,
         operation: Literal[False] = False,
@@ -264,6 +266,8 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         renew_for: Duration | None = None,
+        repeatable: bool | None = None,
+        repeat_for: Duration | None = None,
         resumable: bool | None = None,
         result_type: object = None,
         operation: Literal[True],
@@ -278,11 +282,13 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         renew_for: Duration | None = None,
+        repeatable: bool | None = None,
+        repeat_for: Duration | None = None,
         resumable: bool | None = None,
         result_type: object = None,
         operation: bool = False,
     ) -> Callable[[Callable[..., T]], Callable[..., T]]:
-        """Decorates a Celery or RQ task with `run_once`, or with `run_operation` if `operation` is true.
+        """Decorates a task or a Lambda handler with `run_once`, or with `run_operation` if `operation` is true.
 
         `key` is a format string over the task's parameters, such as `"charge:{order_id}"`, or a function.
         That function, `fingerprint` and `created_at` get the task's arguments.
@@ -296,8 +302,10 @@ class Executor(BaseExecutor):
         validate.callback("created_at", created_at)
         if created_at:
             validate.needs_keep("created_at", self._keep_unresolved)
-        self._resolver(resumable, validate.flag("operation", operation))
         options = CallOptions(hold, retention, renew_for, resumable, Operation if operation else None)
+        options = options._replace(repeatable=repeatable, repeat_for=repeat_for)
+        self._repeat_for_ms(options)
+        self._resolver(resumable, validate.flag("operation", operation))
         self._durations_ms(options)
 
         def decorate(function: Callable[..., T]) -> Callable[..., T]:
@@ -340,6 +348,7 @@ class Executor(BaseExecutor):
                     return value_of(outcome)
                 except BaseException:
                     # RQ and Celery end their children with os._exit, which skips atexit and kills the settler.
+                    # Lambda freezes the settler as soon as the handler has returned.
                     self._attempts.settler.idle(self._attempts.settle_for, storage_key)
                     raise
 

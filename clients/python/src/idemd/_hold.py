@@ -22,8 +22,6 @@ class Hold:
 
     def __init__(self, end: float = math.inf) -> None:
         self.cause = NOT_RENEWED
-        self.failure: Exception | None = None
-        """The error of the step that has ended the attempt."""
         self.renew_until = 0.0
         """No EXTEND is sent after this time, for the call or for a step."""
         self.watchdog = Watchdog(self.left)

@@ -7,7 +7,8 @@ from time import time_ns
 
 from . import _validate as validate
 from ._errors import StoreError
-from ._outcomes import FORGOTTEN_SUFFIX, Abandoned, Acquired, Begin, Completed, Conflict, Pending
+from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending
+from ._owner import FORGOTTEN_SUFFIX
 from ._store import SERVER_TIMEOUT
 
 # The server's times have 48 bits. A kept record has this deadline.

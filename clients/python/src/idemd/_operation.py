@@ -13,6 +13,7 @@ from ._derive import AbandonedOperation, derive
 from ._errors import InvalidError, UnsettledError, UnstorableError, WorkError, name_step
 from ._hold import Hold
 from ._outcomes import Outcome, Resolution
+from ._owner import Kind
 from ._runner import ResolveAbandoned, Runner, value_of
 from ._runtime import Blocking
 from ._tracing import Span
@@ -47,6 +48,8 @@ class BaseOperation:
         self._unfinished: set[str] = set()
         self._working: set[Step] = set()
         self._ended = False
+        self._failure: Exception | None = None
+        """The error of the step that has ended the attempt."""
 
     @property
     def key(self) -> str:
@@ -83,13 +86,13 @@ class BaseOperation:
                 self._end(name, InvalidError("the work has returned before this step; await or join each step"))
         except Exception:
             await self._outlast_steps()
-            if self._hold.failure is None:
+            if self._failure is None:
                 raise
         finally:
             self._ended = True
-        if self._hold.failure is not None:
+        if self._failure is not None:
             await self._outlast_steps()
-            raise self._hold.failure
+            raise self._failure
         return value
 
     async def _outlast_steps(self) -> None:
@@ -151,6 +154,9 @@ class BaseOperation:
     def _prepare(self, step: Step) -> tuple[Attempt, ResolveAbandoned]:
         """Checks the arguments, and claims the name."""
         parent = self._attempt
+        # A resolver or an operator would complete the abandoned operation, and its remaining steps would never run.
+        if parent.kind is not Kind.RESUMABLE:
+            raise InvalidError("a step needs resumable=True; put all effects of the work into steps, and set it")
         validate.needs_keep("a step", parent.keep)
         key = b"%s#%s" % (parent.key, validate.name(step.name))
         validate.work(step.work, may_be_async=self._may_be_async)
@@ -202,8 +208,8 @@ class BaseOperation:
     def _check_step(self) -> None:
         if self._ended:
             raise InvalidError("the call has ended; use an operation only inside its work")
-        if self._hold.failure is not None:
-            raise self._hold.failure
+        if self._failure is not None:
+            raise self._failure
         self.check()
 
     def _end(self, name: str, error: Exception) -> None:
@@ -211,8 +217,8 @@ class BaseOperation:
         if isinstance(error, UnsettledError | UnstorableError):
             # The caller would take the step's value for that of the operation.
             error.value = None
-        if self._hold.failure is None:
-            self._hold.failure = error
+        if self._failure is None:
+            self._failure = error
 
 
 class Operation(BaseOperation):
@@ -254,7 +260,7 @@ class Operation(BaseOperation):
         repeat_for: Duration | None = None,
         resolve_abandoned: Callable[[str, AbandonedOperation], Resolution[T]] | None = None,
     ) -> T:
-        """Returns the value of `work`, from this attempt or from an earlier one.
+        """Returns the value of `work`, from this attempt or from an earlier one. The call must be `resumable`.
 
         Any exception ends the attempt and fails the whole call, even if the caller catches it. For a fallback, let
         `work` return its failure as a value.

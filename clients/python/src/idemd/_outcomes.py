@@ -1,12 +1,12 @@
 """The replies to BEGIN, the outcomes of a call, and the decisions about an abandoned operation."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Generic, TypeAlias, TypeVar
 
-T = TypeVar("T")
+from ._owner import is_forgotten
 
-FORGOTTEN_SUFFIX = b"-forgotten"
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -28,6 +28,9 @@ class Replayed(Generic[T]):
 class Pending:
     """Another call is running the work, or a run failed and its hold has not ended."""
 
+    retry_after: float | None = field(default=None, compare=False)
+    """See `PendingError`. A store's reply has `None`."""
+
 
 @dataclass(frozen=True)
 class Abandoned:
@@ -39,7 +42,7 @@ class Abandoned:
     @property
     def forgotten(self) -> bool:
         """The server has no record of a worker, but may have forgotten one. The work may also never have begun."""
-        return self.owner.endswith(FORGOTTEN_SUFFIX)
+        return is_forgotten(self.owner)
 
 
 @dataclass(frozen=True)

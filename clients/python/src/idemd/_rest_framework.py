@@ -11,6 +11,14 @@ def view_of(request: Any) -> Any:
     return getattr(request, "parser_context", {}).get("view")
 
 
+def parsed_data(request: Any) -> Any:
+    """Returns what REST framework has parsed from the body, or `None` if it may have found the stream consumed."""
+    # Only the parser for JSON fails on an empty stream. The other parsers return empty data.
+    if request.data or request.FILES or ("json" in request.content_type and request.stream is not None):
+        return request.data
+    return None
+
+
 def response_with_data(answer: Response) -> Any:
     """Returns a response with `data`, which middleware and tests read. Returns `None` if the body is not JSON."""
     from rest_framework.response import Response as RestResponse

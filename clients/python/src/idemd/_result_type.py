@@ -1,7 +1,9 @@
 """Stores values that are not JSON, such as dataclasses. Pydantic converts them to JSON and back."""
 
 import inspect
+import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from types import NoneType, SimpleNamespace, UnionType
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints, is_typeddict
@@ -9,6 +11,7 @@ from typing import Any, Literal, Union, get_args, get_origin, get_type_hints, is
 from . import _validate as validate
 from ._codec import Codec, JsonCodec
 from ._errors import InvalidError
+from ._renamed import RenamedError, check_classes, check_errors, check_typed_dicts
 
 _JSON_LEAVES = (Any, object, None, NoneType, bool, int, float, str)
 
@@ -38,7 +41,7 @@ def return_type(function: Any) -> Any:
 
 
 def _new_codec(result_type: Any) -> Codec:
-    return JsonCodec() if _is_json(result_type, ()) else TypedCodec(result_type)
+    return TypedJsonCodec(result_type) if _is_json(result_type, ()) else TypedCodec(result_type)
 
 
 _cached_codec = lru_cache(1024)(_new_codec)
@@ -64,6 +67,16 @@ def _is_json(kind: Any, enclosing: tuple[Any, ...]) -> bool:
     return all(_is_json(each, (*enclosing, kind)) for each in parts)
 
 
+class TypedJsonCodec(JsonCodec):
+    def __init__(self, result_type: Any) -> None:
+        self._type = result_type
+
+    def loads(self, result: bytes, /) -> Any:
+        value = super().loads(result)
+        check_typed_dicts(value, self._type)
+        return value
+
+
 class TypedCodec:
     def __init__(self, result_type: Any) -> None:
         try:
@@ -79,11 +92,62 @@ class TypedCodec:
         except Exception as error:
             advice = "return a dataclass, a Pydantic model or JSON, or give the executor a codec"
             raise InvalidError(f"the result type {result_type!r} cannot be stored as JSON; {advice}") from error
+        if _always_has_secret(self._adapter.core_schema):
+            raise InvalidError(
+                f"the result type {result_type!r} cannot be stored, because Pydantic masks its SecretStr or "
+                "SecretBytes; remove that field, or give it a serializer"
+            )
 
     def dumps(self, value: Any, /) -> bytes:
         # A field can have one alias for its output and another for its input, so the result uses neither.
         return self._adapter.dump_json([value], by_alias=False, round_trip=True, warnings=False)[1:-1]
 
     def loads(self, result: bytes, /) -> Any:
-        [value] = self._adapter.validate_json(b"[%s]" % result, by_alias=False, by_name=True)
+        from pydantic import ValidationError
+
+        # Names come first, because one field's alias can be another's name. An alias may be a field's old name.
+        with suppress(ValidationError, RenamedError):
+            return self._load(result, by_alias=False)
+        try:
+            return self._load(result, by_alias=True)
+        except ValidationError:
+            try:
+                self._adapter.validate_json(b"[%s]" % result, by_alias=True, by_name=True, extra="forbid")
+            except ValidationError as error:
+                check_errors(error.errors())
+            raise
+
+    def _load(self, result: bytes, *, by_alias: bool) -> Any:
+        [value] = self._adapter.validate_json(b"[%s]" % result, by_alias=by_alias, by_name=True)
+        if (written := self.dumps(value)) != result:
+            check_classes(json.loads(result), json.loads(written), value, by_alias)
         return value
+
+
+def _always_has_secret(list_schema: Any) -> bool:
+    """Follows only the parts that every item has. An optional secret, or one with its own serializer, can be stored."""
+    from pydantic import SecretStr, TypeAdapter
+
+    mask = TypeAdapter(SecretStr).core_schema.get("lax_schema", {}).get("serialization", {}).get("function")
+    definitions = {each["ref"]: each for each in list_schema.get("definitions", ())}
+
+    def visit(schema: Any) -> bool:
+        if serialization := schema.get("serialization"):
+            return mask is not None and serialization.get("function") is mask
+        if schema.get("serialization_exclude") or schema.get("serialization_exclude_if"):
+            return False
+        match schema["type"]:
+            case "definition-ref":
+                # Each definition is visited once, because a type can contain itself.
+                return schema["schema_ref"] in definitions and visit(definitions.pop(schema["schema_ref"]))
+            case "model" | "model-field" | "dataclass" | "dataclass-field":
+                return visit(schema["schema"])
+            case "lax-or-strict":
+                return visit(schema["lax_schema"])
+            case "model-fields":
+                return any(map(visit, schema["fields"].values()))
+            case "dataclass-args":
+                return any(map(visit, schema["fields"]))
+        return False
+
+    return visit(list_schema.get("schema", list_schema).get("items_schema", {"type": "any"}))

@@ -34,6 +34,7 @@ from ._outcomes import (
     Resolution,
     RunAgain,
 )
+from ._renamed import RenamedError
 from ._renewal import Renewal
 from ._result_type import TypedCodec, codec_for
 from ._unchanged import check_unchanged
@@ -65,6 +66,8 @@ class Runner:
         if isinstance(reply, Acquired):
             attempt.fence = reply.fence
             return None
+        if isinstance(reply, Pending):
+            return Pending(retry_after=attempt.hold_ms / 1000)
         return Replayed(self._decode(reply.value)) if isinstance(reply, Completed) else reply
 
     async def work(self, attempt: Attempt, hold: Hold, work: Callable[[], Awaitable[T]], abort_on_error: bool) -> T:
@@ -73,7 +76,7 @@ class Runner:
                 return await work()
         except NoEffect as error:
             await self._abort(attempt)
-            if attempt.is_repeat:
+            if attempt.is_takeover:
                 result = "this run had no effect, but an earlier one may have had, so the record stays pending"
             else:
                 result = "the work had no effect, and a retry runs it again"
@@ -83,7 +86,7 @@ class Runner:
             raise aborted from error
         except BaseException:
             # After a lost hold, a resolver may be deciding. Work in a thread also survives its cancellation.
-            if abort_on_error and not hold.lost and hold.failure is None:
+            if abort_on_error and not hold.lost:
                 await self._abort(attempt)
             raise
 
@@ -132,6 +135,8 @@ class Runner:
     def _decode(self, result: bytes) -> Any:
         try:
             return self._codec.loads(result)
+        except RenamedError as error:
+            raise UndecodableError(f"the work ran before, but {error}") from None
         except Exception as error:
             raise UndecodableError("the work ran before, but the codec cannot read its result") from error
 
@@ -146,7 +151,7 @@ def value_of(outcome: Outcome[T]) -> T:
         case Executed() | Replayed():
             return outcome.value
         case Pending():
-            raise PendingError("an earlier attempt may still be running the work; retry later")
+            raise PendingError("an earlier attempt may still be running the work; retry later", outcome.retry_after)
         case Abandoned(forgotten=True):
             raise AbandonedError(
                 "the server may have forgotten this operation, because it is older than nine tenths of its retention "

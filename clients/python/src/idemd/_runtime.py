@@ -4,11 +4,11 @@ import asyncio
 import inspect
 import os
 import threading
+import time
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent import futures
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from time import sleep
 from typing import Any, Protocol, TypeAlias, TypeVar, cast
 
 from ._errors import InvalidError
@@ -60,7 +60,8 @@ class Blocking:
         futures.wait([future], timeout)
 
     async def sleep(self, seconds: float) -> None:
-        sleep(seconds)
+        # gevent can replace this function after our import. The original would stop all greenlets.
+        time.sleep(seconds)
 
     async def call(self, function: Callable[[], Any], hold: Hold | None = None) -> Any:
         value = function()

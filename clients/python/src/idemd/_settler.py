@@ -2,12 +2,16 @@
 
 The repeats run in one thread, so they survive a cancelled task and a closed event loop. The thread exists only while
 commands wait. Both commands name their owner, so a repeat is harmless, even from two threads at once.
+
+`gunicorn -k gevent --preload` creates the settler before gevent patches the process, so its lock can be a native one
+that greenlets share. No code may therefore wait, log or start a thread while it holds that lock.
 """
 
 import atexit
 import logging
 import os
 import threading
+import time
 import weakref
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -21,6 +25,7 @@ WAITING_BYTES_MAX = 64 * 1024 * 1024
 OVERHEAD_BYTES = 1024
 BACKOFF_MIN = 0.025
 BACKOFF_MAX = 0.5
+IDLE_PAUSE = 0.01
 
 log = logging.getLogger("idemd")
 
@@ -37,11 +42,12 @@ class Settlement:
     """The pauses before further repeats after a reply of 0."""
     recheck_after_1: bool = False
     """Several copies of a BEGIN may be on their way, so a reply of 1 is not final either."""
-    own_result: bool = False
-    """The command carries the result of this process's work. Dropping it is always logged."""
+    logs_loss: bool = False
+    """The command carries the result of an executor's work. Dropping it is always logged."""
     error: StoreError | None = None
     """The error of the last try."""
     answered: bool = False
+    finished: bool = False
     backoff: float = BACKOFF_MIN
     reply: Future[bool] = field(default_factory=Future)
 
@@ -56,14 +62,14 @@ class Settler:
         _settlers.add(self)
 
     def reset(self) -> None:
-        self._changed = threading.Condition()
+        self._lock = threading.Lock()
         self._open: set[Settlement] = set()
         self._due: dict[Settlement, float] = {}
-        self._running = False
+        self._wake: threading.Event | None = None
+        """Exists while the thread runs."""
 
     def waiting(self) -> list[Settlement]:
-        with self._changed:
-            return list(self._due)
+        return list(self._due.copy())
 
     def check_capacity(self) -> None:
         waiting = self.waiting()
@@ -73,44 +79,53 @@ class Settler:
             raise StoreError(f"BEGIN was not sent: {len(waiting)} operations still wait for the server; retry later")
 
     def idle(self, timeout: float | None, key: bytes | None = None) -> bool:
-        """Waits for all open settlements, or for those of `key` and its steps. Returns false after the timeout."""
+        """Waits for all open settlements, or for those of `key` and its steps. Returns false after the timeout.
 
-        def is_idle() -> bool:
-            return not any(key in (None, each.key, each.key.rpartition(b"#")[0]) for each in self._open)
-
-        with self._changed:
-            return self._changed.wait_for(is_idle, timeout)
+        It takes no lock, because a signal handler may call it.
+        """
+        started = monotonic()
+        while any(key in (None, each.key, each.key.rpartition(b"#")[0]) for each in self._open.copy()):
+            if timeout is not None and monotonic() - started >= timeout:
+                return False
+            time.sleep(IDLE_PAUSE)
+        return True
 
     def open(self, settlement: Settlement) -> None:
-        with self._changed:
-            self._open.add(settlement)
+        self._open.add(settlement)
 
     def schedule(self, settlement: Settlement, pause: float) -> None:
-        with self._changed:
-            if settlement not in self._open:
+        with self._lock:
+            if settlement.finished or settlement not in self._open:
                 return
             self._due[settlement] = min(monotonic() + pause, settlement.deadline)
-            self._changed.notify_all()
-            if not self._running:
-                threading.Thread(target=self._run, name="idemd-settler", daemon=True).start()
-                self._running = True
+            is_running = self._wake is not None
+            wake = self._wake = self._wake or threading.Event()
+        if is_running:
+            return wake.set()
+        try:
+            threading.Thread(target=self._run, args=[wake], name="idemd-settler", daemon=True).start()
+        except BaseException:
+            self._wake = None
+            raise
 
     def finish(self, settlement: Settlement, reply: bool | StoreError) -> None:
-        with self._changed:
-            if settlement not in self._open:
+        with self._lock:
+            if settlement.finished or settlement not in self._open:
                 return
-            self._open.remove(settlement)
+            settlement.finished = True
             self._due.pop(settlement, None)
+        try:
             # The process may exit as soon as `idle` returns, so the warning comes first.
             self._report(settlement, reply)
-            self._changed.notify_all()
+        finally:
+            self._open.discard(settlement)
         if isinstance(reply, StoreError):
             settlement.reply.set_exception(reply)
         else:
             settlement.reply.set_result(reply)
 
     def _report(self, settlement: Settlement, reply: bool | StoreError) -> None:
-        if settlement.own_result and reply is not True:
+        if settlement.logs_loss and reply is not True:
             reason = settlement.error or "the record has expired, or was deleted or resolved"
             log.warning("The work ran, but its result was dropped: %s", reason)
         elif isinstance(reply, StoreError) and not self._warned:
@@ -144,8 +159,8 @@ class Settler:
         self.schedule(settlement, settlement.backoff)
         settlement.backoff = min(2 * settlement.backoff, BACKOFF_MAX)
 
-    def _run(self) -> None:
-        while settlement := self._next_due():
+    def _run(self, wake: threading.Event) -> None:
+        while settlement := self._next_due(wake):
             if monotonic() >= settlement.deadline:
                 self.finish(settlement, False)
                 continue
@@ -154,16 +169,18 @@ class Settler:
             except Exception:
                 log.exception("A command failed unexpectedly and will be repeated.")
 
-    def _next_due(self) -> Settlement | None:
-        with self._changed:
-            while self._due:
+    def _next_due(self, wake: threading.Event) -> Settlement | None:
+        while True:
+            wake.clear()
+            with self._lock:
+                if not self._due:
+                    self._wake = None
+                    return None
                 settlement = min(self._due, key=self._due.__getitem__)
                 pause = self._due[settlement] - monotonic()
-                if pause <= 0:
-                    return settlement
-                self._changed.wait(pause)
-            self._running = False
-            return None
+            if pause <= 0:
+                return settlement
+            wake.wait(pause)
 
 
 _settlers: weakref.WeakSet[Settler] = weakref.WeakSet()

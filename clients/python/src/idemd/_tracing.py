@@ -1,6 +1,7 @@
 """OpenTelemetry spans, if that package is installed. A span has only an outcome: keys and errors can be personal."""
 
 from contextlib import ExitStack
+from time import time_ns
 from typing import Self
 
 from ._errors import IdemError
@@ -12,6 +13,12 @@ except ImportError:
 else:
     # This tracer follows a provider that the application sets later.
     _tracer = trace.get_tracer("idemd")
+
+
+def record_span(name: str, started_ns: int, outcome: str) -> None:
+    """Adds a span that ends now. It is never the current one, because a framework ends a request in another hook."""
+    if _tracer:
+        _tracer.start_span(name, attributes={"outcome": outcome}, start_time=started_ns).end(time_ns())
 
 
 class Span:

@@ -7,18 +7,22 @@ Pydantic's own state.
 from collections import deque
 from collections.abc import Mapping, Set
 from dataclasses import fields, is_dataclass
-from datetime import datetime, time
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
+from enum import Enum
 from typing import Any
+from uuid import UUID
 
-# These changes of the class lose nothing, and ordinary code relies on them.
-_HARMLESS = ((int, float), (int, Decimal), (tuple, list))
+# A value may come back as a plain class that it extends, as a `StrEnum` does in a `str` field.
+_PLAIN = (str, bytes, int, float, Decimal, UUID, datetime, date, time, timedelta, list, tuple, dict, set, frozenset)
+# These changes of the class lose nothing either, and ordinary code relies on them.
+_HARMLESS = ((int, float), (int, Decimal), (tuple, list), (list, tuple), (set, frozenset), (frozenset, set))
 
 
 def check_unchanged(value: Any, decoded: Any, path: str = "value") -> None:
     """Raises `ValueError` unless the classes and contents are equal at every depth."""
     classes = _class_of(value), _class_of(decoded)
-    if classes[0] is not classes[1] and classes not in _HARMLESS:
+    if classes[0] is not classes[1] and not _is_harmless(value, decoded):
         raise ValueError(
             f"{path} would change from {classes[0].__name__} to {classes[1].__name__}; "
             "name its exact class in the result type, and give each class of a union a Literal field as a tag"
@@ -38,6 +42,15 @@ def check_unchanged(value: Any, decoded: Any, path: str = "value") -> None:
             f"{path} would come back with other contents; return a type without excluded, secret or init=False fields, "
             "and without validators, serializers or a __post_init__ that change a value"
         )
+
+
+def _is_harmless(value: Any, decoded: Any) -> bool:
+    """Judges a change of the class. The contents must still be equal."""
+    if isinstance(decoded, Enum):
+        return type(value) in _PLAIN and isinstance(decoded, type(value))
+    if type(decoded) in _PLAIN and isinstance(value, type(decoded)):
+        return True
+    return any(isinstance(value, source) and type(decoded) is target for source, target in _HARMLESS)
 
 
 def _class_of(value: Any) -> type:

@@ -60,7 +60,7 @@ def resume_for_ms(resume_for: Duration | None, retention_ms: int, max_ms: int) -
 
 
 def repeat_for_ms(repeat_for: Duration | None, repeatable: bool) -> int | None:
-    """Returns the operation's age from which a step no longer repeats without a resolver."""
+    """Returns the operation's age from which work no longer repeats without a resolver."""
     if not flag("repeatable", repeatable):
         if repeat_for is not None:
             raise InvalidError("repeat_for needs repeatable=True")
@@ -70,6 +70,11 @@ def repeat_for_ms(repeat_for: Duration | None, repeatable: bool) -> int | None:
     if repeat_for == math.inf:
         return REPEAT_FOR_MS_UNLIMITED
     return milliseconds("repeat_for", repeat_for, RETENTION_MS_CEILING, ", or math.inf")
+
+
+def excluded_by_repeatable(name: str, is_set: bool) -> None:
+    if is_set:
+        raise InvalidError(f"repeatable excludes {name}; remove one of them")
 
 
 def needs_keep(name: str, keep_unresolved: bool) -> None:

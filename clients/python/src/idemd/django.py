@@ -30,12 +30,12 @@ from ._http._blocking import (
     read_head,
     replace_headers,
 )
-from ._http._exchange import passes_through
+from ._http._exchange import pass_through
 from ._http._keys import AbandonedRequest, OperationKey, Principal, operation_in, storage_key
-from ._http._problems import METHODS
+from ._http._problems import METHODS, Problem, ProblemError
 from ._http._request import Head
 from ._http._response import Response
-from ._rest_framework import response_with_data, view_of
+from ._rest_framework import parsed_data, response_with_data, view_of
 
 __all__ = [
     "AbandonedRequest",
@@ -209,8 +209,9 @@ def _cover_function(policy: Policy, view: Callable[..., Any]) -> Callable[..., A
     def covered(request: Any, *args: Any, **kwargs: Any) -> Any:
         if not hasattr(request, "META"):
             raise InvalidError("idempotent is on a method; decorate the class, or use method_decorator")
-        head = read_head(policy, request.META, request.path, getattr(request, "scope", {}).get("raw_path"))
-        if passes_through(policy, head):
+        route = "/" + request.resolver_match.route.removeprefix("^") if request.resolver_match else "unknown"
+        head = read_head(policy, request.META, route, request.path, getattr(request, "scope", {}).get("raw_path"))
+        if pass_through(policy, head):
             return view(request, *args, **kwargs)
         link = _checked_link(request)
         call = link.call = _Call(policy, head)
@@ -252,15 +253,22 @@ class _Call(BlockingCall):
     is_in_view = False
 
     def read_body(self, request: Any, head: Head, limit: int) -> bytes:
-        try:
+        with suppress(RawPostDataException):
+            # Django reports a consumed stream, so an empty body is real. Only under WSGI does it drop a chunked body.
+            if not request.body and hasattr(request, "scope"):
+                return b""
             return head.check_body(request.body, limit)
-        except RawPostDataException:
-            if not self.rest_view and not request.POST and not request.FILES:
-                raise
-            fields = request.data if self.rest_view else request.POST
-            if isinstance(fields, QueryDict):
-                fields = list(fields.lists())
-            return describe_form(fields, request.FILES.lists(), limit)
+        fields = None
+        with suppress(RawPostDataException):
+            if self.rest_view:
+                fields = parsed_data(request)
+            elif request.POST or request.FILES:
+                fields = request.POST
+        if fields is None:
+            raise ProblemError(Problem.BODY_READ)
+        if isinstance(fields, QueryDict):
+            fields = list(fields.lists())
+        return describe_form(fields, request.FILES.lists(), limit)
 
     def read_response(self, policy: Policy, response: Any) -> Response:
         # Only the response of a resolver can still need rendering.

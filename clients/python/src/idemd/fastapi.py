@@ -6,7 +6,7 @@ BEGIN follows the dependencies, so no replay can skip authentication or authoriz
 """
 
 import inspect
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import suppress
 from contextvars import ContextVar
 from functools import wraps
@@ -17,7 +17,7 @@ from fastapi.routing import APIRoute
 from starlette.types import Receive, Scope, Send
 
 from ._errors import InvalidError
-from ._http._exchange import passes_through
+from ._http._exchange import pass_through
 from ._http._problems import METHODS, ProblemError
 from .asgi import AbandonedRequest, OperationKey, Policy, Principal, operation_key, storage_key
 from .asgi._call import Call, call_handler, native
@@ -47,12 +47,12 @@ def idempotent_route(policy: Policy) -> type[APIRoute]:
                 endpoint = _cover(endpoint)
                 options["dependencies"] = [*(options.get("dependencies") or ()), Depends(_share_headers)]
             super().__init__(path, endpoint, **options)
+            if self._covered:
+                _document_key(self, policy)
 
         async def handle(self, scope: Scope, receive: Receive, send: Send) -> None:
             call = Call(policy, scope, receive, send)
-            covered = (
-                self._covered and scope["method"] in (self.methods or ()) and not passes_through(policy, call.head)
-            )
+            covered = self._covered and scope["method"] in (self.methods or ()) and not pass_through(policy, call.head)
             token = _call.set(call if covered else None)
             try:
                 if not covered:
@@ -86,6 +86,29 @@ def idempotent_route(policy: Policy) -> type[APIRoute]:
             return observe
 
     return IdempotentRoute
+
+
+def _document_key(route: APIRoute, policy: Policy) -> None:
+    """Adds the header to OpenAPI. As a parameter of the route, a missing key would get FastAPI's 422 instead of 400."""
+    extra = route.openapi_extra or {}
+    parameters = extra.get("parameters", [])
+    # OpenAPI forbids a second entry. The application may have its own, or `include_router` builds the route again.
+    names = [*_header_names(route.dependant), *(each["name"] for each in parameters if each.get("in") == "header")]
+    if policy.key_header.lower() not in map(str.lower, names):
+        header = {
+            "name": policy.key_header,
+            "in": "header",
+            "required": policy.key_required,
+            "description": "A unique key for this operation, such as a UUID. Send the same key with each retry.",
+            "schema": {"type": "string", "minLength": 1, "maxLength": 255},
+        }
+        route.openapi_extra = {**extra, "parameters": [*parameters, header]}
+
+
+def _header_names(dependant: Any) -> Iterator[str]:
+    yield from (each.alias for each in dependant.header_params)
+    for each in dependant.dependencies:
+        yield from _header_names(each)
 
 
 async def _share_headers(response: Response) -> None:

@@ -21,7 +21,7 @@ from ._http._blocking import (
     read_head,
     replace_headers,
 )
-from ._http._exchange import passes_through
+from ._http._exchange import pass_through
 from ._http._keys import AbandonedRequest, OperationKey, Principal, operation_in, storage_key
 from ._http._request import Head
 from ._http._response import Response
@@ -48,8 +48,9 @@ def idempotent(policy: Policy) -> Callable[[Callable[..., Any]], Callable[..., A
         @wraps(view)
         def covered(*args: Any, **kwargs: Any) -> Any:
             run = partial(current_app.ensure_sync(view), *args, **kwargs)
-            head = read_head(policy, request.environ, request.root_path + request.path)
-            if passes_through(policy, head):
+            route = request.url_rule.rule if request.url_rule else "unknown"
+            head = read_head(policy, request.environ, route, request.root_path + request.path)
+            if pass_through(policy, head):
                 return run()
             if (earlier := request.environ.get(_CALL)) and not earlier.release_for_retry():
                 raise InvalidError(SECOND_CALL)

@@ -22,7 +22,7 @@ def assert_idempotent(
     effects: Callable[[], int],
     *,
     ignore: Collection[str] = (),
-    refused: Send | None = None,
+    revoke: Callable[[], object] | None = None,
     key_header: str = KEY_HEADER,
     replay_header: str = REPLAY_HEADER,
     key: str | None = None,
@@ -33,12 +33,12 @@ def assert_idempotent(
         send: Gets the header with the key, sends the request, and returns the response of a test client or of httpx.
         effects: Returns how often the handler has taken effect so far, such as the number of charges.
         ignore: The names of JSON fields that may differ in a replay, at any depth.
-        refused: Like `send`, as a caller who must get 401, 403 or 404. Use the same user, without the permission.
+        revoke: Withdraws the caller's permission. The same request must then get 401, 403, 404 or a redirect.
         key_header: As in the policy.
         replay_header: As in the policy.
         key: An unused key, if the policy needs a certain form. The default is a random UUID.
     """
-    Blocking.run(_check(Blocking(), send, effects, ignore, refused, key_header, replay_header, key))
+    Blocking.run(_check(Blocking(), send, effects, ignore, revoke, key_header, replay_header, key))
 
 
 async def assert_idempotent_async(
@@ -46,13 +46,13 @@ async def assert_idempotent_async(
     effects: Callable[[], int | Awaitable[int]],
     *,
     ignore: Collection[str] = (),
-    refused: Send | None = None,
+    revoke: Callable[[], object] | None = None,
     key_header: str = KEY_HEADER,
     replay_header: str = REPLAY_HEADER,
     key: str | None = None,
 ) -> None:
     """Like `assert_idempotent`. The functions may be async."""
-    await _check(Asyncio(), send, effects, ignore, refused, key_header, replay_header, key)
+    await _check(Asyncio(), send, effects, ignore, revoke, key_header, replay_header, key)
 
 
 class _Reply(NamedTuple):
@@ -70,7 +70,7 @@ async def _check(
     send: Send,
     effects: Callable[[], Any],
     ignore: Collection[str],
-    refused: Send | None,
+    revoke: Callable[[], object] | None,
     key_header: str,
     replay_header: str,
     key: str | None,
@@ -78,8 +78,8 @@ async def _check(
     key = key or str(uuid4())
     ignored = {ignore} if isinstance(ignore, str) else set(ignore)
 
-    async def request(sender: Send) -> _Reply:
-        response = await runtime.call(partial(sender, {key_header: key}))
+    async def request() -> _Reply:
+        response = await runtime.call(partial(send, {key_header: key}))
         return _Reply(response.status_code, replay_header in response.headers, _read(response, ignored))
 
     before = await runtime.call(effects)
@@ -87,13 +87,13 @@ async def _check(
     async def runs() -> int:
         return int(await runtime.call(effects) - before)
 
-    first = await request(send)
+    first = await request()
     _require(not first.is_replay, "the first response is a replay; use an unused key")
     _require(not _is_refusal(first, key_header), f"the adapter refused the first request: {first}")
     count = await runs()
     _require(count == 1, f"the first request had {count} effects instead of 1; its response is {first}")
     try:
-        second = await request(send)
+        second = await request()
     except Exception as error:
         raise AssertionError(f"the second request raised {error!r}; {_OUTER_FILTER}") from error
     _require(await runs() == 1, "the handler ran twice; the route is not covered, or the policy freed the key")
@@ -103,11 +103,12 @@ async def _check(
         f"the first response was {first}, but the second one is {second}; {_OUTER_FILTER}",
     )
     _require(second.is_replay, f"the second response lacks {replay_header}; the route is not covered, or it is removed")
-    if refused:
-        third = await request(refused)
+    if revoke:
+        await runtime.call(revoke)
+        third = await request()
         _require(
-            third.status in (401, 403, 404) and not third.is_replay and await runs() == 1,
-            f"the caller who must be refused got {third}; authorization may be inside the adapter, so move it outside",
+            third.status in (302, 303, 401, 403, 404) and not third.is_replay and await runs() == 1,
+            f"after revoke, the caller got {third}; authorization may be inside the adapter, so move it outside",
         )
 
 

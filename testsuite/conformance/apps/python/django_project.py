@@ -14,6 +14,18 @@ def log_request(get_response):
     return middleware
 
 
+def check_body(get_response):
+    def middleware(request):
+        match request.headers.get("X-Peek"):
+            case "keep":
+                shop.log.info("checked %d bytes", len(request.body))
+            case "consume":
+                request.read()
+        return get_response(request)
+
+    return middleware
+
+
 def renew_session(get_response):
     def middleware(request):
         response = get_response(request)
@@ -29,6 +41,7 @@ def configure(*own_middleware, **options):
         f"{__name__}.log_request",
         "django.middleware.security.SecurityMiddleware",
         "django.middleware.common.CommonMiddleware",
+        f"{__name__}.check_body",
         f"{__name__}.renew_session",
         *own_middleware,
     ]
@@ -51,16 +64,16 @@ def configure(*own_middleware, **options):
     django.setup()
 
 
-def once(respond):
-    """Returns the decorator of a covered view. `respond(body, status)` builds the resolver's response."""
+def decorators(respond):
+    """Returns the decorator for each route. `respond(body, status)` builds the resolver's response."""
     from idemd.django import Policy, Principal, idempotent
 
     if not shop.IDEMD_URL:
-        return lambda view: view
+        return dict.fromkeys(shop.ROUTES, lambda view: view)
     policy = Policy(
         shop.IDEMD_URL,
-        principal=lambda request: Principal("Bearer", "shop", request.user.username),
+        principal=lambda request: Principal("Bearer", "", request.user.username),
         resolve_abandoned=shop.resolver(respond),
         **shop.OPTIONS,
     )
-    return idempotent(policy)
+    return {name: idempotent(policy.with_options(**options)) for name, options in shop.ROUTES.items()}

@@ -37,7 +37,7 @@ class ErrorMiddleware(MiddlewareMixin):
     def process_exception(self, request, error):
         match error:
             case shop.CardDeclined():
-                return JsonResponse({"code": error.code}, status=402)
+                return JsonResponse(error.body(), status=402)
             case ConnectionRefusedError():
                 return JsonResponse({"error": "The provider is unavailable."}, status=503)
             case HttpError():
@@ -78,9 +78,6 @@ def in_english(view):
     return wrapper
 
 
-@require_POST
-@payer_required
-@django_project.once(lambda body, status: JsonResponse(body, status=status))
 @in_english
 def pay(request):
     try:
@@ -99,7 +96,7 @@ def pay(request):
             response.set_cookie("receipt", charge)
             return response
         case "decline":
-            raise shop.CardDeclined
+            raise shop.CardDeclined(reply["charge"])
         case "fail":
             raise {400: BadRequest, 403: PermissionDenied, 404: Http404}.get(reply["status"], HttpError)(
                 reply["status"]
@@ -110,6 +107,7 @@ def pay(request):
             raise RuntimeError("the shop has a bug")
 
 
-urlpatterns = [path("payments", pay)]
+decorators = django_project.decorators(lambda body, status: JsonResponse(body, status=status))
+urlpatterns = [path(name, require_POST(payer_required(once(pay)))) for name, once in decorators.items()]
 handler400, handler403, handler404, handler500 = map(error_view, (400, 403, 404, 500))
 shop.serve_asgi(get_asgi_application())

@@ -1,6 +1,7 @@
 """The shop in Django REST framework, with a class-based view, under WSGI."""
 
 from functools import wraps
+from io import BytesIO
 
 import django_project
 import shop
@@ -40,7 +41,7 @@ class MayPay(permissions.BasePermission):
 def handle_error(error, context):
     match error:
         case shop.CardDeclined():
-            return Response({"code": error.code}, 402)
+            return Response(error.body(), 402)
         case ConnectionRefusedError():
             return Response({"detail": "The provider is unavailable."}, 503)
     return views.exception_handler(error, context)
@@ -56,7 +57,6 @@ def in_english(method):
     return wrapper
 
 
-@django_project.once(Response)
 class Payments(generics.CreateAPIView):
     authentication_classes = (BearerAuthentication,)
     permission_classes = (permissions.IsAuthenticated, MayPay)
@@ -78,7 +78,7 @@ class Payments(generics.CreateAPIView):
                 response.set_cookie("receipt", charge)
                 return response
             case "decline":
-                raise shop.CardDeclined
+                raise shop.CardDeclined(reply["charge"])
             case "fail":
                 error = exceptions.APIException()
                 error.status_code = reply["status"]
@@ -89,6 +89,19 @@ class Payments(generics.CreateAPIView):
                 raise RuntimeError("the shop has a bug")
 
 
-urlpatterns = [path("payments", Payments.as_view())]
+def with_length(application):
+    """Buffers a chunked body, as the proxy in front of a real service does. REST framework would ignore that body."""
+
+    def buffering(environ, start_response):
+        if environ.pop("HTTP_TRANSFER_ENCODING", None):
+            body = environ["wsgi.input"].read()
+            environ.update({"wsgi.input": BytesIO(body), "CONTENT_LENGTH": str(len(body))})
+        return application(environ, start_response)
+
+    return buffering
+
+
+decorators = django_project.decorators(Response)
+urlpatterns = [path(name, once(type(name, (Payments,), {})).as_view()) for name, once in decorators.items()]
 handler500 = exceptions.server_error
-shop.serve_wsgi(get_wsgi_application())
+shop.serve_wsgi(with_length(get_wsgi_application()))

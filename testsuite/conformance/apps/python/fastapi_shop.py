@@ -28,6 +28,17 @@ class Receipt(BaseModel):
 
 
 @app.middleware("http")
+async def check_body(request: Request, call_next):
+    match request.headers.get("X-Peek"):
+        case "keep":
+            await request.body()
+        case "consume":
+            async for _ in request.stream():
+                pass
+    return await call_next(request)
+
+
+@app.middleware("http")
 async def renew_session(request: Request, call_next):
     response = await call_next(request)
     if user := getattr(request.state, "user", None):
@@ -44,7 +55,7 @@ async def log_request(request: Request, call_next):
 
 @app.exception_handler(shop.CardDeclined)
 def card_declined(request: Request, error: shop.CardDeclined):
-    return JSONResponse({"code": error.code}, 402)
+    return JSONResponse(error.body(), 402)
 
 
 @app.exception_handler(ConnectionRefusedError)
@@ -77,19 +88,16 @@ def in_english(endpoint):
     return wrapper
 
 
-router = APIRouter(dependencies=[Depends(login), Depends(may_pay)])
 if shop.IDEMD_URL:
     resolve = shop.resolver(JSONResponse)
     policy = Policy(
         shop.IDEMD_URL,
-        principal=lambda request: Principal("Bearer", "shop", request.state.user),
+        principal=lambda request: Principal("Bearer", "", request.state.user),
         resolve_abandoned=lambda *arguments: asyncio.to_thread(resolve, *arguments),
         **shop.OPTIONS,
     )
-    router.route_class = idempotent_route(policy)
 
 
-@router.post("/payments", status_code=201, response_model=Receipt)
 @in_english
 def pay(payment: Payment, user: Annotated[str, Depends(login)], request: Request, response: Response):
     derived = operation_key(request).derive("bank") if shop.IDEMD_URL else ""
@@ -101,7 +109,7 @@ def pay(payment: Payment, user: Annotated[str, Depends(login)], request: Request
             response.set_cookie("receipt", reply["charge"])
             return {"charge": reply["charge"], "cents": payment.cents, "card": payment.card}
         case "decline":
-            raise shop.CardDeclined
+            raise shop.CardDeclined(reply["charge"])
         case "fail":
             raise HTTPException(reply["status"])
         case "respond":
@@ -110,7 +118,12 @@ def pay(payment: Payment, user: Annotated[str, Depends(login)], request: Request
             raise RuntimeError("the shop has a bug")
 
 
-app.include_router(router)
+for name, options in shop.ROUTES.items():
+    router = APIRouter(dependencies=[Depends(login), Depends(may_pay)])
+    if shop.IDEMD_URL:
+        router.route_class = idempotent_route(policy.with_options(**options))
+    router.post(f"/{name}", status_code=201, response_model=Receipt)(pay)
+    app.include_router(router)
 if shop.TELEMETRY:
     from opentelemetry.instrumentation.fastapi import FastAPIInstrumentor
 

@@ -14,6 +14,15 @@ app = Flask(__name__)
 
 
 @app.before_request
+def check_body():
+    match request.headers.get("X-Peek"):
+        case "keep":
+            request.get_data()
+        case "consume":
+            request.stream.read()
+
+
+@app.before_request
 def login():
     g.user = shop.bearer(request) or abort(401)
 
@@ -33,7 +42,7 @@ def log_request(response):
 
 @app.errorhandler(shop.CardDeclined)
 def card_declined(error):
-    return {"code": error.code}, 402
+    return error.body(), 402
 
 
 @app.errorhandler(ConnectionRefusedError)
@@ -67,21 +76,6 @@ def in_english(view):
     return wrapper
 
 
-def once(view):
-    if not shop.IDEMD_URL:
-        return view
-    policy = Policy(
-        shop.IDEMD_URL,
-        principal=lambda request: Principal("Bearer", "shop", g.user),
-        resolve_abandoned=shop.resolver(make_response),
-        **shop.OPTIONS,
-    )
-    return idempotent(policy)(view)
-
-
-@app.post("/payments")
-@payer_required
-@once
 @in_english
 def pay():
     card, cents = request.json.get("card"), request.json.get("cents")
@@ -96,7 +90,7 @@ def pay():
             response.set_cookie("receipt", charge)
             return response
         case "decline":
-            raise shop.CardDeclined
+            raise shop.CardDeclined(reply["charge"])
         case "fail":
             # Werkzeug has no class for some statuses, such as 402.
             status = reply["status"]
@@ -107,6 +101,16 @@ def pay():
             raise RuntimeError("the shop has a bug")
 
 
+if shop.IDEMD_URL:
+    policy = Policy(
+        shop.IDEMD_URL,
+        principal=lambda request: Principal("Bearer", "", g.user),
+        resolve_abandoned=shop.resolver(make_response),
+        **shop.OPTIONS,
+    )
+for name, options in shop.ROUTES.items():
+    view = idempotent(policy.with_options(**options))(pay) if shop.IDEMD_URL else pay
+    app.post(f"/{name}", endpoint=name)(payer_required(view))
 if shop.TELEMETRY:
     from opentelemetry.instrumentation.flask import FlaskInstrumentor
 

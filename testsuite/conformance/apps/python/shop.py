@@ -1,4 +1,4 @@
-"""What the four applications share: the provider's client, the options of idemd, telemetry and the server.
+"""What the applications share: the provider's client, the options of idemd, telemetry and the server.
 
 ../README.md specifies them.
 """
@@ -14,19 +14,21 @@ IDEMD_URL = os.environ.get("IDEMD_URL")
 TELEMETRY = os.environ.get("TELEMETRY") == "1"
 OPTIONS = {
     "namespace": "shop",
-    "scope": lambda request: "default",
+    "scope": lambda request: "shop",
     "key_prefix": "payments:",
     "replay_headers": ["Location"],
     "store_status": lambda status: status != 423,
     "no_effect_for": [ConnectionRefusedError],
 }
+ROUTES = {"payments": {}, "orders": {"repeatable": True}, "tips": {"key_required": False}, "transfers": {"hold": 3}}
 
 logging.basicConfig(level=logging.INFO)
 log = logging.getLogger("shop")
 
 
 class CardDeclined(Exception):
-    code = "card_declined"
+    def body(self):
+        return {"code": "card_declined", "charge": self.args[0]}
 
 
 def bearer(request):

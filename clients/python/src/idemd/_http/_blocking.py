@@ -30,7 +30,9 @@ class Policy(BasePolicy):
         return self._attempts.settler.idle(timeout)
 
 
-def read_head(policy: Policy, environ: MutableMapping[str, Any], path: str, raw_path: bytes | None = None) -> Head:
+def read_head(
+    policy: Policy, environ: MutableMapping[str, Any], route: str, path: str, raw_path: bytes | None = None
+) -> Head:
     def values(name: str) -> list[bytes]:
         variable = name.upper().replace("-", "_")
         if variable in ("CONTENT_TYPE", "CONTENT_LENGTH"):
@@ -45,7 +47,7 @@ def read_head(policy: Policy, environ: MutableMapping[str, Any], path: str, raw_
 
     target = raw_path or (environ.get("RAW_URI") or environ.get("REQUEST_URI") or "").encode("latin-1")
     query = environ.get("QUERY_STRING", "").encode("latin-1", "backslashreplace")
-    return Head(environ["REQUEST_METHOD"], target or encode_path(path), query, values, environ)
+    return Head(environ["REQUEST_METHOD"], target or encode_path(path), query, values, environ, route)
 
 
 @contextmanager
@@ -93,7 +95,9 @@ class ResponseReader:
     def __init__(self, policy: Policy, status: int, headers: Iterable[tuple[str, str]]) -> None:
         self._response = Response(status, [(name.lower().encode(), value.encode("latin-1")) for name, value in headers])
         self._response.check()
-        self._limit, self._until = policy.max_response_bytes, monotonic() + policy._timeout
+        self._limit = policy.max_response_bytes
+        # A stream gets a hold of its own, so that a late response can still be stored.
+        self._until = monotonic() + policy._hold_ms / 1000
         self._body = bytearray()
 
     def add(self, chunk: bytes) -> None:
@@ -105,7 +109,7 @@ class ResponseReader:
     def add_streamed(self, chunk: bytes) -> None:
         self.add(chunk)
         if monotonic() > self._until:
-            raise ProblemError(Problem.TIMEOUT)
+            raise ProblemError(Problem.HOLD_ENDED)
 
     def result(self) -> Response:
         self._response.body = bytes(self._body)
@@ -216,11 +220,19 @@ class BlockingCall(ABC):
             elif self.is_rolled_back and status < 400:
                 problem = exchange.problem(Problem.ROLLED_BACK)
             else:
-                problem = Blocking.run(exchange.complete(self.read_response(self._policy, response)))
+                problem = Blocking.run(exchange.complete(self._buffer(response)))
         except ProblemError as error:
             problem = exchange.problem(error.problem)
         self._acquired = False
         return self.discard(response, problem) if problem else response
+
+    def _buffer(self, response: Any) -> Response:
+        try:
+            return self.read_response(self._policy, response)
+        except ProblemError as error:
+            if error.problem is not Problem.RESPONSE_TOO_LARGE:
+                raise
+            return Response(response.status_code, [], is_too_large=True)
 
     def discard(self, response: Any, problem: Response) -> Any:
         """No header of a response that was not stored may reach the client."""

@@ -1,13 +1,12 @@
 """The decisions about one request. An adapter calls `accept`, `begin`, the handler and `complete`, in this order.
 
 A step that returns a response ends the request with that response. A response is stored before it is sent.
-The table "What becomes a result" in docs/reference/libraries.md is in `stores` and `leave_unstored`.
 """
 
-import logging
+import secrets
 from collections.abc import Awaitable, Callable
 from functools import partial
-from time import monotonic
+from time import monotonic, time_ns
 from typing import Any
 
 from .._age import Age, age_since
@@ -15,23 +14,26 @@ from .._attempts import Attempt
 from .._errors import InvalidError, KeyDestroyedError, NoEffect, NotCompleted, StoreError, UndecodableError
 from .._hold import Hold
 from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resolution
+from .._owner import Kind
+from .._tracing import record_span
+from ._fate import Fate, fate_of
 from ._keys import FIELD_BYTES_MAX, OPERATION, AbandonedRequest, OperationKey, Principal, hash_fields, storage_key
-from ._policy import BasePolicy
-from ._problems import METHODS, Problem, ProblemError
+from ._policy import RESOLVER_SECONDS_MAX, BasePolicy
+from ._problems import METHODS, OVERFLOWS, Problem, ProblemError
 from ._request import Head
 from ._response import RESERVED, Response
-
-log = logging.getLogger("idemd")
-
-# These errors depend on the moment or on the credentials, so a retry must not get them from the record.
-TEMPORARY_STATUSES = (401, 403, 408, 429)
 
 Buffer = Callable[[Any], Awaitable[Response]]
 """Reads a response of the framework. Raises `ProblemError`."""
 
 
-def passes_through(policy: BasePolicy, head: Head) -> bool:
-    return not policy.key_required and not head.values(policy.key_header.lower())
+def pass_through(policy: BasePolicy, head: Head) -> bool:
+    """Lets a request without an optional key bypass the store, and returns whether it does."""
+    if policy.key_required or head.values(policy.key_header.lower()):
+        return False
+    # The same handler serves both kinds of client, so it needs ids that no other request has.
+    head.state.setdefault(OPERATION, OperationKey("", secrets.token_hex(16)))
+    return True
 
 
 class Exchange:
@@ -45,6 +47,8 @@ class Exchange:
         self.failed = False
         """The response renders an error of the handler, or of a later commit or serializer."""
         self.had_no_effect = False
+        self.outcome: str | None = None
+        self._started_ns = time_ns()
 
     async def accept(self, request: Any, read_body: Callable[[], Awaitable[bytes]]) -> Response | None:
         """Checks the method, the login, the key and the body, in this order."""
@@ -62,7 +66,8 @@ class Exchange:
         except ProblemError as error:
             return self.problem(error.problem, "refused")
         self._attempt = Attempt(key.encode(), fingerprint.encode(), policy._retention_ms, policy._hold_ms)
-        self._attempt.keep, self._attempt.mark = policy.keep_unresolved, b"http-"
+        self._attempt.keep, self._attempt.kind = policy._keeps, Kind.HTTP
+        self._attempt.repeat_for_ms = policy._repeat_for_ms
         return None
 
     async def begin(self, request: Any, buffer: Buffer) -> Response | None:
@@ -88,21 +93,17 @@ class Exchange:
                     return self.problem(Problem.REUSED)
         except ProblemError as error:
             return self.problem(error.problem)
+        except StoreError as error:
+            return self.problem(Problem.STORE_UNAVAILABLE, cause=str(error))
+        # The text of the remaining errors can name a customer's encryption key.
         except (KeyDestroyedError, NoEffect, UndecodableError) as error:
-            log.warning("Replying 500: %s", error)
-            return self.problem(Problem.ENVELOPE_MALFORMED)
+            return self.problem(Problem.ENVELOPE_MALFORMED, cause=type(error).__name__)
         except NotCompleted as error:
-            log.warning("Replying 503: %s", error)
-            return self.problem(Problem.STORE_UNAVAILABLE)
+            return self.problem(Problem.STORE_UNAVAILABLE, cause=type(error).__name__)
 
-    def time_limit(self) -> tuple[float, Problem]:
-        """Returns the seconds that the handler may take from now, and the problem after them."""
-        attempt = self._attempt
-        left = attempt.hold_until - monotonic()
-        # Without KEEP, a record that is held for its whole retention expires without being abandoned.
-        if (attempt.keep or attempt.hold_ms < attempt.retention_ms) and left < self._policy._timeout:
-            return left, Problem.HOLD_ENDED
-        return self._policy._timeout, Problem.TIMEOUT
+    def hold_left(self) -> float:
+        """Returns the seconds until the hold ends."""
+        return self._attempt.hold_until - monotonic()
 
     def handler_raised(self, error: Exception) -> BaseException:
         """Returns the error for the application's error handling: `error`, or the cause of a `NoEffect`."""
@@ -112,35 +113,62 @@ class Exchange:
 
     def stores(self, status: int) -> bool:
         """Returns whether the application's response is a result."""
-        if self.had_no_effect or status in self._policy._released:
-            return False
-        return not self.failed or (400 <= status < 500 and status not in TEMPORARY_STATUSES)
+        return self._fate(status) is Fate.COMPLETE
 
     async def leave_unstored(self, status: int | None) -> None:
         """Frees the key, or leaves the record pending. `status` is `None` if no error handler rendered the error."""
-        if self.had_no_effect or status in self._policy._released:
-            await self._attempts.abort(self._attempt)
-            self._attempts.count("not_stored")
+        if self._fate(status) is Fate.ABORT:
+            if not await self._attempts.abort(self._attempt):
+                self._warn("The handler had no effect, but the store has not confirmed ABORT.")
+            self._end("not_stored")
         else:
-            self._attempts.count("failed")
+            ending = "raised an error" if self.failed or status is None else "responded"
+            self._warn(f"The record stays pending: the handler {ending}{f' with {status}' if status else ''}.")
+            self._end("failed")
 
     async def complete(self, response: Response) -> Response | None:
-        """Stores a result. Returns `None` if the adapter may send it."""
+        """Stores a result. Returns `None` if the adapter may send it, and otherwise its replacement."""
+        replacement = None
         try:
-            stored = await self._attempts.complete(self._attempt, self._envelope(response))
+            envelope = self._envelope(response)
         except ProblemError as error:
-            return self.problem(error.problem)
+            # Any caller can provoke a long list of validation errors, and must not leave a record for the operator.
+            if error.problem not in OVERFLOWS or not 300 <= response.status < 500:
+                return self.problem(error.problem)
+            replacement = response.status_only()
+            envelope = replacement.encode(())
+        try:
+            stored = await self._attempts.complete(self._attempt, envelope, logs_loss=False)
         except StoreError as error:
-            log.warning("Replying 503: the handler ran, but %s", error)
-            return self.problem(Problem.COMPLETION_UNKNOWN)
+            return self.problem(Problem.COMPLETION_UNKNOWN, cause=str(error))
         if not stored:
             return self.problem(Problem.COMPLETION_REFUSED)
-        self._attempts.count("executed")
-        return None
+        self._end("executed")
+        return replacement
 
-    def problem(self, problem: Problem, outcome: str | None = None) -> Response:
-        self._attempts.count(outcome or problem.outcome)
+    def problem(self, problem: Problem, outcome: str | None = None, *, cause: str | None = None) -> Response:
+        outcome = outcome or problem.outcome
+        if outcome in ("failed", "unavailable"):
+            self._warn(f"{problem.detail} ({cause})" if cause else problem.detail)
+        self._end(outcome)
         return self._policy._problem_response(problem)
+
+    def _fate(self, status: int | None) -> Fate:
+        return fate_of(
+            status,
+            had_no_effect=self.had_no_effect or status in self._policy._released,
+            was_raised=self.failed,
+            is_repeatable=self._policy.repeatable,
+            is_takeover=self._attempt.is_takeover,
+        )
+
+    def _end(self, outcome: str) -> None:
+        self.outcome = outcome
+        self._attempts.count(outcome)
+        record_span("idempotent_request", self._started_ns, outcome)
+
+    def _warn(self, reason: str) -> None:
+        self._policy._log.warn(self._attempt.key.decode(), self._head.route, reason)
 
     async def _find_caller(self, request: Any) -> tuple[Principal, str]:
         policy, call = self._policy, self._attempts.runtime.call
@@ -176,13 +204,15 @@ class Exchange:
             raise ProblemError(Problem.CREATED_AT) from None
 
     def _envelope(self, response: Response) -> bytes:
+        if response.is_too_large:
+            raise ProblemError(Problem.RESPONSE_TOO_LARGE)
         return response.decompressed(self._policy.max_response_bytes).encode(self._policy._extra_names)
 
     def _replay(self, stored: Response) -> Response:
         headers = [each for each in stored.headers if not each[0].startswith(RESERVED)]
         if marker := self._policy._marker:
             headers = [*(each for each in headers if each[0] != marker), (marker, b"true")]
-        self._attempts.count("replayed")
+        self._end("replayed")
         return Response(stored.status, headers, stored.body)
 
     async def _resolve(self, request: Any, buffer: Buffer, abandoned: Abandoned) -> Resolution[bytes]:
@@ -194,10 +224,10 @@ class Exchange:
         resolve = partial(policy.resolve_abandoned, request, argument)
         try:
             resolution: Resolution[Any] = await self._attempts.runtime.call(
-                resolve, Hold(monotonic() + policy._timeout)
+                resolve, Hold(monotonic() + RESOLVER_SECONDS_MAX)
             )
-        except Exception:
-            log.exception("The resolve_abandoned callback failed, so the operation stays abandoned.")
+        except Exception as error:
+            self._warn(f"The operation stays abandoned: resolve_abandoned raised {type(error).__name__}.")
             return None
         if isinstance(resolution, Completed):
             return Completed(self._envelope(await buffer(resolution.value)))

@@ -26,6 +26,7 @@ class OperationKey:
     """Identifies a request. All attempts of that request have the same value."""
 
     storage_key: str
+    """Is empty for a request without an optional key. Such a request has no record, and derives random ids."""
     fingerprint: str = field(repr=False)
     """The form in the record, so that idemctl derives the same keys from the record alone."""
 
@@ -52,7 +53,7 @@ class AbandonedRequest(Abandoned):
 
 def operation_in(state: Mapping[str, Any]) -> OperationKey:
     if OPERATION not in state:
-        raise LookupError("this request has no operation: its route is not covered, or it has no idempotency key")
+        raise LookupError("this request has no operation: its route is not covered, or its handler has not begun")
     return cast(OperationKey, state[OPERATION])
 
 

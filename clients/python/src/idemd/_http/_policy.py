@@ -3,8 +3,8 @@
 import os
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, ClassVar, Literal, TypeAlias, TypeVar
+from dataclasses import KW_ONLY, dataclass, field, replace
+from typing import Any, ClassVar, Literal, Self, TypeAlias, TypeVar
 
 from .. import _validate as validate
 from .._age import Instant
@@ -15,6 +15,7 @@ from .._key_ring import KeyRing
 from .._outcomes import Resolution
 from .._runtime import Blocking, Runtime
 from ._keys import FIELD_BYTES_MAX, KEY_PREFIX, AbandonedRequest, Principal
+from ._log import FailureLog
 from ._problems import KEY_HEADER, METHODS, Problem
 from ._response import BODY_BYTES_MAX, RESERVED, TOKEN, Response, is_replayable
 
@@ -22,6 +23,9 @@ T = TypeVar("T")
 MaybeAwaitable: TypeAlias = T | Awaitable[T]
 
 REPLAY_HEADER = "Idempotent-Replayed"
+HOLD_MS_DEFAULT = 120_000
+COMPLETE_SECONDS_MAX = 30
+RESOLVER_SECONDS_MAX = 30
 
 # An adapter would set such a header to `true` on replays, and remove it from first responses.
 _RESERVED_HEADERS = re.compile(
@@ -44,12 +48,14 @@ class BasePolicy:
             After a change of this prefix or of the namespace, a retry runs again.
         principal: Returns the verified caller, or `None` for a 401.
         scope: Returns the tenant.
-        keep_unresolved: Is off, because any caller can make a handler fail, and each failure would stay in memory.
+        repeatable: Promises that every effect of the handler is safe to repeat, so a retry after the hold runs it
+            again. A 408, 429 or 5xx is then never stored.
+        keep_unresolved: Is off unless `repeatable`, because any caller can make a handler fail, and each failure would
+            stay in memory.
         created_at: Gets `(request, key)`, and returns the request's creation time, as from a UUIDv7 key. `None` or an
             invalid time gives 400. Needs `keep_unresolved`.
-        hold: By default twice `response_timeout` plus 60 s, and at most the retention.
-        response_timeout: Limits the handler, and then the wait for COMPLETE. Python cannot stop blocking code: Django
-            and Flask wait for the view, and FastAPI does not store a late response.
+        hold: 120 s by default, and at most the retention. An async handler is cancelled at its end. Python cannot stop
+            blocking code, so the adapter waits for it, and still stores its response.
         resolve_abandoned: Gets `(request, abandoned)`. Returns `Completed(response)`, `RunAgain()`, or `None` for 409.
         max_request_bytes: 1 byte to 1 MiB.
         max_response_bytes: 1 byte to 1 MiB. A streamed response is buffered up to this limit.
@@ -58,7 +64,7 @@ class BasePolicy:
             that leaves the handler counts, not its cause.
         profile: `"ietf"` gives 422 instead of 409 for a reused key.
         key_header: The header that has the key.
-        key_required: With `False`, a request without that header passes through untouched.
+        key_required: With `False`, a request without that header runs unprotected, and derives random ids.
         replay_header: Marks a replay. `None` turns it off.
         replay_headers: Further response headers to store, such as `["Location"]`. Cookies, credentials, hop-by-hop
             headers and the prefix `idemd-` are rejected.
@@ -80,10 +86,11 @@ class BasePolicy:
     scope: Callable[[Any], MaybeAwaitable[str]]
     retention: validate.Duration = validate.DAY
     max_retention: validate.Duration = validate.WEEK
-    keep_unresolved: bool = False
+    repeatable: bool = False
+    repeat_for: validate.Duration | None = None
+    keep_unresolved: bool | None = None
     created_at: Callable[[Any, str], MaybeAwaitable[Instant | None]] | None = None
     hold: validate.Duration | None = None
-    response_timeout: validate.Duration = 30
     retry_for: validate.Duration | None = None
     wait: validate.Duration = 0
     resolve_abandoned: Callable[[Any, AbandonedRequest], MaybeAwaitable[Resolution[Any]]] | None = None
@@ -106,17 +113,39 @@ class BasePolicy:
 
     def __post_init__(self) -> None:
         self._check()
-        timeout_ms = validate.milliseconds("response_timeout", self.response_timeout)
-        self._timeout = timeout_ms / 1000
+        self._repeat_for_ms = validate.repeat_for_ms(self.repeat_for, self.repeatable)
+        self._keeps = self.repeatable
+        if self.keep_unresolved is not None:
+            self._keeps = validate.flag("keep_unresolved", self.keep_unresolved)
+        validate.excluded_by_repeatable("keep_unresolved=False", self.repeatable and not self._keeps)
+        if self.created_at is not None:
+            validate.needs_keep("created_at", self._keeps)
         self._retention_ms = validate.retention_ms(self.retention, validate.max_retention_ms(self.max_retention))
-        self._hold_ms = validate.hold_ms(self.hold, 2 * timeout_ms + 60_000, self._retention_ms)
+        self._hold_ms = validate.hold_ms(self.hold, HOLD_MS_DEFAULT, self._retention_ms)
         store = open_store(self.store, self.deployment)
         runtime = self._runtime_class()
         encryption = Encryption(runtime, self.key_ring, self.key_file, self.allow_plaintext)
-        self._attempts = Attempts(store, runtime, encryption, self._timeout, self.on_outcome, self.retry_for, self.wait)
+        self._attempts = Attempts(
+            store, runtime, encryption, COMPLETE_SECONDS_MAX, self.on_outcome, self.retry_for, self.wait
+        )
+        self._log = FailureLog()
+        self._in_flight: set[object] = set()
+        """The requests that an event loop runs apart from their clients."""
         self._released = {status for status in range(200, 600) if not self._stores(status)}
         self._marker = (self.replay_header or "").lower().encode()
         self._extra_names = [name.lower().encode() for name in self.replay_headers]
+
+    def with_options(self, **options: Any) -> Self:
+        """Returns a policy for other routes, as in `policy.with_options(repeatable=True, hold=30)`.
+
+        Both policies share their connections, and the `idle` of either one waits for both.
+        """
+        if options.keys() & {"store", "deployment"}:
+            raise InvalidError("with_options cannot change store or deployment; create another Policy")
+        policy = replace(self, store=self._attempts.store, deployment=None, **options)
+        policy._attempts.settler, policy._attempts.runtime = self._attempts.settler, self._attempts.runtime
+        policy._in_flight = self._in_flight
+        return policy
 
     @property
     def unsettled(self) -> int:
@@ -147,9 +176,6 @@ class BasePolicy:
         ):
             raise InvalidError(f"no_effect_for is {errors!r}, expected a list of exception classes")
         validate.flag("key_required", self.key_required)
-        validate.flag("keep_unresolved", self.keep_unresolved)
-        if self.created_at is not None:
-            validate.needs_keep("created_at", self.keep_unresolved)
         for name in ("principal", "scope", "created_at", "resolve_abandoned"):
             validate.callback(name, getattr(self, name), may_be_async=self._runtime_class is not Blocking)
         if self.profile not in ("standard", "ietf"):

@@ -2,6 +2,7 @@
 
 import json
 from enum import Enum
+from http.client import responses
 
 METHODS = ("POST", "PUT", "PATCH", "DELETE")
 KEY_HEADER = "Idempotency-Key"
@@ -11,6 +12,7 @@ _TITLES = {
     400: "Bad Request",
     401: "Unauthorized",
     405: "Method Not Allowed",
+    411: "Length Required",
     413: "Payload Too Large",
     500: "Internal Server Error",
     503: "Service Unavailable",
@@ -38,7 +40,7 @@ class Problem(Enum):
     CREATED_AT = (
         400,
         "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. "
-        "The time must be from 1970 to 60 seconds in the future.",
+        "The time must be from 2001 to 60 seconds in the future.",
         "missing-or-invalid",
     )
     PATH = 400, "The path is longer than 8192 bytes."
@@ -48,6 +50,16 @@ class Problem(Enum):
     REQUEST_TOO_LARGE = 413, "The request body is over the limit. The handler did not run."
     REQUEST_LENGTH = 400, "The Content-Length is invalid or does not match the body. The handler did not run."
     REQUEST_BROKEN = 400, "The request body ended early. The handler did not run."
+    BODY_READ = (
+        500,
+        "The service is misconfigured: an outer layer has read the body, and must put it back. "
+        "The handler did not run.",
+    )
+    LENGTH_REQUIRED = (
+        411,
+        "Send an empty body with Content-Length: 0. "
+        "If it was not empty, an outer layer of the service has read it, and must put it back.",
+    )
     TOO_MANY_IN_FLIGHT = 503, "Too many requests are in flight. The handler did not run."
     STORE_UNAVAILABLE = 503, "The idempotency store is unavailable. The handler did not run."
     PENDING = (
@@ -85,7 +97,6 @@ class Problem(Enum):
     HEADER_VALUES = 500, "The handler ran, but the headers to store have more than 255 values."
     RESPONSE_BROKEN = 500, "The handler ran, but its response body ended in an error."
     ROLLED_BACK = 500, "The handler ran, but its transaction was rolled back. Do not retry with a new key."
-    TIMEOUT = 500, "The handler did not finish within the response timeout."
     HOLD_ENDED = 500, "The handler did not finish before the hold ended."
     COMPLETION_UNKNOWN = (
         503,
@@ -108,17 +119,31 @@ class Problem(Enum):
         return outcomes.get(self.type_suffix or "", "unavailable" if self.status == 503 else "failed")
 
     def document(self, status: int, base: str, key_header: str) -> bytes:
-        text = self.detail.replace(KEY_HEADER, key_header)
-        kind = "idempotency_error" if self.type_suffix else "api_error" if status >= 500 else "invalid_request_error"
-        fields = {
-            "type": base + self.type_suffix if self.type_suffix else "about:blank",
-            "title": _TITLES[self.type_suffix or status].replace(KEY_HEADER, key_header),
-            "status": status,
-            "detail": text,
-            # Stripe's SDKs treat a document without this member as a result.
-            "error": {"type": kind, "message": text},
-        }
-        return json.dumps(fields, separators=(",", ":")).encode()
+        title = _TITLES[self.type_suffix or status].replace(KEY_HEADER, key_header)
+        problem_type = base + self.type_suffix if self.type_suffix else None
+        return _document(status, title, self.detail.replace(KEY_HEADER, key_header), problem_type)
+
+
+OVERFLOWS = (Problem.RESPONSE_TOO_LARGE, Problem.HEADER_BYTES, Problem.HEADER_VALUES)
+
+
+def status_only_document(status: int) -> bytes:
+    """Replaces the body of a response that exceeds a limit."""
+    title = _TITLES.get(status) or responses.get(status, "Unknown Status")
+    return _document(status, title, "The response is too large to store, so only its status is kept.", None)
+
+
+def _document(status: int, title: str, detail: str, problem_type: str | None) -> bytes:
+    kind = "idempotency_error" if problem_type else "api_error" if status >= 500 else "invalid_request_error"
+    fields = {
+        "type": problem_type or "about:blank",
+        "title": title,
+        "status": status,
+        "detail": detail,
+        # Stripe's SDKs treat a document without this member as a result.
+        "error": {"type": kind, "message": detail},
+    }
+    return json.dumps(fields, separators=(",", ":")).encode()
 
 
 class ProblemError(Exception):

@@ -22,6 +22,8 @@ class Head:
     """Returns the values of a header, whose name is in lower case."""
     state: MutableMapping[str, Any]
     """The ASGI scope or the WSGI environment."""
+    route: str
+    """The route's pattern, for the log. The path can name a customer."""
 
     def key(self, name: str) -> str:
         key = self._value(name.lower(), Problem.KEY_REPEATED)
@@ -60,11 +62,20 @@ class Head:
         return None if length is None else int(length)
 
     def check_body(self, body: bytes, limit: int) -> bytes:
+        """Outer code may have consumed the stream. Different requests would then have the same fingerprint."""
+        length = self.content_length()
         if len(body) > limit:
             raise ProblemError(Problem.REQUEST_TOO_LARGE)
-        if self.content_length() not in (None, len(body)):
-            raise ProblemError(Problem.REQUEST_LENGTH)
+        if length is not None and length != len(body):
+            raise ProblemError(Problem.BODY_READ if length > len(body) else Problem.REQUEST_LENGTH)
+        if length is None and not body and self._announces_body():
+            raise ProblemError(Problem.LENGTH_REQUIRED)
         return body
+
+    def _announces_body(self) -> bool:
+        """HTTP/2 has no header for a body of unknown length, and a browser sends no length with an empty DELETE."""
+        version = self.state.get("http_version") or self.state.get("SERVER_PROTOCOL", "1.1").removeprefix("HTTP/")
+        return bool(self.values("transfer-encoding" if version.startswith("1") else "content-type"))
 
     def _value(self, name: str, repeated: Problem) -> bytes | None:
         values = self.values(name)

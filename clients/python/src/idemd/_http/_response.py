@@ -7,7 +7,6 @@ headers  u8    count; each header is a name, a u16 length and the value
 body     u32   length, and the bytes
 """
 
-import logging
 import re
 import struct
 import sys
@@ -17,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from ._keys import FIELD_BYTES_MAX
-from ._problems import Problem, ProblemError
+from ._problems import Problem, ProblemError, status_only_document
 
 EXTRA = 5
 BODY_BYTES_MAX = 1024 * 1024
@@ -67,6 +66,12 @@ class Response:
     status: int
     headers: list[tuple[bytes, bytes]]
     body: bytes = b""
+    is_too_large: bool = False
+    """The body has exceeded the limit, and was dropped."""
+
+    def status_only(self) -> "Response":
+        body = b"" if self.status in NO_BODY else status_only_document(self.status)
+        return Response(self.status, [(b"content-type", b"application/problem+json")], body)
 
     def check(self) -> None:
         """Raises `ProblemError` if the status or a header rules out a replay."""
@@ -89,7 +94,6 @@ class Response:
                 try:
                     body, is_whole = _decompress(value.strip().lower(), body, limit + 1)
                 except Exception as error:  # Each library has its own errors.
-                    logging.getLogger("idemd").error("Cannot undo %r; br and zstd need their library: %r", value, error)
                     raise ProblemError(Problem.ENCODED) from error
                 if len(body) > limit:
                     raise ProblemError(Problem.RESPONSE_TOO_LARGE)

@@ -9,10 +9,12 @@ from typing import Any
 
 from starlette import responses
 from starlette.concurrency import run_in_threadpool
+from starlette.endpoints import HTTPEndpoint
 from starlette.requests import HTTPConnection, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from .._http._exchange import Exchange
+from .._http._policy import RESOLVER_SECONDS_MAX
 from .._http._problems import Problem, ProblemError
 from .._http._response import NO_BODY, Response
 from ._capture import Capture, detach
@@ -25,6 +27,8 @@ FRAMING_HEADERS = (b"content-length", b"transfer-encoding", b"trailer")
 class Call:
     """The application calls `enter` just before its handler. Until then, its responses pass through unstored."""
 
+    _task: asyncio.Future[None]
+
     def __init__(self, policy: Policy, scope: Scope, receive: Receive, send: Send) -> None:
         self.head = read_head(scope)
         self.exchange = Exchange(policy, self.head)
@@ -36,20 +40,22 @@ class Call:
         self.outside_headers: list[tuple[bytes, bytes]] = []
         """Outer code has set these headers before `enter`. A replay and a problem document get them too."""
         self._policy, self._scope, self._client_receive, self._client_send = policy, scope, receive, send
-        self._capture = Capture(policy.max_response_bytes)
+        # A stream gets a hold of its own, so that a late response can still be stored.
+        self._capture = Capture(policy.max_response_bytes, policy._hold_ms / 1000)
+        self._hold_timer: asyncio.TimerHandle | None = None
         self._body: bytes | None = None
-        self._body_delivered = self._cancelled = False
+        self._body_delivered = self._cancelled = self._hold_ended = False
         self._hidden: dict[str, Any] = {}
 
     async def serve(self, app: ASGIApp) -> None:
-        task = detach(app(self._scope, self._receive, self._send))
+        self._task = detach(app(self._scope, self._receive, self._send))
         try:
-            await asyncio.shield(detach(self._finish(task)))
+            await asyncio.shield(detach(self._finish()))
         except asyncio.CancelledError:
             # Some servers cancel a request when its client disconnects. An attempt must still reach COMPLETE.
             self._cancelled = True
             if not self.acquired and self not in self._policy._in_flight:
-                task.cancel()
+                self._task.cancel()
             raise
 
     async def body(self) -> bytes:
@@ -71,7 +77,7 @@ class Call:
             policy._in_flight.discard(self)
             return self._answer(answer)
         self.acquired = True
-        self._capture.limit_time(*exchange.time_limit())
+        self._hold_timer = asyncio.get_running_loop().call_later(exchange.hold_left(), self._end_hold)
         self._ask_for_plain_bytes()
         return None
 
@@ -94,9 +100,26 @@ class Call:
         scope["headers"].append((b"accept-encoding", b"identity"))
         scope["extensions"] = {name: value for name, value in extensions.items() if "http.response." not in name}
 
-    async def _finish(self, task: asyncio.Future[None]) -> None:
+    def _end_hold(self) -> None:
+        """A cancellation would not stop a thread. It would only close the thread's session, and lose its response."""
+        self._hold_ended = True
+        if not _runs_in_thread(self._scope):
+            self._task.cancel()
+
+    async def _wait(self) -> None:
         try:
-            await self._capture.wait(task)
+            await self._capture.wait(self._task)
+        except asyncio.CancelledError:
+            if self._hold_ended and self._task.cancelled():
+                raise ProblemError(Problem.HOLD_ENDED) from None
+            raise
+        finally:
+            if self._hold_timer:
+                self._hold_timer.cancel()
+
+    async def _finish(self) -> None:
+        try:
+            await self._wait()
             if not self.acquired:
                 return
             response = self._capture.response()
@@ -106,6 +129,7 @@ class Call:
                 problem = await self.exchange.complete(response)
             else:
                 await self.exchange.leave_unstored(response.status)
+                problem = response.status_only() if response.is_too_large else None
         except ProblemError as error:
             problem = self.exchange.problem(error.problem)
         except Exception:
@@ -118,7 +142,7 @@ class Call:
         if not self._cancelled:
             reply = self._answer(problem) if problem else native(self._unmarked(response))
             await reply(self._scope, self._client_receive, self._client_send)
-        if self.background and not problem:
+        if self.background and (not problem or self.exchange.outcome == "executed"):
             await self.background()
 
     def _answer(self, answer: Response) -> responses.Response:
@@ -132,8 +156,7 @@ class Call:
         return replace(response, headers=[each for each in response.headers if each[0] != self._policy._marker])
 
     async def _buffer(self, response: ASGIApp) -> Response:
-        capture = Capture(self._policy.max_response_bytes)
-        capture.limit_time(self._policy._timeout)
+        capture = Capture(self._policy.max_response_bytes, RESOLVER_SECONDS_MAX)
         await capture.wait(detach(response({**self._scope, "extensions": {}}, capture.receive, capture.send)))
         return capture.response()
 
@@ -151,6 +174,14 @@ class Call:
             await self._capture.send(message)
         elif not self._cancelled:
             await self._client_send(message)
+
+
+def _runs_in_thread(scope: Scope) -> bool:
+    """Starlette and FastAPI run an endpoint in a thread if it is defined with a plain `def`."""
+    endpoint: Any = scope.get("endpoint")
+    if isinstance(endpoint, type) and issubclass(endpoint, HTTPEndpoint):
+        endpoint = getattr(endpoint, scope["method"].lower(), None)
+    return inspect.isroutine(endpoint) and not inspect.iscoroutinefunction(inspect.unwrap(endpoint))
 
 
 async def call_handler(handler: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:

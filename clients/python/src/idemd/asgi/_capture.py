@@ -21,8 +21,10 @@ def detach(call: Awaitable[None]) -> asyncio.Future[None]:
 
 
 class Capture:
-    def __init__(self, limit: int) -> None:
-        self._limit = limit
+    """`limit` is the largest body. The application has `seconds` from the start of its response until it returns."""
+
+    def __init__(self, limit: int, seconds: float) -> None:
+        self._limit, self._seconds = limit, seconds
         self._response: Response | None = None
         self._body = bytearray()
         self._complete = asyncio.Event()
@@ -32,9 +34,6 @@ class Capture:
     @property
     def has_started(self) -> bool:
         return self._response is not None
-
-    def limit_time(self, timeout: float, too_slow: Problem = Problem.TIMEOUT) -> None:
-        self._timer = asyncio.get_running_loop().call_later(timeout, self._fail, too_slow)
 
     async def wait(self, task: asyncio.Future[None]) -> None:
         """Waits until the application has returned, because it may commit a transaction after its response.
@@ -75,13 +74,18 @@ class Capture:
                 raise ProblemError(Problem.TRAILERS)
             headers = [(name.lower(), value) for name, value in message.get("headers", ())]
             self._response = Response(message["status"], headers)
+            self._timer = asyncio.get_running_loop().call_later(self._seconds, self._fail, Problem.HOLD_ENDED)
             return self._response.check()
         if message["type"] != "http.response.body" or self._response is None or self._complete.is_set():
             raise ProblemError(Problem.RESPONSE_BROKEN)
         chunk = b"" if self._response.status in NO_BODY else message.get("body", b"")
         if len(self._body) + len(chunk) > self._limit:
-            raise ProblemError(Problem.RESPONSE_TOO_LARGE)
-        self._body += chunk
+            # A success is useless without its body. Any other status still decides about the record.
+            if self._response.status < 300:
+                raise ProblemError(Problem.RESPONSE_TOO_LARGE)
+            self._response.is_too_large = True
+        if not self._response.is_too_large:
+            self._body += chunk
         if not message.get("more_body"):
             self._response.body = bytes(self._body)
             self._complete.set()

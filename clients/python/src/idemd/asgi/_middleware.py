@@ -10,7 +10,7 @@ from starlette.requests import Request
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from .._errors import InvalidError
-from .._http._exchange import passes_through
+from .._http._exchange import pass_through
 from ._call import Call, call_handler
 from ._policy import Policy
 
@@ -35,7 +35,7 @@ class IdempotencyMiddleware:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         call = Call(self._policy, scope, receive, send) if scope["type"] == "http" else None
-        if call is None or passes_through(self._policy, call.head):
+        if call is None or pass_through(self._policy, call.head):
             return await self.app(scope, receive, send)
 
         async def handler(scope: Scope, receive: Receive, send: Send) -> None:

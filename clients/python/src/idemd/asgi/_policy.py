@@ -20,7 +20,6 @@ class Policy(BasePolicy):
         super().__post_init__()
         if self.max_detached < 1:
             raise InvalidError(f"max_detached is {self.max_detached}, expected at least 1")
-        self._in_flight: set[object] = set()
 
     async def idle(self, timeout: float | None = None) -> bool:
         """Waits for running handlers and lost replies. Returns false after `timeout` seconds."""

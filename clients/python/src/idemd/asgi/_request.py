@@ -24,7 +24,8 @@ def read_head(scope: Scope) -> Head:
         return [value for name, value in scope["headers"] if name.lower() == wanted.encode()]
 
     target = scope.get("raw_path") or encode_path(scope["path"])
-    return Head(scope["method"], target, scope.get("query_string", b""), values, scope)
+    route = getattr(scope.get("route"), "path", "unknown")
+    return Head(scope["method"], target, scope.get("query_string", b""), values, scope, route)
 
 
 async def read_body(head: Head, receive: Receive, limit: int) -> bytes:

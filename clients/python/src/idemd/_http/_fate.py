@@ -1,0 +1,27 @@
+"""Decides what a response does to its record: the table "What becomes a result" in docs/reference/libraries.md."""
+
+from enum import Enum, auto
+
+
+class Fate(Enum):
+    COMPLETE = auto()
+    ABORT = auto()
+    PENDING = auto()
+
+
+def fate_of(
+    status: int | None, *, had_no_effect: bool, was_raised: bool, is_repeatable: bool, is_takeover: bool
+) -> Fate:
+    """`status` is `None` without a response. `had_no_effect` includes a status that `store_status` excludes."""
+    if had_no_effect:
+        # The earlier attempt may have charged, and a freed key could run after the provider has forgotten it.
+        return Fate.PENDING if is_takeover else Fate.ABORT
+    if status is None or (was_raised and not 400 <= status < 500):
+        return Fate.PENDING
+    # These statuses can be the provider's, so they do not show that the operation is over.
+    if (status in (408, 429) or status >= 500) and (was_raised or is_repeatable):
+        return Fate.PENDING
+    # A stored "sold out" would hide the charge of the earlier attempt.
+    if is_takeover and 400 <= status < 500 and status != 402:
+        return Fate.PENDING
+    return Fate.COMPLETE
