@@ -120,6 +120,7 @@ public final class Agent {
         var builder = IdemExecutor.builder(store(request.child("store")), options.text("prefix"))
                 .abortOnError(options.flag("abort_on_error"))
                 .resumable(options.flag("resumable"))
+                .repeatable(options.flag("repeatable"))
                 .allowPlaintext(options.flag("allow_plaintext"));
         options.time("hold_ms").ifPresent(builder::hold);
         options.time("retention_ms").ifPresent(builder::retention);
@@ -129,6 +130,10 @@ public final class Agent {
         options.time("settle_for_ms").ifPresent(builder::settleFor);
         options.time("renew_for_ms").ifPresent(builder::renewFor);
         options.time("resume_for_ms").ifPresent(builder::resumeFor);
+        options.time("repeat_for_ms").ifPresent(builder::repeatFor);
+        if (options.flag("repeat_unlimited")) {
+            builder.repeatFor(ChronoUnit.FOREVER.getDuration());
+        }
         if (options.get("keep_unresolved") != null) {
             builder.keepUnresolved(options.flag("keep_unresolved"));
         }
@@ -255,6 +260,7 @@ public final class Agent {
             fields.add(own.kind().name().toLowerCase(Locale.ROOT));
             Collections.addAll(fields, "retryable", own.retryable());
             own.step().ifPresent(step -> Collections.addAll(fields, "step", step));
+            own.retryAfter().ifPresent(time -> Collections.addAll(fields, "retry_after_ms", time.toMillis()));
             own.value().ifPresent(value -> Collections.addAll(fields, "value", value));
             if (own.kind() == IdemException.Kind.ABANDONED) {
                 Collections.addAll(fields, "forgotten", own.forgotten());

@@ -5,11 +5,11 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import io.idemd.IdemException.Kind;
 import java.time.Instant;
 import java.util.Arrays;
-import java.util.HexFormat;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.function.BooleanSupplier;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 
 /**
@@ -47,9 +47,28 @@ final class Acquirer {
 
     /** The guard runs before each BEGIN, and throws if the caller no longer wants a grant. */
     Reply begin(Claim claim, Runnable guard) {
+        return awaitAnswer(claim, () -> ask(claim, guard));
+    }
+
+    /** Each REPEAT follows its own "abandoned", because other code can abandon the record while this call waits. */
+    Reply beginOrTakeOver(Claim claim, Runnable guard) {
+        return awaitAnswer(claim, () -> {
+            Reply plain = ask(claim, guard);
+            if (plain.state != State.ABANDONED || !claim.mayTakeOverFrom(Store.text(plain.data))) {
+                return plain;
+            }
+            Reply reply = ask(claim.takeover(), guard);
+            // The operation is too old. With the plain claim, a resolver can abort the record.
+            return reply.state == State.ABANDONED
+                    ? new Reply(State.ABANDONED, plain.attempt, reply.data, reply.since)
+                    : reply;
+        });
+    }
+
+    private static Reply awaitAnswer(Claim claim, Supplier<Reply> question) {
         long waitEnd = Time.nowMs() + claim.times().waitMs();
         for (int pauses = 0; ; pauses++) {
-            Reply reply = ask(claim, guard);
+            Reply reply = question.get();
             long leftMs = waitEnd - Time.nowMs();
             if (reply.state != State.PENDING || leftMs <= 0) {
                 return reply;
@@ -83,8 +102,7 @@ final class Acquirer {
 
     private Reply beginWithNewToken(Claim claim, Runnable guard, long retryEnd) {
         while (true) {
-            String owner = claim.ownerMark() + HexFormat.of().formatHex(Encryption.random(16));
-            Attempt attempt = new Attempt(claim, owner.getBytes(UTF_8));
+            Attempt attempt = new Attempt(claim, claim.marks().newOwner().getBytes(UTF_8));
             Reply reply;
             try {
                 reply = beginUntilAnswered(attempt, guard, retryEnd);
@@ -160,8 +178,8 @@ final class Acquirer {
         if (claim.wantsFence()) {
             command.addAll(Store.words("FENCE"));
         }
-        if (claim.repeatMs() > 0) {
-            command.addAll(Store.words("REPEAT", claim.repeatMs()));
+        if (claim.isTakeover()) {
+            command.addAll(Store.words("REPEAT", claim.times().repeatForMs()));
         }
         if (claim.age() != null) {
             command.addAll(Store.words("AGE", ""));

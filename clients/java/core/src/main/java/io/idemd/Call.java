@@ -2,6 +2,7 @@ package io.idemd;
 
 import java.time.Duration;
 import java.time.Instant;
+import java.util.function.Consumer;
 
 /**
  * The key and the options of one call. A call is immutable, so each method returns a copy.
@@ -13,36 +14,47 @@ import java.time.Instant;
 public final class Call<T> {
     static final String NO_FINGERPRINT = "-";
     private static final Duration CLOCK_SKEW_MAX = Duration.ofSeconds(60);
+    /** Unix seconds that are read as milliseconds give a time in 1970. */
+    private static final Instant CREATED_AT_MIN = Instant.parse("2001-01-01T00:00:00Z");
 
     final String key;
     final Codec<T> codec;
-    final String fingerprint;
-    final Resolver<T> resolver;
-    final Duration hold;
-    final Duration retention;
-    final Duration renewFor;
-    final Instant createdAt;
-    final Boolean keepUnresolved;
+    final Options<T> options;
 
-    private Call(
-            String key,
-            Codec<T> codec,
-            String fingerprint,
-            Resolver<T> resolver,
-            Duration hold,
-            Duration retention,
-            Duration renewFor,
-            Instant createdAt,
-            Boolean keepUnresolved) {
+    /** A null selects the executor's option. Only {@link #with} changes an instance, before a call gets it. */
+    static final class Options<T> {
+        String fingerprint = NO_FINGERPRINT;
+        Resolver<T> resolver;
+        Duration hold;
+        Duration retention;
+        Duration renewFor;
+        Duration repeatFor;
+        Instant createdAt;
+        Boolean keepUnresolved;
+        boolean repeatable;
+        boolean resumable;
+    }
+
+    private Call(String key, Codec<T> codec, Options<T> options) {
         this.key = key;
         this.codec = codec;
-        this.fingerprint = fingerprint;
-        this.resolver = resolver;
-        this.hold = hold;
-        this.retention = retention;
-        this.renewFor = renewFor;
-        this.createdAt = createdAt;
-        this.keepUnresolved = keepUnresolved;
+        this.options = options;
+    }
+
+    private Call<T> with(Consumer<Options<T>> change) {
+        var copy = new Options<T>();
+        copy.fingerprint = options.fingerprint;
+        copy.resolver = options.resolver;
+        copy.hold = options.hold;
+        copy.retention = options.retention;
+        copy.renewFor = options.renewFor;
+        copy.repeatFor = options.repeatFor;
+        copy.createdAt = options.createdAt;
+        copy.keepUnresolved = options.keepUnresolved;
+        copy.repeatable = options.repeatable;
+        copy.resumable = options.resumable;
+        change.accept(copy);
+        return new Call<>(key, codec, copy);
     }
 
     /**
@@ -53,16 +65,7 @@ public final class Call<T> {
      * @param codec the codec of the value
      */
     public static <T> Call<T> of(String key, Codec<T> codec) {
-        return new Call<>(
-                Check.filled("key", key),
-                Check.given("codec", codec),
-                NO_FINGERPRINT,
-                null,
-                null,
-                null,
-                null,
-                null,
-                null);
+        return new Call<>(Check.filled("key", key), Check.given("codec", codec), new Options<>());
     }
 
     /**
@@ -71,16 +74,7 @@ public final class Call<T> {
      * @param fingerprint 1 to 128 bytes of UTF-8 that identify the request's contents; see {@link Fingerprints}
      */
     public Call<T> fingerprint(String fingerprint) {
-        return new Call<>(
-                key,
-                codec,
-                Check.fingerprint(fingerprint),
-                resolver,
-                hold,
-                retention,
-                renewFor,
-                createdAt,
-                keepUnresolved);
+        return with(copy -> copy.fingerprint = Check.fingerprint(fingerprint));
     }
 
     /**
@@ -91,16 +85,18 @@ public final class Call<T> {
      * retention, or than the server's horizon. Such an operation is {@linkplain Outcome.Abandoned#forgotten forgotten},
      * and its resolver decides. This option needs {@code keepUnresolved}.
      *
-     * @param createdAt from 1970 to 60 s in the future. It is the same in each retry, and not after the first attempt,
+     * @param createdAt from 2001 to 60 s in the future. It is the same in each retry, and not after the first attempt,
      *     so take it from the request's payload and not from the clock.
      */
     public Call<T> createdAt(Instant createdAt) {
         Check.given("createdAt", createdAt);
-        if (createdAt.isBefore(Instant.EPOCH) || createdAt.isAfter(Instant.now().plus(CLOCK_SKEW_MAX))) {
+        if (createdAt.isBefore(CREATED_AT_MIN)
+                || createdAt.isAfter(Instant.now().plus(CLOCK_SKEW_MAX))) {
             throw IdemException.invalid(
-                    "createdAt is " + createdAt + ", expected a time from 1970 to 60 s in the future");
+                    "createdAt is " + createdAt + ", expected a time from 2001 to 60 s in the future;"
+                            + " check its unit, such as seconds instead of milliseconds");
         }
-        return new Call<>(key, codec, fingerprint, resolver, hold, retention, renewFor, createdAt, keepUnresolved);
+        return with(copy -> copy.createdAt = createdAt);
     }
 
     /**
@@ -109,16 +105,7 @@ public final class Call<T> {
      * @param resolver decides about an abandoned attempt of this key, but not about its steps
      */
     public Call<T> resolver(Resolver<T> resolver) {
-        return new Call<>(
-                key,
-                codec,
-                fingerprint,
-                Check.given("resolver", resolver),
-                hold,
-                retention,
-                renewFor,
-                createdAt,
-                keepUnresolved);
+        return with(copy -> copy.resolver = Check.given("resolver", resolver));
     }
 
     /**
@@ -127,16 +114,7 @@ public final class Call<T> {
      * @param hold replaces {@link IdemExecutor.Builder#hold}, and has the same range
      */
     public Call<T> hold(Duration hold) {
-        return new Call<>(
-                key,
-                codec,
-                fingerprint,
-                resolver,
-                Check.given("hold", hold),
-                retention,
-                renewFor,
-                createdAt,
-                keepUnresolved);
+        return with(copy -> copy.hold = Check.given("hold", hold));
     }
 
     /**
@@ -145,16 +123,7 @@ public final class Call<T> {
      * @param retention replaces {@link IdemExecutor.Builder#retention}, and has the same range
      */
     public Call<T> retention(Duration retention) {
-        return new Call<>(
-                key,
-                codec,
-                fingerprint,
-                resolver,
-                hold,
-                Check.given("retention", retention),
-                renewFor,
-                createdAt,
-                keepUnresolved);
+        return with(copy -> copy.retention = Check.given("retention", retention));
     }
 
     /**
@@ -163,16 +132,7 @@ public final class Call<T> {
      * @param renewFor replaces {@link IdemExecutor.Builder#renewFor}, and has the same range
      */
     public Call<T> renewFor(Duration renewFor) {
-        return new Call<>(
-                key,
-                codec,
-                fingerprint,
-                resolver,
-                hold,
-                retention,
-                Check.given("renewFor", renewFor),
-                createdAt,
-                keepUnresolved);
+        return with(copy -> copy.renewFor = Check.given("renewFor", renewFor));
     }
 
     /**
@@ -181,6 +141,25 @@ public final class Call<T> {
      * @param keepUnresolved replaces {@link IdemExecutor.Builder#keepUnresolved}
      */
     public Call<T> keepUnresolved(boolean keepUnresolved) {
-        return new Call<>(key, codec, fingerprint, resolver, hold, retention, renewFor, createdAt, keepUnresolved);
+        return with(copy -> copy.keepUnresolved = keepUnresolved);
+    }
+
+    /** {@return a copy that is {@linkplain IdemExecutor.Builder#repeatable repeatable}, whatever the executor says} */
+    public Call<T> repeatable() {
+        return with(copy -> copy.repeatable = true);
+    }
+
+    /**
+     * {@return a copy with its own limit of repeats}
+     *
+     * @param repeatFor replaces {@link IdemExecutor.Builder#repeatFor}, and has the same range
+     */
+    public Call<T> repeatFor(Duration repeatFor) {
+        return with(copy -> copy.repeatFor = Check.given("repeatFor", repeatFor));
+    }
+
+    /** {@return a copy that is {@linkplain IdemExecutor.Builder#resumable resumable}, whatever the executor says} */
+    public Call<T> resumable() {
+        return with(copy -> copy.resumable = true);
     }
 }

@@ -1,8 +1,10 @@
 package io.idemd;
 
-/** The record that a call or a step asks for. The key is the full key. Only a kept record can have an age.
+/**
+ * The record that a call or a step asks for. The key is the full key. Only a kept record can have an age.
  *
- * <p>{@code repeatMs} is the argument of REPEAT, or 0. The attempt before a repeat may have had its effect, so a repeat never gets ABORT. That would let the step run at any age.
+ * <p>A takeover sends BEGIN with REPEAT. The attempt before it may have had its effect, so a takeover never gets ABORT.
+ * That would let the work run at any age.
  */
 record Claim(
         String key,
@@ -11,37 +13,45 @@ record Claim(
         boolean isKept,
         Age age,
         Encryption.Key encryptionKey,
-        String ownerMark,
+        Marks marks,
         boolean wantsFence,
-        long repeatMs) {
-    /** Tells idemctl that the result is a response, and which formula derives the ids. */
-    static final String HTTP_MARK = "http-";
-
-    record Times(long retentionMs, long holdMs, long renewForMs, long waitMs, long resumeForMs) {}
+        boolean isTakeover) {
+    /** {@code repeatForMs} is 0 unless the work is repeatable. */
+    record Times(long retentionMs, long holdMs, long renewForMs, long waitMs, long resumeForMs, long repeatForMs) {}
 
     String fingerprint() {
         return storedFingerprint.value();
     }
 
     String derive(String name) {
-        return ownerMark.endsWith(HTTP_MARK)
+        return marks.mode() == Marks.Mode.HTTP
                 ? DerivedIds.ofRequest(name, key, fingerprint())
                 : DerivedIds.ofOperation(name, key);
     }
 
-    Claim withOtherFingerprint() {
-        return new Claim(
-                key, storedFingerprint.otherForm(), times, isKept, age, encryptionKey, ownerMark, wantsFence, repeatMs);
+    boolean isResumable() {
+        return marks.mode() == Marks.Mode.RESUMABLE;
     }
 
-    Claim repeating(long repeatForMs) {
-        return new Claim(key, storedFingerprint, times, isKept, age, encryptionKey, ownerMark, wantsFence, repeatForMs);
+    /** An operation without the mark may have charged without the provider's key. Steps have no such mark. */
+    boolean mayTakeOverFrom(String abandonedOwner) {
+        return times.repeatForMs > 0 && (!marks.isRepeatable() || Marks.saysRepeatable(abandonedOwner));
+    }
+
+    Claim withOtherFingerprint() {
+        return new Claim(
+                key, storedFingerprint.otherForm(), times, isKept, age, encryptionKey, marks, wantsFence, isTakeover);
+    }
+
+    Claim takeover() {
+        return new Claim(key, storedFingerprint, times, isKept, age, encryptionKey, marks, wantsFence, true);
     }
 
     /** The fingerprint of the step's input can be null. */
-    Claim step(String name, StoredFingerprint input, Age operationAge, String mark) {
+    Claim step(String name, StoredFingerprint input, Age operationAge, long repeatForMs) {
         long waitMs = times.holdMs;
-        var stepTimes = new Times(times.resumeForMs, times.holdMs, times.renewForMs, waitMs, times.resumeForMs);
+        var stepTimes =
+                new Times(times.resumeForMs, times.holdMs, times.renewForMs, waitMs, times.resumeForMs, repeatForMs);
         return new Claim(
                 key + "#" + name,
                 storedFingerprint.ofStep(input),
@@ -49,8 +59,8 @@ record Claim(
                 true,
                 operationAge,
                 encryptionKey,
-                mark,
+                marks.ofStep(),
                 false,
-                0);
+                false);
     }
 }

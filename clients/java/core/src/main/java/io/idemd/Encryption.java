@@ -32,8 +32,8 @@ final class Encryption {
 
     record Key(String id, byte[] secret) {}
 
-    /** The start of each owner token, which tells idemctl the ring. */
-    final String ownerMark;
+    /** Tells idemctl the ring, as a mark of each owner. It is null without a ring. */
+    final String ringId;
 
     private final KeyRing ring;
     private final boolean allowPlaintext;
@@ -50,7 +50,7 @@ final class Encryption {
         Check.that(
                 ring == null || fingerprintSecret.length == SECRET_BYTES,
                 "keyRing.fingerprintSecret must have 32 bytes");
-        ownerMark = ring == null ? "" : "enc-" + hide("owner").substring(0, 8) + "-";
+        ringId = ring == null ? null : hide("owner").substring(0, 8);
     }
 
     static boolean isKeyId(String id) {

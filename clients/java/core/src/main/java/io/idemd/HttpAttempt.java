@@ -20,6 +20,8 @@ public final class HttpAttempt implements AutoCloseable {
     private Attempt attempt;
 
     private Resolution<Object> completion;
+    private boolean isTakeover;
+    private boolean hasFailedLate;
 
     /**
      * Creates an attempt that has not begun.
@@ -41,9 +43,9 @@ public final class HttpAttempt implements AutoCloseable {
      * @throws Throwable the work's exception, after which the attempt is still open, or an {@link IdemException}
      */
     public Outcome<Object> begin(Work<Object, ?> work) throws Throwable {
-        var policy =
-                new Runner.Policy<>(call.key, call.codec, call.resolver == null ? null : this::ask, false, null, 0);
-        return executor.enter(span -> {
+        var policy = new Runner.Policy<>(
+                call.key, call.codec, call.options.resolver == null ? null : this::ask, false, null);
+        return executor.enter(() -> {
             Reply reply = runner.begin(executor.claims.ofRequest(call, runner.encryption), policy);
             if (completion != null) {
                 open(new Attempt(reply.attempt().claim, reply.data()));
@@ -53,9 +55,15 @@ public final class HttpAttempt implements AutoCloseable {
                 return runner.withoutRun(reply, call.codec);
             }
             open(reply.attempt());
+            isTakeover = attempt.claim.isTakeover();
             try {
                 return new Outcome.Executed<>(runner.run(attempt, policy, hold -> hold.run(work)), false);
             } catch (IdemException e) {
+                hasFailedLate = e.kind() == IdemException.Kind.HOLD_LOST;
+                if (hasFailedLate) {
+                    // The application may still render this exception as a result, such as a decline.
+                    throw new WorkFailure(e.getCause(), true);
+                }
                 close();
                 throw e;
             }
@@ -64,7 +72,7 @@ public final class HttpAttempt implements AutoCloseable {
 
     /** Holds back the decision "completed", because its value is not rendered yet. */
     private Resolution<Object> ask(AbandonedAttempt abandoned) throws Exception {
-        Resolution<Object> resolution = call.resolver.resolve(abandoned);
+        Resolution<Object> resolution = call.options.resolver.resolve(abandoned);
         if (resolution == null || resolution.action != Resolution.Action.COMPLETED) {
             return resolution;
         }
@@ -81,6 +89,21 @@ public final class HttpAttempt implements AutoCloseable {
     /** {@return whether the record waits for {@link #complete} or {@link #abort}} */
     public boolean isOpen() {
         return attempt != null;
+    }
+
+    /** {@return the key of the record, with the prefix} */
+    public String storedKey() {
+        return executor.claims.fullKey(call);
+    }
+
+    /** {@return whether the work ran after an earlier attempt, which may have taken effect} */
+    public boolean isTakeover() {
+        return isTakeover;
+    }
+
+    /** {@return whether the work failed after its hold} The executor's interrupt may have caused that failure. */
+    public boolean hasFailedLate() {
+        return hasFailedLate;
     }
 
     /** {@return whether the value came from the resolver, and the work did not run} */

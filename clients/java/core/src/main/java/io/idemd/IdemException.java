@@ -1,5 +1,6 @@
 package io.idemd;
 
+import java.time.Duration;
 import java.util.Optional;
 
 /** A failure of a call or of a set-up. An exception of the work is not wrapped, unless the attempt had already failed. */
@@ -22,7 +23,7 @@ public final class IdemException extends RuntimeException {
                 + " a retry must repeat it exactly"),
         /** The work did not run: BEGIN failed, the thread was interrupted, or the executor is closed. Retry later. */
         STORE("the call got no grant from the store, and the work did not run; retry later"),
-        /** The work threw {@link NoEffectException}, and the library has sent ABORT. Retry later. */
+        /** The work threw {@link NoEffectException}, which frees the key unless the attempt was a repeat. Retry later. */
         NO_EFFECT("the work failed without an effect; retry later"),
         /** The work lost its hold and then failed. It may have taken effect. Retry later. */
         HOLD_LOST("the work lost its hold and may have taken effect; see the options hold and renewFor"),
@@ -59,6 +60,9 @@ public final class IdemException extends RuntimeException {
     /** Whether the abandoned record stands for an attempt that the server may have forgotten. */
     private final boolean forgotten;
 
+    /** The caller's hold for PENDING, and otherwise null. */
+    private final Duration retryAfter;
+
     private final transient Object value;
 
     IdemException(Kind kind, String detail) {
@@ -66,15 +70,23 @@ public final class IdemException extends RuntimeException {
     }
 
     IdemException(Kind kind, String detail, Throwable cause, Object value) {
-        this(kind, detail == null ? kind.text : kind.text + " (" + detail + ")", cause, value, null, false);
+        this(kind, detail == null ? kind.text : kind.text + " (" + detail + ")", cause, value, null, false, null);
     }
 
-    private IdemException(Kind kind, String message, Throwable cause, Object value, String step, boolean forgotten) {
+    private IdemException(
+            Kind kind,
+            String message,
+            Throwable cause,
+            Object value,
+            String step,
+            boolean forgotten,
+            Duration retryAfter) {
         super(message, withoutNoEffect(cause));
         this.kind = kind;
         this.value = value;
         this.step = step;
         this.forgotten = forgotten;
+        this.retryAfter = retryAfter;
     }
 
     /**
@@ -88,7 +100,11 @@ public final class IdemException extends RuntimeException {
 
     /** Omits the usual text of the kind. */
     static IdemException plain(Kind kind, String message) {
-        return new IdemException(kind, message, null, null, null, false);
+        return new IdemException(kind, message, null, null, null, false, null);
+    }
+
+    static IdemException pending(Duration retryAfter) {
+        return new IdemException(Kind.PENDING, Kind.PENDING.text, null, null, null, false, retryAfter);
     }
 
     /** The cause is the exception of the resolver, or null. */
@@ -96,7 +112,7 @@ public final class IdemException extends RuntimeException {
         restoreInterrupt(cause);
         String text = forgotten ? FORGOTTEN : Kind.ABANDONED.text;
         String message = cause == null ? text : text + " (the resolver failed)";
-        return new IdemException(Kind.ABANDONED, message, cause, null, null, forgotten);
+        return new IdemException(Kind.ABANDONED, message, cause, null, null, forgotten, null);
     }
 
     /** Wraps the failure of a key ring. */
@@ -120,7 +136,8 @@ public final class IdemException extends RuntimeException {
     IdemException inStep(String name) {
         return step != null
                 ? this
-                : new IdemException(kind, "step " + name + ": " + getMessage(), getCause(), null, name, forgotten);
+                : new IdemException(
+                        kind, "step " + name + ": " + getMessage(), getCause(), null, name, forgotten, retryAfter);
     }
 
     /** {@return the reason for the failure} */
@@ -131,6 +148,11 @@ public final class IdemException extends RuntimeException {
     /** {@return whether a later call with the same key and request can succeed} An abandoned key needs resolving first. */
     public boolean retryable() {
         return kind.retryable();
+    }
+
+    /** {@return the call's hold if the kind is {@code PENDING}} A queue should delay the message by that time. */
+    public Optional<Duration> retryAfter() {
+        return Optional.ofNullable(retryAfter);
     }
 
     /** {@return the name of the step, if a step has failed} */

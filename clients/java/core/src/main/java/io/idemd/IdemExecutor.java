@@ -7,7 +7,7 @@ import java.time.Duration;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiFunction;
-import java.util.function.Function;
+import java.util.function.Supplier;
 
 /**
  * Runs work once per key, and replays its value to later calls. An application shares one executor among its threads.
@@ -32,14 +32,11 @@ public final class IdemExecutor implements AutoCloseable {
     final AtomicInteger calls = new AtomicInteger();
 
     private final boolean abortOnError;
-    private final boolean resumable;
     private final AtomicBoolean isClosed = new AtomicBoolean();
 
     private IdemExecutor(Builder options) {
         claims = new Claims(options);
         abortOnError = options.abortOnError;
-        resumable = options.resumable;
-        Check.that(!resumable || !abortOnError, "resumable excludes abortOnError");
         runner = new Runner(
                 options.store,
                 new Encryption(options.keyRing, options.allowPlaintext),
@@ -135,21 +132,23 @@ public final class IdemExecutor implements AutoCloseable {
     private <T, E extends Throwable> Outcome<T> call(
             Call<T> call, boolean isOperation, BiFunction<Hold, Tracer.Span, T> body) throws E {
         Check.given("call", call);
-        Resolver<T> resolver = resumable ? abandoned -> Resolution.runAgain() : call.resolver;
-        var policy = new Runner.Policy<>(call.key, call.codec, resolver, abortOnError, null, 0);
-        return this.<T, E>enter(span ->
-                runner.execute(claims.of(call, isOperation, runner.encryption), policy, own -> body.apply(own, span)));
+        return this.<T, E>enter(() -> runner.traced("idem_execute_once", null, span -> {
+            Claim claim = claims.of(call, isOperation, runner.encryption);
+            Resolver<T> resolver = claim.isResumable() ? abandoned -> Resolution.runAgain() : call.options.resolver;
+            var policy = new Runner.Policy<>(call.key, call.codec, resolver, abortOnError, null);
+            return runner.execute(claim, policy, own -> body.apply(own, span));
+        }));
     }
 
-    /** Counts and traces one call, and unwraps the exception of its work. */
-    <T, E extends Throwable> Outcome<T> enter(Function<Tracer.Span, Outcome<T>> inSpan) throws E {
+    /** Counts one call, and unwraps the exception of its work. */
+    <T, E extends Throwable> Outcome<T> enter(Supplier<Outcome<T>> call) throws E {
         calls.incrementAndGet();
         try {
             // Running work needs its nested calls to finish.
             if (isClosed.get() && !Signal.isInsideWork()) {
                 throw new IdemException(Kind.STORE, "the executor is closed");
             }
-            return Signal.deferred(() -> runner.traced("idem_execute_once", null, inSpan));
+            return Signal.deferred(call);
         } catch (WorkFailure e) {
             throw e.<E>unwrap();
         } catch (StepFailure e) {
@@ -216,8 +215,10 @@ public final class IdemExecutor implements AutoCloseable {
         private Duration retryFor;
         Duration waitFor = Duration.ZERO;
         private Duration settleFor = Duration.ofSeconds(30);
-        private boolean abortOnError;
+        boolean abortOnError;
         boolean resumable;
+        boolean repeatable;
+        Duration repeatFor;
         private KeyRing keyRing;
         private boolean allowPlaintext;
         private Tracer tracer;
@@ -321,7 +322,7 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Frees the key after any exception of the work, unless the hold is lost or a step has failed.
+         * Frees the key after any exception of the work, unless the hold is lost.
          *
          * @param abortOnError true only if failed work never has an effect; false by default
          * @return this builder
@@ -332,13 +333,40 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Lets a call take over an abandoned operation. This excludes {@code abortOnError} and a call's resolver.
+         * Allows steps, and lets a call take over an abandoned operation. This excludes {@code abortOnError} and a
+         * call's resolver.
          *
          * @param resumable true only if all effects are in steps; false by default
          * @return this builder
          */
         public Builder resumable(boolean resumable) {
             this.resumable = resumable;
+            return this;
+        }
+
+        /**
+         * Lets a retry run the work again after the hold of a failed attempt, if that attempt was repeatable too. Such
+         * a repeat never frees the key. This needs {@code keepUnresolved}, and excludes {@code abortOnError} and {@code
+         * resumable}.
+         *
+         * @param repeatable true only if each effect is safe to repeat, such as a charge whose key comes from {@link
+         *     IdemExecutor#derive}; false by default
+         * @return this builder
+         */
+        public Builder repeatable(boolean repeatable) {
+            this.repeatable = repeatable;
+            return this;
+        }
+
+        /**
+         * Repeats an operation only while it is younger than a limit. Providers forget their keys too, so a resolver or
+         * an operator decides about an older one. This option needs {@code repeatable}.
+         *
+         * @param repeatFor at least 1 ms; 23 hours by default; {@code ChronoUnit.FOREVER.getDuration()} for no limit
+         * @return this builder
+         */
+        public Builder repeatFor(Duration repeatFor) {
+            this.repeatFor = Check.given("repeatFor", repeatFor);
             return this;
         }
 

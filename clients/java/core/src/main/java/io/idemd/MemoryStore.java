@@ -1,6 +1,6 @@
 package io.idemd;
 
-import static io.idemd.Outcome.Abandoned.FORGOTTEN_SUFFIX;
+import static io.idemd.Marks.FORGOTTEN;
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
 import java.time.Duration;
@@ -175,7 +175,7 @@ public final class MemoryStore extends Store {
         require(options.contains("HOLD") || !options.contains("KEEP"), "syntax error; KEEP needs HOLD");
         require(options.contains("KEEP") || !options.contains("AGE"), "syntax error; AGE needs KEEP");
         require(options.contains("KEEP") || !options.contains("REPEAT"), "syntax error; REPEAT needs KEEP");
-        boolean isOwnForgottenOwner = owner.length() == TOKEN_BYTES_MAX && owner.endsWith(FORGOTTEN_SUFFIX);
+        boolean isOwnForgottenOwner = owner.length() == TOKEN_BYTES_MAX && owner.endsWith(FORGOTTEN);
         require(
                 !options.contains("AGE") || !isOwnForgottenOwner,
                 "with AGE, an owner that ends with -forgotten must have 1 to 127 bytes");
@@ -233,8 +233,8 @@ public final class MemoryStore extends Store {
         entry.kept = new Kept(begin.ttlMs, createdMs, predecessor != null);
         boolean mayRunAgain = predecessor != null && predecessor.fingerprint.equals(begin.fingerprint);
         if (begin.ageMs * 10 > begin.ttlMs * 9 && !mayRunAgain) {
-            int stemBytes = Math.min(begin.owner.length(), TOKEN_BYTES_MAX - FORGOTTEN_SUFFIX.length());
-            entry.owner = begin.owner.substring(0, stemBytes) + FORGOTTEN_SUFFIX;
+            int stemBytes = Math.min(begin.owner.length(), TOKEN_BYTES_MAX - FORGOTTEN.length());
+            entry.owner = begin.owner.substring(0, stemBytes) + FORGOTTEN;
             entry.holdUntil = now;
             return abandoned(entry);
         }

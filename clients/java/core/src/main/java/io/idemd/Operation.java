@@ -105,7 +105,7 @@ public final class Operation {
     }
 
     /**
-     * Runs a step once. Steps need the option {@code keepUnresolved}.
+     * Runs a step once. Steps need the options {@code resumable} and {@code keepUnresolved}.
      *
      * <p>An abandoned step runs again if it is {@linkplain Step#repeatable repeatable}. Otherwise its own resolver
      * decides, or else that of {@link #resolveSteps}. Without a decision, the step fails with {@code ABANDONED}.
@@ -149,15 +149,16 @@ public final class Operation {
 
     private <T> Outcome<T> execute(Step<T> step, Work<T, ?> work) {
         checkAttempt();
+        // A resolver for the whole operation could otherwise complete it without its remaining steps.
+        Check.that(hold.attempt.claim.isResumable(), "steps need the option resumable, which is off");
         Check.that(hold.attempt.claim.isKept(), "steps need the option keepUnresolved, which is off");
         Check.name(step.name);
         Check.that(names.add(step.name), "this attempt has already used the name; give each effect its own name");
         step.checkOptions();
         Check.given("work", work);
         StoredFingerprint input = step.fingerprint == null ? null : runner.encryption.fingerprint(step.fingerprint);
-        Claim claim = hold.attempt.claim.step(step.name, input, hold.attempt.operationAge, runner.encryption.ownerMark);
-        var policy = new Runner.Policy<>(
-                key, step.codec, abandoned -> resolve(step, abandoned), false, this, step.repeatForMs());
+        Claim claim = hold.attempt.claim.step(step.name, input, hold.attempt.operationAge, step.repeatForMs());
+        var policy = new Runner.Policy<>(key, step.codec, abandoned -> resolve(step, abandoned), false, this);
         Outcome<T> outcome = runner.execute(claim, policy, own -> own.run(() -> runner.guard.around(work)));
         if (outcome instanceof Outcome.Executed<T> executed && !executed.stored()) {
             hold.lose("the record of a step was deleted or resolved");

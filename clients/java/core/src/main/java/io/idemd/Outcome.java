@@ -1,6 +1,7 @@
 package io.idemd;
 
 import io.idemd.IdemException.Kind;
+import java.time.Duration;
 import java.time.Instant;
 
 /**
@@ -21,8 +22,8 @@ public sealed interface Outcome<T> {
         if (this instanceof Replayed<T> replayed) {
             return replayed.value();
         }
-        if (this instanceof Pending) {
-            throw new IdemException(Kind.PENDING, null);
+        if (this instanceof Pending<T> pending) {
+            throw IdemException.pending(pending.retryAfter());
         }
         if (this instanceof Abandoned<T> abandoned) {
             throw IdemException.abandoned(abandoned.forgotten(), null);
@@ -61,8 +62,9 @@ public sealed interface Outcome<T> {
      * Another attempt is running, or has failed and still has its hold.
      *
      * @param <T> the type of the value
+     * @param retryAfter the hold of this call, after which an attempt with the same options has ended
      */
-    record Pending<T>() implements Outcome<T> {}
+    record Pending<T>(Duration retryAfter) implements Outcome<T> {}
 
     /**
      * An attempt's hold has ended without a result, or the server may have forgotten an attempt. The work may have taken
@@ -73,14 +75,12 @@ public sealed interface Outcome<T> {
      * @param since the end of its hold, on the server's clock
      */
     record Abandoned<T>(String owner, Instant since) implements Outcome<T> {
-        static final String FORGOTTEN_SUFFIX = "-forgotten";
-
         /**
          * {@return whether the server had no record, but may have lost one} The operation is older than nine tenths of
          * its retention, or than the server's horizon. Its work may have finished, failed, or never begun.
          */
         public boolean forgotten() {
-            return owner.endsWith(FORGOTTEN_SUFFIX);
+            return Marks.saysForgotten(owner);
         }
     }
 

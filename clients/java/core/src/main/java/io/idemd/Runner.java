@@ -3,6 +3,7 @@ package io.idemd;
 import io.idemd.Acquirer.Reply;
 import io.idemd.Acquirer.State;
 import io.idemd.IdemException.Kind;
+import java.time.Duration;
 import java.util.Locale;
 import java.util.Set;
 import java.util.concurrent.CompletionStage;
@@ -16,17 +17,8 @@ import org.reactivestreams.Publisher;
 
 /** Takes one record from BEGIN to COMPLETE, on the caller's thread. Calls and steps both use it. */
 final class Runner {
-    /**
-     * The key is the call's, without the prefix. The resolver can be null. Only a step has a parent. {@code
-     * repeatForMs} is 0 unless the step is repeatable.
-     */
-    record Policy<T>(
-            String key,
-            Codec<T> codec,
-            Resolver<T> resolver,
-            boolean abortOnError,
-            Operation parent,
-            long repeatForMs) {}
+    /** The key is the call's, without the prefix. The resolver can be null. Only a step has a parent. */
+    record Policy<T>(String key, Codec<T> codec, Resolver<T> resolver, boolean abortOnError, Operation parent) {}
 
     /** After "run again", the server can report a forgotten attempt too. More rounds need a loss during the call. */
     private static final int RESOLUTIONS_MAX = 2;
@@ -64,12 +56,9 @@ final class Runner {
     <T> Reply begin(Claim given, Policy<T> policy) {
         guard.beforeBegin();
         Runnable check = () -> checkWanted(policy.parent);
-        Reply reply = acquirer.begin(given, check);
+        Reply reply = acquirer.beginOrTakeOver(given, check);
         if (reply.state() == State.CONFLICT && given.storedFingerprint().hasOtherForm()) {
-            reply = acquirer.begin(given.withOtherFingerprint(), check);
-        }
-        if (reply.state() == State.ABANDONED && policy.repeatForMs > 0) {
-            reply = repeat(reply.attempt(), policy.repeatForMs, check);
+            reply = acquirer.beginOrTakeOver(given.withOtherFingerprint(), check);
         }
         if (reply.state() == State.ABANDONED && policy.resolver != null) {
             reply = resolve(reply, policy, check);
@@ -81,7 +70,9 @@ final class Runner {
         return switch (reply.state()) {
             case ACQUIRED -> throw new IllegalArgumentException("an acquired key needs its work");
             case COMPLETED -> new Outcome.Replayed<>(decode(reply.attempt().claim, codec, reply.data()));
-            case PENDING -> new Outcome.Pending<>();
+            case PENDING ->
+                new Outcome.Pending<>(
+                        Duration.ofMillis(reply.attempt().claim.times().holdMs()));
             case ABANDONED -> abandoned(reply);
             case CONFLICT -> new Outcome.Conflict<>();
         };
@@ -101,14 +92,6 @@ final class Runner {
         if (scheduler.isClosed()) {
             throw new IdemException(Kind.STORE, "the executor is closed");
         }
-    }
-
-    /** If the operation is too old, the reply has the plain claim again, so that a resolver can abort the record. */
-    private Reply repeat(Attempt plain, long repeatForMs, Runnable check) {
-        Reply reply = acquirer.begin(plain.claim.repeating(repeatForMs), check);
-        return reply.state() == State.ABANDONED
-                ? new Reply(State.ABANDONED, plain, reply.data(), reply.since())
-                : reply;
     }
 
     private <T> Reply resolve(Reply first, Policy<T> policy, Runnable check) {

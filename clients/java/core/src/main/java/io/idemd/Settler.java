@@ -51,7 +51,7 @@ final class Settler {
 
     /** The future tells whether the first ABORT got a reply. It never fails. */
     CompletableFuture<Boolean> abort(Attempt attempt) {
-        if (attempt.claim.repeatMs() > 0) {
+        if (attempt.claim.isTakeover()) {
             return CompletableFuture.completedFuture(true);
         }
         return new Job(attempt, null).start().handle((reply, error) -> error == null);

@@ -1,9 +1,6 @@
 package io.idemd;
 
 import java.time.Duration;
-import java.util.Collections;
-import java.util.List;
-import java.util.Objects;
 
 /**
  * The name and the options of one step. A step is immutable, so each method returns a copy.
@@ -13,11 +10,6 @@ import java.util.Objects;
  * @param <T> the type of the value
  */
 public final class Step<T> {
-    /** Providers such as Stripe forget an idempotency key after 24 hours. */
-    private static final Duration DEFAULT_REPEAT_FOR = Duration.ofHours(23);
-    /** The server's limit, which stands for any longer time. */
-    private static final Duration LONGEST_REPEAT_FOR = Duration.ofMillis((1L << 48) - 1);
-
     final String name;
     final Codec<T> codec;
     final String fingerprint;
@@ -93,19 +85,10 @@ public final class Step<T> {
         if (fingerprint != null) {
             Check.fingerprint(fingerprint);
         }
-        if (repeatFor != null) {
-            Check.that(isRepeatable, "repeatFor needs repeatable");
-            Check.that(
-                    repeatFor.compareTo(Duration.ofMillis(1)) >= 0,
-                    "repeatFor is " + repeatFor + ", expected at least 1 ms");
-        }
     }
 
     /** Returns 0 if the step is not repeatable. */
     long repeatForMs() {
-        Duration limit = Objects.requireNonNullElse(repeatFor, DEFAULT_REPEAT_FOR);
-        return isRepeatable
-                ? Collections.min(List.of(limit, LONGEST_REPEAT_FOR)).toMillis()
-                : 0;
+        return Repeats.limitMs(isRepeatable, repeatFor);
     }
 }

@@ -2,7 +2,7 @@ package io.idemd;
 
 /**
  * Carries the exception of a step's work to the later steps and to the operation's caller. It is not a WorkFailure,
- * because {@code abortOnError} must not free an operation whose step may have taken effect.
+ * because a failed step never frees its operation.
  */
 final class StepFailure extends RuntimeException {
     private static final long serialVersionUID = 1;

@@ -29,8 +29,8 @@ class HoldTest extends Fixture {
             return reply;
         });
         long ms = LONG.toMillis();
-        var times = new Claim.Times(2 * ms, ms, ms, 0, 2 * ms);
-        var claim = new Claim("k", StoredFingerprint.of("-"), times, true, null, null, "", false, 0);
+        var times = new Claim.Times(2 * ms, ms, ms, 0, 2 * ms, 0);
+        var claim = new Claim("k", StoredFingerprint.of("-"), times, true, null, null, null, false, false);
         var attempt = new Attempt(claim, new byte[1]);
         attempt.holdStartMs = Time.nowMs() - ms / 2;
         return new Hold(store, scheduler, new Settler(store, scheduler), attempt, parent);

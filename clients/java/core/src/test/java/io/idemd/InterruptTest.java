@@ -115,7 +115,7 @@ class InterruptTest extends Fixture {
         assertThat(Thread.interrupted()).isTrue();
         fails(
                 Kind.INVALID,
-                () -> once.runOperation(call("steps"), op -> {
+                () -> once.runOperation(call("steps").resumable(), op -> {
                     fails(Kind.INVALID, () -> op.step("", TEXT, Fixture::mustNotRun));
                     throw new InterruptedException();
                 }));

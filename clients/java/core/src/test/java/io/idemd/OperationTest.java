@@ -62,7 +62,7 @@ class OperationTest extends Fixture {
     void noOperationCompletesBeforeItsSteps() {
         IdemException error = fails(
                 Kind.INVALID,
-                () -> once.runOperation(call("k"), op -> {
+                () -> once.runOperation(call("k").resumable(), op -> {
                     start(op, "slow", () -> {
                         while (true) {
                             op.checkAttempt();
@@ -77,12 +77,12 @@ class OperationTest extends Fixture {
 
     @Test
     void aStepThatFailsOnAnotherThreadEndsTheAttemptWithItsOwnException() {
-        IdemExecutor aborting = open(options().abortOnError(true));
         for (Exception error : List.of(new IOException(), new IllegalStateException(), new InterruptedException())) {
             String key = error.getClass().getSimpleName();
             OperationWork<String, Exception> work = op ->
                     threads.submit(() -> op.step("a", TEXT, () -> raise(error))).get();
-            assertThatThrownBy(() -> aborting.runOperation(call(key), work)).isSameAs(error);
+            assertThatThrownBy(() -> once.runOperation(call(key).resumable(), work))
+                    .isSameAs(error);
             assertThat(state(key)).isEqualTo("pending");
         }
     }
@@ -105,7 +105,7 @@ class OperationTest extends Fixture {
         List<Future<String>> steps = new ArrayList<>();
         fails(
                 Kind.HOLD_LOST,
-                () -> once.runOperation(call("k"), op -> {
+                () -> once.runOperation(call("k").resumable(), op -> {
                     steps.add(start(op, "a", Fixture::block));
                     steps.add(start(op, "b", Fixture::block));
                     op.hold.lose("test");
@@ -118,7 +118,7 @@ class OperationTest extends Fixture {
     @Test
     void anOperationIsInvalidAfterItsCall() {
         var kept = new AtomicReference<Operation>();
-        once.runOperation(call("k"), op -> "" + kept.getAndSet(op));
+        once.runOperation(call("k").resumable(), op -> "" + kept.getAndSet(op));
         fails(Kind.INVALID, () -> kept.get().step("late", TEXT, Fixture::mustNotRun));
         fails(Kind.INVALID, kept.get()::checkHold);
     }
@@ -131,7 +131,7 @@ class OperationTest extends Fixture {
         IdemExecutor traced = open(options().tracer(new OpenTelemetryTracer(sdk)));
         assertThrows(
                 IOException.class,
-                () -> traced.runOperation(call("secret"), op -> {
+                () -> traced.runOperation(call("secret").resumable(), op -> {
                     throw new IOException(start(op, "secret", () -> "secret").get());
                 }));
         var spans = exporter.getFinishedSpanItems();

@@ -27,13 +27,14 @@ import org.junit.jupiter.api.io.TempDir;
 class ProgramTest {
     private static final String SNIPPETS = """
             import io.idemd.*; import io.lettuce.core.SslOptions;
-            import java.io.File; import java.net.ConnectException; import java.time.*; import java.util.*;
+            import java.io.File; import java.time.*; import java.util.*;
             record Order(String id, String card, long cents, Instant createdAt) {}
             class CardDeclinedException extends Exception {}
+            interface Rows { Optional<String> findCharge(String id); String insertIfAbsent(String id, String charge); }
             interface Bank {
-                String charge(String id, String card, long cents) throws CardDeclinedException, ConnectException;
+                String charge(String id, String card, long cents) throws CardDeclinedException;
                 Optional<String> findReceipt(String id); String pay(String payee, String key);
-                static void use(Bank bank, Store store, Order order) {
+                static void use(Bank bank, Rows orders, Store store, Order order) {
                     %s
                 }
             }
@@ -120,6 +121,7 @@ class ProgramTest {
             IdemExecutor once = IdemExecutor.builder(store, "p:")
                     .hold(limit)
                     .settleFor(limit)
+                    .resumable(true)
                     .build();
             var threads = (ExecutorService)
                     Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
