@@ -37,7 +37,7 @@ final class CapturedResponse extends HttpServletResponseWrapper {
 
     private ByteArrayOutputStream bytes;
     private StringBuilder characters;
-    private boolean isTooLarge;
+    private boolean hasOverflowed;
     private Locale locale;
 
     /** The postponed call of sendError or sendRedirect. */
@@ -75,19 +75,19 @@ final class CapturedResponse extends HttpServletResponseWrapper {
         return ending != null && redirect == null;
     }
 
-    boolean isTooLarge() {
-        return isTooLarge;
+    /** Returns whether the body exceeded the highest limit, so that a part of it was dropped. */
+    boolean hasOverflowed() {
+        return hasOverflowed;
     }
 
-    /** Throws an IdemException if a replay would differ from this response. */
-    StoredResponse toStored() {
+    /** Throws an IdemException if a replay would differ from this response. After an overflow, the body is partial. */
+    StoredResponse toStored(List<String> headerNames) {
         var headers = new ArrayList<Header>();
-        StoredResponse.STORED.forEach(name -> values(name).forEach(value -> headers.add(new Header(name, value))));
+        headerNames.forEach(name -> values(name).forEach(value -> headers.add(new Header(name, value))));
         boolean isEncoded = containsHeader("Content-Encoding") && !outerHeaders.containsKey("Content-Encoding");
         boolean isStream = StringUtils.startsWithIgnoreCase(getContentType(), "text/event-stream");
-        if (isTooLarge || isEncoded || isStream || getStatus() == SC_PARTIAL_CONTENT || getTrailerFields() != null) {
-            throw IdemException.invalid(
-                    "the response exceeds 1 MiB, is encoded, is an event stream, is partial, or has trailers");
+        if (isEncoded || isStream || getStatus() == SC_PARTIAL_CONTENT || getTrailerFields() != null) {
+            throw IdemException.invalid("the response is encoded, is an event stream, is partial, or has trailers");
         }
         byte[] body = characters.isEmpty()
                 ? bytes.toByteArray()
@@ -150,8 +150,8 @@ final class CapturedResponse extends HttpServletResponseWrapper {
         if (ending != null) {
             return false;
         }
-        isTooLarge |= length > StoredResponse.BODY_BYTES_MAX - bytes.size() - characters.length();
-        return !isTooLarge;
+        hasOverflowed |= length > StoredResponse.BODY_BYTES_MAX - bytes.size() - characters.length();
+        return !hasOverflowed;
     }
 
     private void end(int status, String location, Ending call) throws IOException {
@@ -220,7 +220,7 @@ final class CapturedResponse extends HttpServletResponseWrapper {
         if (isStarted()) {
             bytes.reset();
             characters.setLength(0);
-            isTooLarge = false;
+            hasOverflowed = false;
         }
     }
 

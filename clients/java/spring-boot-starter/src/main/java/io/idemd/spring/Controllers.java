@@ -4,12 +4,10 @@ import io.idemd.Call;
 import io.idemd.Fingerprints;
 import io.idemd.HttpAttempt;
 import io.idemd.IdemException;
+import io.idemd.NoEffectException;
 import io.idemd.Outcome;
+import io.micrometer.observation.Observation;
 import jakarta.servlet.http.HttpServletRequest;
-import jakarta.servlet.http.Part;
-import java.io.InputStream;
-import java.io.Reader;
-import java.lang.reflect.Method;
 import java.security.Principal;
 import java.time.Instant;
 import java.util.Arrays;
@@ -18,34 +16,25 @@ import java.util.List;
 import java.util.Objects;
 import java.util.TreeMap;
 import java.util.regex.Pattern;
-import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.beans.BeanWrapper;
 import org.springframework.beans.PropertyAccessorFactory;
-import org.springframework.core.MethodParameter;
 import org.springframework.core.ResolvableType;
-import org.springframework.core.annotation.AnnotatedElementUtils;
-import org.springframework.core.annotation.AnnotatedMethod;
 import org.springframework.http.HttpEntity;
 import org.springframework.util.Assert;
 import org.springframework.util.ObjectUtils;
 import org.springframework.util.StringUtils;
-import org.springframework.web.bind.annotation.ModelAttribute;
-import org.springframework.web.bind.annotation.RequestBody;
-import org.springframework.web.bind.annotation.RequestMapping;
-import org.springframework.web.bind.annotation.RequestPart;
 import org.springframework.web.context.request.RequestContextHolder;
 import org.springframework.web.context.request.ServletRequestAttributes;
 import org.springframework.web.context.request.async.DeferredResult;
 import org.springframework.web.context.request.async.WebAsyncTask;
-import org.springframework.web.multipart.MultipartFile;
-import org.springframework.web.multipart.MultipartRequest;
-import org.springframework.web.service.annotation.HttpExchange;
+import org.springframework.web.servlet.HandlerMapping;
 import org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter;
 import org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody;
 
 /** The additional rules for a covered method of a Spring MVC controller. */
 final class Controllers {
+    private static final String KEY_HEADER = "Idempotency-Key";
     private static final Pattern KEY = Pattern.compile("[!-~]{1,255}");
 
     /** Two identity providers can use one subject. These are properties of Spring Security's tokens. */
@@ -57,35 +46,9 @@ final class Controllers {
 
     private Controllers() {}
 
-    static void check(Method method, ResolvableType result, List<KeyExpression> fingerprint) {
-        Assert.isTrue(
-                AnnotatedElementUtils.hasAnnotation(method, RequestMapping.class)
-                        || AnnotatedElementUtils.hasAnnotation(method, HttpExchange.class),
-                "The controller's method has no request mapping, so its user is unknown. Move it to a service.");
+    static void checkResult(ResolvableType result) {
         Signatures.checkFinished(result.toClass());
         Signatures.checkFinished(result.as(HttpEntity.class).getGeneric().toClass());
-        for (MethodParameter parameter : new AnnotatedMethod(method).getMethodParameters()) {
-            int index = parameter.getParameterIndex();
-            boolean isBody = isBody(ResolvableType.forMethodParameter(parameter))
-                    || Stream.of(RequestBody.class, RequestPart.class, ModelAttribute.class)
-                            .anyMatch(parameter::hasParameterAnnotation);
-            Assert.isTrue(
-                    !isBody || fingerprint.stream().anyMatch(part -> part.reads(index)),
-                    "The fingerprint omits the body #p" + index
-                            + ", so another request would get this result. List the body's values.");
-        }
-    }
-
-    private static boolean isBody(ResolvableType type) {
-        return Stream.concat(Stream.of(type, type.getComponentType()), Stream.of(type.getGenerics()))
-                .anyMatch(each -> Signatures.isAny(
-                        each.toClass(),
-                        HttpEntity.class,
-                        MultipartFile.class,
-                        MultipartRequest.class,
-                        Part.class,
-                        InputStream.class,
-                        Reader.class));
     }
 
     static boolean isAsynchronous(Class<?> type) {
@@ -96,15 +59,48 @@ final class Controllers {
     static Object invoke(CoveredMethod method, MethodInvocation invocation) throws Throwable {
         var attributes = (ServletRequestAttributes) RequestContextHolder.currentRequestAttributes();
         HttpServletRequest request = attributes.getRequest();
-        Exchange exchange = Exchange.of(request);
-        Assert.state(
-                exchange != null,
-                "The request did not pass the IdempotencyFilter, which stores the response. With MockMvc, use"
-                        + " @AutoConfigureMockMvc, or call addFilters(context.getBean(IdempotencyFilter.class)) last.");
+        Exchange exchange = Exchange.require(request);
         exchange.enter();
-        var attempt = new HttpAttempt(method.executor(), call(method, invocation.getArguments(), request, exchange));
-        exchange.begin(attempt, method.releaseStatus());
+        Object[] arguments = invocation.getArguments();
+        String givenKey = method.hasKey() ? method.key(arguments) : request.getHeader(KEY_HEADER);
+        if (givenKey == null && !method.route().isKeyRequired()) {
+            return runUnprotected(method, invocation, exchange);
+        }
+        Observation.Scope inSpan = exchange.start().openScope();
+        try (inSpan) {
+            Principal user = request.getUserPrincipal();
+            reject(user == null || !StringUtils.hasText(user.getName()), Problem.UNAUTHENTICATED, exchange);
+            String key = clientKey(givenKey, request, exchange);
+            Call<Object> call = method.call(
+                    storedKey(method, arguments, user, key, exchange),
+                    fingerprint(method, arguments, request, exchange));
+            call = withCreatedAt(method, method.withResolver(call, key, user, arguments), arguments, exchange);
 
+            var attempt = new HttpAttempt(method.executor(), call);
+            String stored = attempt.storedKey();
+            // Without a scope, the stored key ends with the client's key, which the log must not have.
+            String loggedKey =
+                    method.route().scope() == null ? stored.substring(0, stored.length() - key.length()) : stored;
+            Object pattern = request.getAttribute(HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE);
+            exchange.begin(attempt, method.route(), loggedKey, Objects.toString(pattern, method.name()));
+            return run(method, invocation, attempt, exchange);
+        }
+    }
+
+    /** The handler gets random ids, and the application renders the same errors as for a request with a key. */
+    private static Object runUnprotected(CoveredMethod method, MethodInvocation invocation, Exchange exchange)
+            throws Throwable {
+        Call<Object> call = method.call(exchange.randomKey(), List.of());
+        try {
+            return Idempotency.run(name -> method.executor().derive(call, name), invocation::proceed);
+        } catch (NoEffectException e) {
+            exchange.noteThrown(Objects.requireNonNullElse(e.getCause(), e));
+            throw exchange.thrown();
+        }
+    }
+
+    private static Object run(CoveredMethod method, MethodInvocation invocation, HttpAttempt attempt, Exchange exchange)
+            throws Throwable {
         Outcome<Object> outcome;
         try {
             outcome = attempt.begin(() -> {
@@ -124,32 +120,54 @@ final class Controllers {
             return executed.value();
         }
         if (outcome instanceof Outcome.Replayed<Object> replayed) {
-            throw exchange.answer(((StoredResponse) replayed.value()).asReplay());
+            throw exchange.replay((StoredResponse) replayed.value());
         }
         if (outcome instanceof Outcome.Abandoned<Object> abandoned) {
-            throw exchange.answer(abandoned.forgotten() ? Problem.FORGOTTEN : Problem.ABANDONED, null);
+            throw exchange.answer(abandoned.forgotten() ? Problem.FORGOTTEN : Problem.ABANDONED);
         }
-        throw exchange.answer(outcome instanceof Outcome.Pending ? Problem.PENDING : Problem.CONFLICT, null);
+        throw exchange.answer(outcome instanceof Outcome.Pending ? Problem.PENDING : Problem.CONFLICT);
     }
 
-    private static Call<Object> call(
+    /** Returns the key without the prefix. idemctl computes both forms, and a change would let retries run again. */
+    private static String storedKey(
+            CoveredMethod method, Object[] arguments, Principal user, String key, Exchange exchange) {
+        String issuer = issuer(user);
+        if (method.route().scope() == null) {
+            return method.name() + ":" + Fingerprints.digest(List.of(issuer, user.getName())) + ":" + key;
+        }
+        String scope = Objects.toString(method.route().scope().evaluate(arguments), "");
+        reject(scope.isEmpty(), Problem.SCOPE_INVALID, exchange);
+        String authenticationType = "";
+        return "{"
+                + new FieldHash()
+                        .add(method.name(), authenticationType, issuer, user.getName(), scope, key)
+                        .hex() + "}";
+    }
+
+    private static List<Object> fingerprint(
             CoveredMethod method, Object[] arguments, HttpServletRequest request, Exchange exchange) {
-        Principal user = request.getUserPrincipal();
-        reject(user == null || !StringUtils.hasText(user.getName()), Problem.UNAUTHENTICATED, exchange);
-        String key = clientKey(method.key(arguments), request, exchange);
         List<Object> fingerprint = method.fingerprint(arguments);
         // One name under two kinds of login may be one user or two. A conflict is safe in both cases.
         Collections.addAll(
                 fingerprint,
-                user.getClass().getSimpleName(),
+                request.getUserPrincipal().getClass().getSimpleName(),
                 request.getMethod(),
                 request.getRequestURI(),
                 request.getQueryString());
         new TreeMap<>(request.getParameterMap())
                 .forEach((name, values) -> fingerprint.add(List.of(name, Arrays.asList(values))));
+        if (method.route().comparesBody()) {
+            RawBody body = exchange.body();
+            reject(body.problem() != null, body.problem(), exchange);
+            if (body.digest() != null) {
+                fingerprint.add(body.digest());
+            }
+        }
+        return fingerprint;
+    }
 
-        Call<Object> call =
-                method.withResolver(method.call(digest(user) + ":" + key, fingerprint), key, user, arguments);
+    private static Call<Object> withCreatedAt(
+            CoveredMethod method, Call<Object> call, Object[] arguments, Exchange exchange) {
         if (!method.hasCreatedAt()) {
             return call;
         }
@@ -157,24 +175,23 @@ final class Controllers {
         try {
             return call.createdAt(createdAt);
         } catch (IdemException e) {
-            throw exchange.answer(Problem.CREATED_AT_INVALID, null);
+            throw exchange.answer(Problem.CREATED_AT_INVALID);
         }
     }
 
-    private static String digest(Principal user) {
+    private static String issuer(Principal user) {
         BeanWrapper token = PropertyAccessorFactory.forBeanPropertyAccess(user);
         Object details = property(token, "principal");
         // Spring Security falls back to toString(). That of Object gives each retry another key.
         Assert.state(
                 details == null || !user.getName().equals(ObjectUtils.identityToString(details)),
                 "The authenticated principal has no stable name. Let its class implement java.security.Principal.");
-        String issuer = ISSUERS.stream()
+        return ISSUERS.stream()
                 .map(path -> property(token, path))
                 .filter(Objects::nonNull)
                 .map(Object::toString)
                 .findFirst()
                 .orElse("");
-        return Fingerprints.digest(List.of(issuer, user.getName()));
     }
 
     private static Object property(BeanWrapper token, String path) {
@@ -184,7 +201,7 @@ final class Controllers {
     private static String clientKey(String given, HttpServletRequest request, Exchange exchange) {
         reject(given == null, Problem.KEY_MISSING, exchange);
         // Spring joins repeated headers with commas, which would give a new key.
-        reject(Collections.list(request.getHeaders("Idempotency-Key")).size() > 1, Problem.KEY_REPEATED, exchange);
+        reject(Collections.list(request.getHeaders(KEY_HEADER)).size() > 1, Problem.KEY_REPEATED, exchange);
         boolean isQuoted = given.length() > 1 && given.startsWith("\"") && given.endsWith("\"");
         String key = isQuoted ? given.substring(1, given.length() - 1).replaceAll("\\\\([\"\\\\])", "$1") : given;
         reject(key.isEmpty(), Problem.KEY_EMPTY, exchange);
@@ -195,21 +212,21 @@ final class Controllers {
     private static Throwable translate(IdemException error, Exchange exchange) {
         return switch (error.kind()) {
             case NO_EFFECT -> {
-                // The key is free, and the application renders the original error.
+                exchange.noteNoEffect();
+                // The application renders the original error.
                 exchange.noteThrown(Objects.requireNonNullElse(error.getCause(), error));
                 yield exchange.thrown();
             }
             case STORE, KEY_UNAVAILABLE -> exchange.answer(Problem.STORE_UNAVAILABLE, error);
             case ABANDONED -> exchange.answer(error.forgotten() ? Problem.FORGOTTEN : Problem.ABANDONED, error);
             case UNDECODABLE, KEY_DESTROYED -> exchange.answer(Problem.MALFORMED_ENVELOPE, error);
-            case HOLD_LOST -> exchange.answer(Problem.HOLD_ENDED, error);
             default -> error;
         };
     }
 
     private static void reject(boolean condition, Problem problem, Exchange exchange) {
         if (condition) {
-            throw exchange.answer(problem, null);
+            throw exchange.answer(problem);
         }
     }
 }

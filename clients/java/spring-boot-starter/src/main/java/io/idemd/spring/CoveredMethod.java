@@ -16,7 +16,6 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
-import java.util.Set;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import java.util.function.UnaryOperator;
@@ -58,16 +57,20 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
     private final Class<?> type;
     private final ConfigurableListableBeanFactory beans;
     private final Idempotent annotation;
+    /** Null selects the header of a request. */
     private final KeyExpression key;
+
     private final List<KeyExpression> fingerprint;
     private final TimeExpression createdAt;
     private final Boolean keepUnresolved;
     private final Duration hold;
     private final Duration retention;
     private final Duration renewFor;
-    private final Set<Integer> releaseStatus;
+    private final Duration repeatFor;
     private final ResolvableType result;
-    private final boolean isController;
+    /** Null unless the method is a controller's. */
+    private final Route route;
+
     private volatile Prepared prepared;
 
     private record Prepared(IdemExecutor executor, Codec<Object> codec) {}
@@ -85,9 +88,15 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         annotation = merged.synthesize();
         // With colons, the name "a:b" and the key "c" would equal the name "a" and the key "b:c".
         Assert.isTrue(name().matches("[A-Za-z0-9_.-]{1,64}"), "The name must have 1 to 64 characters of A-Za-z0-9_.-");
-        key = new KeyExpression(annotation.key(), annotated, type, beans).checkTypes();
+        key = annotation.key().isEmpty()
+                ? null
+                : new KeyExpression(annotation.key(), annotated, type, beans)
+                        .checkInput()
+                        .checkTypes();
         fingerprint = Arrays.stream(annotation.fingerprint())
-                .map(text -> new KeyExpression(text, annotated, type, beans).checkTypes())
+                .map(text -> new KeyExpression(text, annotated, type, beans)
+                        .checkInput()
+                        .checkTypes())
                 .toList();
         Assert.isTrue(
                 fingerprint.stream().noneMatch(KeyExpression::isJoined),
@@ -98,6 +107,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         hold = duration("hold", annotation.hold());
         retention = duration("retention", annotation.retention());
         renewFor = duration("renewFor", annotation.renewFor());
+        repeatFor = duration("repeatFor", annotation.repeatFor());
         result = method.getReturnType() == void.class
                 ? ResolvableType.forClass(Void.class)
                 : ResolvableType.forMethodReturnType(method, type);
@@ -105,25 +115,30 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         if (annotation.checkSelfCalls()) {
             SelfCalls.reject(method, type);
         }
-        isController = AnnotatedElementUtils.hasAnnotation(type, Controller.class);
-        keepUnresolved = keepUnresolved(annotation.keepUnresolved());
-        releaseStatus = Arrays.stream(annotation.releaseStatus()).boxed().collect(Collectors.toUnmodifiableSet());
-        Assert.isTrue(
-                releaseStatus.stream().allMatch(status -> isController && status >= 200 && status <= 599),
-                "releaseStatus needs a controller, and statuses from 200 to 599.");
+        boolean isController = AnnotatedElementUtils.hasAnnotation(type, Controller.class);
+        keepUnresolved = keepUnresolved(annotation.keepUnresolved(), isController);
         if (isController) {
             Assert.isTrue(
                     HAS_MVC, "The starter covers only the controllers of Spring MVC. Move the method to a service.");
-            Controllers.check(method, result, fingerprint);
+            Controllers.checkResult(result);
+            KeyExpression scope = annotation.scope().isEmpty()
+                    ? null
+                    : new KeyExpression(annotation.scope(), annotated, type, beans).checkTypes();
+            route = Route.of(method, annotation, scope, fingerprint);
         } else {
+            Assert.isTrue(key != null, "The method needs a key, because only a controller has a default.");
+            Assert.isTrue(annotation.keyRequired(), "keyRequired = false needs a controller.");
+            Assert.isTrue(annotation.scope().isEmpty(), "scope needs a controller. Add the tenant to the key instead.");
+            Assert.isTrue(annotation.releaseStatus().length == 0, "releaseStatus needs a controller.");
+            route = null;
             Signatures.checkValue(result);
         }
     }
 
-    /** Null selects the executor's option. Any client can make a controller fail, so its records expire by default. */
-    private Boolean keepUnresolved(String text) {
+    /** Null selects the executor's option. Any client can make a controller fail, so only repeats keep its records. */
+    private Boolean keepUnresolved(String text, boolean isController) {
         if (text.isEmpty()) {
-            return isController ? Boolean.FALSE : null;
+            return isController ? Boolean.valueOf(annotation.repeatable()) : null;
         }
         String value = String.valueOf(beans.resolveEmbeddedValue(text));
         Assert.isTrue(value.matches("true|false"), "keepUnresolved must be true or false.");
@@ -153,7 +168,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         checkOptions();
         prepared = new Prepared(
                 executor,
-                isController
+                route != null
                         ? StoredResponse.CODEC
                         : JsonCodecs.of(result.getType(), method.getDeclaringClass(), type, beans));
     }
@@ -169,7 +184,12 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
 
     /** The core checks a call's options only in a call, so this method makes one in memory. */
     private void checkOptions() {
-        if (hold != null || retention != null || renewFor != null || hasCreatedAt()) {
+        if (hold != null
+                || retention != null
+                || renewFor != null
+                || repeatFor != null
+                || annotation.repeatable()
+                || hasCreatedAt()) {
             try (var store = new MemoryStore();
                     var trial = IdemdProperties.bind(beans.getBean(Environment.class))
                             .executor(store)
@@ -190,12 +210,14 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
         prepare();
-        if (isController) {
+        if (route != null) {
             return Controllers.invoke(this, invocation);
         }
         Object[] arguments = invocation.getArguments();
         String key = key(arguments);
-        Call<Object> call = withResolver(call(key, fingerprint(arguments)), key, null, arguments);
+        // The core rejects a null or empty key as INVALID, so the name must not hide it.
+        String storedKey = StringUtils.hasLength(key) ? name() + ":" + key : key;
+        Call<Object> call = withResolver(call(storedKey, fingerprint(arguments)), key, null, arguments);
         var listed = new AtomicReference<Throwable>();
         try {
             return executor()
@@ -242,6 +264,10 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
                 .anyMatch(listed -> listed.isInstance(error) || isWrapper && listed.isInstance(error.getCause()));
     }
 
+    boolean hasKey() {
+        return key != null;
+    }
+
     String key(Object[] arguments) {
         return Objects.toString(key.evaluate(arguments), null);
     }
@@ -261,10 +287,8 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
     }
 
     /** Returns the call without its creation time, because a controller reports a wrong time as the client's fault. */
-    Call<Object> call(String key, List<Object> fingerprint) {
-        // The core rejects a null or empty key as INVALID, so the name must not hide it.
-        Call<Object> call =
-                withOptions(Call.of(StringUtils.hasLength(key) ? name() + ":" + key : key, prepared.codec()));
+    Call<Object> call(String storedKey, List<Object> fingerprint) {
+        Call<Object> call = withOptions(Call.of(storedKey, prepared.codec()));
         return fingerprint.isEmpty() ? call : call.fingerprint(Fingerprints.digest(fingerprint));
     }
 
@@ -281,6 +305,8 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         call = keepUnresolved == null ? call : call.keepUnresolved(keepUnresolved);
         call = hold == null ? call : call.hold(hold);
         call = retention == null ? call : call.retention(retention);
+        call = annotation.repeatable() ? call.repeatable() : call;
+        call = repeatFor == null ? call : call.repeatFor(repeatFor);
         return renewFor == null ? call : call.renewFor(renewFor);
     }
 
@@ -288,8 +314,8 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         return prepared.executor();
     }
 
-    Set<Integer> releaseStatus() {
-        return releaseStatus;
+    Route route() {
+        return route;
     }
 
     String name() {

@@ -2,17 +2,20 @@ package io.idemd.spring;
 
 import io.idemd.HttpAttempt;
 import io.idemd.IdemException;
+import io.micrometer.observation.Observation;
+import io.micrometer.observation.ObservationRegistry;
+import jakarta.servlet.RequestDispatcher;
 import jakarta.servlet.ServletRequest;
 import java.io.IOException;
 import java.util.List;
-import java.util.Set;
+import java.util.Objects;
+import java.util.UUID;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
-import org.apache.commons.logging.Log;
-import org.apache.commons.logging.LogFactory;
 import org.springframework.util.Assert;
 
 /**
- * Connects the advice and the filter for one request, and decides which response becomes a result.
+ * Connects the advice and the filter for one request, and settles its record.
  *
  * <p>The advice begins the attempt, and Spring then renders the method's value or exception. After sendError or an
  * unhandled exception, the container renders the body in a second dispatch, and the attempt stays open until then.
@@ -20,19 +23,24 @@ import org.springframework.util.Assert;
 final class Exchange {
     static final String ATTRIBUTE = Exchange.class.getName();
 
-    private static final Log LOG = LogFactory.getLog(Exchange.class);
+    /** The parts that all requests of an application share. */
+    record Shared(IdemdProperties.Http options, RequestLog log, Supplier<ObservationRegistry> observations) {}
 
-    /** An error with one of these statuses depends on the moment, so it is not the request's outcome. */
-    private static final Set<Integer> TRANSIENT = Set.of(401, 403, 408, 429);
-
+    private final Shared shared;
     private CapturedResponse response;
     private boolean mayGetErrorPage;
     private boolean awaitsErrorPage;
-    /** The status of sendError, or 0. */
+    /** The status of the application's sendError, or 0. */
     private int errorStatus;
 
+    private RawBody body;
+    private String randomKey;
+    private Observation span;
+    private String outcome = "refused";
+
     private HttpAttempt attempt;
-    private Set<Integer> releaseStatus;
+    private Route route;
+    private Consumer<String> log;
     /** The exception of the covered method, or null. */
     private Throwable thrown;
 
@@ -48,7 +56,8 @@ final class Exchange {
         }
     }
 
-    Exchange(CapturedResponse response, boolean mayGetErrorPage) {
+    Exchange(Shared shared, CapturedResponse response, boolean mayGetErrorPage) {
+        this.shared = shared;
         this.response = response;
         this.mayGetErrorPage = mayGetErrorPage;
     }
@@ -58,7 +67,36 @@ final class Exchange {
         return (Exchange) request.getAttribute(ATTRIBUTE);
     }
 
-    /** Starts the capture. Outer advice, such as a retry, may repeat the call, but runs it only after an ABORT. */
+    static Exchange require(ServletRequest request) {
+        Exchange exchange = of(request);
+        Assert.state(
+                exchange != null,
+                "The request did not pass the IdempotencyFilter, which stores the response. With MockMvc, use"
+                        + " @AutoConfigureMockMvc, or call addFilters(context.getBean(IdempotencyFilter.class)) last.");
+        return exchange;
+    }
+
+    void noteBody(RawBody body) {
+        this.body = body;
+    }
+
+    RawBody body() {
+        Assert.state(
+                body != null,
+                "@Idempotent cannot compare the body, because the application's DispatcherServlet did not call the"
+                        + " method. Do not call it from other code, or set a fingerprint.");
+        return body;
+    }
+
+    /** Stands for the key of a request that has none. */
+    String randomKey() {
+        if (randomKey == null) {
+            randomKey = UUID.randomUUID().toString();
+        }
+        return randomKey;
+    }
+
+    /** Outer advice, such as a retry, may repeat the call, but runs it only after an ABORT. */
     void enter() throws Throwable {
         if (hasAnswer()) {
             throw new Answered();
@@ -68,12 +106,21 @@ final class Exchange {
         }
         Assert.state(
                 !isOpen(), "A request can call only one @Idempotent controller method. Move the other to a service.");
-        response.start();
     }
 
-    void begin(HttpAttempt attempt, Set<Integer> releaseStatus) {
+    /** Starts the capture and the span, which it returns. */
+    Observation start() {
+        response.start();
+        if (span == null) {
+            span = Observation.start("idempotent_request", shared.observations.get());
+        }
+        return span;
+    }
+
+    void begin(HttpAttempt attempt, Route route, String loggedKey, String pattern) {
         this.attempt = attempt;
-        this.releaseStatus = releaseStatus;
+        this.route = route;
+        log = reason -> shared.log.warn(loggedKey, pattern, reason);
         thrown = null;
         hasRolledBack = false;
     }
@@ -82,14 +129,37 @@ final class Exchange {
         return attempt != null && attempt.isOpen();
     }
 
-    /** Returns the exception that the advice must throw. */
-    RuntimeException answer(StoredResponse answer) {
-        this.answer = answer;
+    /** Returns the exception that the advice must throw, as the two other answers do. */
+    RuntimeException replay(StoredResponse stored) {
+        sendReplay(stored);
         return new Answered();
     }
 
-    RuntimeException answer(Problem problem, Throwable cause) {
-        return answer(report(problem, cause));
+    RuntimeException answer(Problem problem) {
+        send(problem);
+        return new Answered();
+    }
+
+    RuntimeException answer(Problem problem, IdemException failure) {
+        log.accept(describe(failure));
+        return answer(problem);
+    }
+
+    private void sendReplay(StoredResponse stored) {
+        answer = stored.asReplay();
+        outcome = "replayed";
+    }
+
+    private void send(Problem problem) {
+        answer = problem.response(shared.options.profile());
+        outcome = problem.outcome();
+    }
+
+    /** The cause is the exception of a resolver or a key ring, whose message can quote the request. */
+    private static String describe(IdemException failure) {
+        Throwable cause = failure.getCause();
+        return failure.getMessage()
+                + (cause == null ? "" : ", after " + cause.getClass().getName());
     }
 
     boolean hasAnswer() {
@@ -104,10 +174,19 @@ final class Exchange {
         return thrown;
     }
 
+    /** The core has already ended the attempt. */
+    void noteNoEffect() {
+        if (attempt.isTakeover()) {
+            leavePending("the repeat had no effect, but the attempt before it may have had one");
+        } else {
+            outcome = "not_stored";
+        }
+    }
+
     /** An error after the method has returned, as in rendering, says nothing about the effect. It settles nothing. */
     void noteError() {
-        if (thrown == null) {
-            close();
+        if (isOpen() && thrown == null) {
+            leavePending("Spring could not render the response");
         }
     }
 
@@ -130,7 +209,7 @@ final class Exchange {
         awaitsErrorPage = false;
         // The container can only append to a committed response, so its page is not the whole body.
         if (page.isCommitted()) {
-            close();
+            end();
         } else {
             page.start();
         }
@@ -146,17 +225,17 @@ final class Exchange {
             response.keepHeaders();
         }
         if (isOpen() && isAsync) {
-            answer = report(Problem.UNSTORABLE, IdemException.invalid("the response is asynchronous"));
-        } else if (isOpen() && isReleased()) {
-            attempt.abort();
-        } else if (isOpen() && mayGetErrorPage && response.needsErrorPage()) {
+            fail(Problem.UNSTORABLE, "the response is asynchronous");
+        } else if (isOpen() && mayGetErrorPage && response.needsErrorPage() && fate() != Fate.ABORT) {
             awaitsErrorPage = true;
             errorStatus = response.getStatus();
         } else if (isOpen()) {
-            answer = store(response::toStored);
+            settle(this::rendered);
         }
-        if (answer == null && response.isTooLarge()) {
-            answer = report(Problem.UNSTORABLE, IdemException.invalid("the response exceeds 1 MiB"));
+        if (answer == null && response.hasOverflowed()) {
+            answer = keepsStatus()
+                    ? Problem.onlyStatus(response.getStatus())
+                    : Problem.RESPONSE_TOO_LARGE.response(shared.options.profile());
         }
         if (answer == null) {
             response.send();
@@ -165,63 +244,131 @@ final class Exchange {
         }
     }
 
-    /** The application has no error page, or an outer filter has answered. Only the status is then known. */
-    void endWithoutErrorPage() {
+    /**
+     * The application has no error page, or an outer filter has answered, as Spring Security does for its exceptions.
+     * Only the status is then known.
+     */
+    void endWithoutErrorPage(ServletRequest request) {
         try {
-            if (isOpen() && isReleased()) {
-                attempt.abort();
-            } else if (isOpen() && response.getStatus() == errorStatus) {
-                store(() -> new StoredResponse(errorStatus, List.of(), new byte[0]));
+            int status = response.getStatus();
+            Object intended = errorStatus != 0
+                    ? errorStatus
+                    : Objects.requireNonNullElse(request.getAttribute(RequestDispatcher.ERROR_STATUS_CODE), status);
+            // A security rule can refuse the error page itself. That 401 or 403 says nothing about the handler.
+            if (isOpen() && intended.equals(status)) {
+                settle(() -> new StoredResponse(status, List.of(), new byte[0]));
             }
         } finally {
-            close();
+            end();
         }
     }
 
-    /** A resolver's value says that the attempt took effect, so its status releases nothing. */
-    private boolean isReleased() {
-        return releaseStatus.contains(response.getStatus()) && !attempt.isResolved();
-    }
-
-    /** Completes the record if the response is a result. Returns the response to send instead, or null. */
-    private StoredResponse store(Supplier<StoredResponse> rendered) {
+    private Fate fate() {
+        // A resolver's value says that the attempt took effect, whatever its status.
+        if (attempt.isResolved()) {
+            return Fate.COMPLETE;
+        }
         int status = response.getStatus();
-        boolean isRefusal = status / 100 == 4 && !TRANSIENT.contains(status);
-        if (thrown != null && !isRefusal) {
-            return null;
+        Fate.Run first = route.isRepeatable() ? Fate.Run.REPEATABLE : Fate.Run.ORDINARY;
+        Fate fate = Fate.of(
+                status,
+                thrown != null,
+                route.releaseStatus().contains(status),
+                attempt.isTakeover() ? Fate.Run.TAKEOVER : first);
+        // The interrupt at the end of the hold can stop a handler after its effect.
+        return fate == Fate.ABORT && attempt.hasFailedLate() ? Fate.PENDING : fate;
+    }
+
+    private void settle(Supplier<StoredResponse> rendered) {
+        Fate fate = fate();
+        if (fate == Fate.ABORT) {
+            attempt.abort();
+            outcome = "not_stored";
+        } else if (fate == Fate.PENDING) {
+            leavePending(describeHandler() + ", and the status is " + response.getStatus());
+        } else if (hasRolledBack && response.getStatus() < 400) {
+            fail(Problem.ROLLED_BACK, "the handler's transaction was rolled back");
+        } else {
+            complete(rendered);
         }
-        if (hasRolledBack && status < 400) {
-            return report(Problem.ROLLED_BACK, null);
+    }
+
+    /** Returns the response to store. For one that is too large, it sets the answer, and can return null. */
+    private StoredResponse rendered() {
+        StoredResponse whole = response.toStored(shared.options.storedHeaders());
+        boolean isBodyTooLarge = response.hasOverflowed() || whole.body().length > shared.options.maxResponseBytes();
+        if (!isBodyTooLarge && whole.headersFit()) {
+            return whole;
         }
+        if (keepsStatus()) {
+            answer = Problem.onlyStatus(whole.status());
+            return answer;
+        }
+        fail(
+                isBodyTooLarge ? Problem.RESPONSE_TOO_LARGE : Problem.HEADERS_TOO_LARGE,
+                "the response is too large to store");
+        return null;
+    }
+
+    /** Any caller can provoke a long list of validation errors. A success without its body would be a wrong result. */
+    private boolean keepsStatus() {
+        return response.getStatus() >= 300 && response.getStatus() < 500;
+    }
+
+    private void complete(Supplier<StoredResponse> rendered) {
         try {
             StoredResponse stored = rendered.get();
-            boolean isStored = attempt.complete(stored);
-            if (attempt.isResolved()) {
-                // Another worker can settle the record first. The next retry then gets that outcome.
-                return isStored ? stored.asReplay() : Problem.PENDING.response();
+            if (stored == null) {
+                return;
             }
-            return isStored ? null : report(Problem.COMPLETION_REFUSED, null);
+            boolean isStored = attempt.complete(stored);
+            if (isStored && attempt.isResolved()) {
+                sendReplay(stored);
+            } else if (isStored) {
+                outcome = "executed";
+            } else if (attempt.isResolved()) {
+                // Another worker has settled the record first. The next retry gets that outcome.
+                send(Problem.PENDING);
+            } else {
+                fail(Problem.COMPLETION_REFUSED, "the server refused COMPLETE");
+            }
         } catch (IdemException e) {
             boolean isUnsettled = e.kind() == IdemException.Kind.UNSETTLED;
             if (attempt.isResolved()) {
-                LOG.warn("The resolver's response was not stored.", e);
-                return (isUnsettled ? Problem.STORE_UNAVAILABLE : Problem.ABANDONED).response();
+                fail(
+                        isUnsettled ? Problem.STORE_UNAVAILABLE : Problem.ABANDONED,
+                        "the resolver's response was not stored: " + describe(e));
+            } else {
+                fail(isUnsettled ? Problem.COMPLETION_UNKNOWN : Problem.UNSTORABLE, describe(e));
             }
-            return report(isUnsettled ? Problem.COMPLETION_UNKNOWN : Problem.UNSTORABLE, e);
         }
     }
 
-    private static StoredResponse report(Problem problem, Throwable cause) {
-        StoredResponse document = problem.response();
-        if (document.status() >= 500 || cause != null) {
-            LOG.warn("A covered request failed with " + problem + ".", cause);
-        }
-        return document;
+    private String describeHandler() {
+        return "the handler "
+                + (thrown == null ? "returned" : "threw " + thrown.getClass().getName())
+                + (attempt.hasFailedLate() ? " after its hold had ended" : "");
     }
 
-    void close() {
-        if (attempt != null) {
-            attempt.close();
+    private void fail(Problem problem, String reason) {
+        leavePending(reason);
+        send(problem);
+    }
+
+    private void leavePending(String reason) {
+        attempt.close();
+        outcome = "failed";
+        log.accept(reason);
+    }
+
+    /** Ends the attempt and the span. A repeat is harmless. */
+    void end() {
+        if (isOpen()) {
+            leavePending(describeHandler() + ", and no response was rendered");
+        }
+        if (span != null) {
+            span.lowCardinalityKeyValue("outcome", outcome).stop();
+            span = null;
         }
     }
 }

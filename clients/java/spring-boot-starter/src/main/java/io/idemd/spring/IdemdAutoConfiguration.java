@@ -28,6 +28,8 @@ import org.springframework.context.annotation.Role;
 import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotationMetadata;
 import org.springframework.util.Assert;
+import org.springframework.util.function.SingletonSupplier;
+import org.springframework.web.servlet.HandlerAdapter;
 import org.springframework.web.servlet.HandlerExceptionResolver;
 
 /**
@@ -122,14 +124,28 @@ public final class IdemdAutoConfiguration {
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(HandlerExceptionResolver.class)
     static class Mvc {
+        private final IdemdProperties.Http options;
+
+        Mvc(Environment environment) {
+            options = IdemdProperties.bind(environment).http();
+        }
+
         @Bean
         HandlerExceptionResolver idemdErrorObserver(ObjectProvider<HandlerExceptionResolver> resolvers) {
             return new ErrorObserver(resolvers);
         }
 
         @Bean
-        IdempotencyFilter idemdFilter() {
-            return new IdempotencyFilter();
+        HandlerAdapter idemdRawBodyAdapter(IdempotentPostProcessor methods, ObjectProvider<HandlerAdapter> adapters) {
+            return new RawBodyAdapter(methods, adapters, options.maxRequestBytes());
+        }
+
+        /** The container creates its filters early, so the first request gets the registry. */
+        @Bean
+        IdempotencyFilter idemdFilter(ObjectProvider<ObservationRegistry> observations) {
+            var registry = SingletonSupplier.<ObservationRegistry>of(
+                    () -> observations.getIfUnique(() -> ObservationRegistry.NOOP));
+            return new IdempotencyFilter(new Exchange.Shared(options, new RequestLog(), registry));
         }
 
         @Bean

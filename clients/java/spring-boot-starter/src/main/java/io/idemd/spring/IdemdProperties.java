@@ -8,10 +8,12 @@ import java.lang.reflect.RecordComponent;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Locale;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.BindHandler;
 import org.springframework.boot.context.properties.bind.Bindable;
@@ -37,7 +39,8 @@ import org.springframework.util.Assert;
  * @param deployment Expected deployment id. By default, the process pins the first id that it sees.
  * @param timeout Timeout of one command. The default is 6s for one server, and otherwise 2500ms.
  * @param ssl TLS settings.
- * @param hold Time that a method may run, from 1ms to the retention. The default is 60s.
+ * @param http Settings of controllers.
+ * @param hold Time that a method may run, from 1ms to the retention. The default is 60s, and 120s for a controller.
  * @param retention Time that the server keeps a result, from 1ms to max-retention. The default is 1d.
  * @param maxRetention Value of the server's idem-max-ttl-ms. The default is 7d.
  * @param keepUnresolved Whether a record without a result stays until it is resolved. Controllers ignore this property.
@@ -60,6 +63,7 @@ record IdemdProperties(
         String deployment,
         Duration timeout,
         @DefaultValue Ssl ssl,
+        @DefaultValue Http http,
         Duration hold,
         Duration retention,
         Duration maxRetention,
@@ -79,6 +83,49 @@ record IdemdProperties(
      */
     record Ssl(String bundle) {}
 
+    /**
+     * The settings of controllers.
+     *
+     * @param profile With ietf, a reused key gets the status 422 instead of 409.
+     * @param maxRequestBytes Largest request body that a controller without a fingerprint accepts, up to 1048576.
+     * @param maxResponseBytes Largest response body to store, up to 1048576.
+     * @param replayHeaders Response headers to store besides Content-Type, Content-Language, ETag, Last-Modified and Location.
+     */
+    record Http(
+            @DefaultValue("standard") Profile profile,
+            @DefaultValue("65536") int maxRequestBytes,
+            @DefaultValue("65536") int maxResponseBytes,
+            @DefaultValue List<String> replayHeaders) {
+        private void check() {
+            checkBytes("max-request-bytes", maxRequestBytes);
+            checkBytes("max-response-bytes", maxResponseBytes);
+            for (String name : storedHeaders()) {
+                Assert.isTrue(
+                        StoredResponse.mayHaveHeader(name),
+                        "idemd.http.replay-headers has " + name + ", which is not a header that can be stored.");
+            }
+        }
+
+        private static void checkBytes(String name, int bytes) {
+            Assert.isTrue(
+                    bytes >= 1 && bytes <= StoredResponse.BODY_BYTES_MAX,
+                    "idemd.http." + name + " must be from 1 to 1048576.");
+        }
+
+        /** Returns the names in lower case, and in the order of the envelope. */
+        List<String> storedHeaders() {
+            return Stream.concat(StoredResponse.STORED.stream(), replayHeaders.stream())
+                    .map(name -> name.toLowerCase(Locale.ROOT))
+                    .distinct()
+                    .toList();
+        }
+    }
+
+    enum Profile {
+        STANDARD,
+        IETF
+    }
+
     /** Binds without Boot's exceptions, whose report would print the value of "idemd.pasword". */
     static IdemdProperties bind(Environment environment) {
         // Kubernetes sets variables such as IDEMD_PORT for a service with the name idemd.
@@ -92,7 +139,9 @@ record IdemdProperties(
                     Binder.get(environment).bind(name, String.class).ifBound(text -> requireUnit(name, text));
                 }
             }
-            return Binder.get(environment).bindOrCreate("idemd", Bindable.of(IdemdProperties.class), strict);
+            var properties = Binder.get(environment).bindOrCreate("idemd", Bindable.of(IdemdProperties.class), strict);
+            properties.http.check();
+            return properties;
         } catch (org.springframework.boot.context.properties.bind.BindException e) {
             if (e.getCause() instanceof UnboundConfigurationPropertiesException unbound) {
                 var names = unbound.getUnboundProperties().stream()

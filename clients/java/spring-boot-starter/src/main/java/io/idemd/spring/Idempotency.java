@@ -12,7 +12,8 @@ public final class Idempotency {
 
     /**
      * {@return an idempotency key for a provider} It is a UUID that is the same in every attempt of the innermost
-     * annotated call on this thread. The resolver gets it from {@link AbandonedCall#derive}.
+     * annotated call on this thread. The resolver gets it from {@link AbandonedCall#derive}. A request without an
+     * optional key gets ids that are random for that request.
      *
      * @param name the name of the effect: 1 to 64 characters of {@code A-Za-z0-9_.:-}
      * @throws IllegalStateException outside an annotated method

@@ -12,6 +12,7 @@ import java.net.http.HttpResponse;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Objects;
 import java.util.Set;
 import java.util.UUID;
 import java.util.function.Function;
@@ -25,8 +26,8 @@ import org.springframework.util.function.ThrowingFunction;
  *
  * <pre>{@code
  * IdempotencyCheck.withMockMvc(mvc)
- *         .refusing(key -> payment(key).with(user("ann").roles("VIEWER")))
- *         .assertIdempotent(key -> payment(key).with(user("ann").roles("PAYER")), bank::charges);
+ *         .revoking(() -> users.suspend("ann"))
+ *         .assertIdempotent(key -> payment(key, "ann"), bank::charges);
  * }</pre>
  *
  * @param <R> the type of a request
@@ -49,12 +50,12 @@ public final class IdempotencyCheck<R> {
 
     private final ThrowingFunction<R, Response> sender;
     private final Set<String> ignored;
-    private final Function<String, R> refused;
+    private final Runnable revoke;
 
-    private IdempotencyCheck(ThrowingFunction<R, Response> sender, Set<String> ignored, Function<String, R> refused) {
+    private IdempotencyCheck(ThrowingFunction<R, Response> sender, Set<String> ignored, Runnable revoke) {
         this.sender = sender;
         this.ignored = ignored;
-        this.refused = refused;
+        this.revoke = revoke;
     }
 
     /**
@@ -90,17 +91,17 @@ public final class IdempotencyCheck<R> {
      * @param fields the names, at any depth, of fields that an outer filter sets for each request
      */
     public IdempotencyCheck<R> ignoring(String... fields) {
-        return new IdempotencyCheck<>(sender, Set.copyOf(List.of(fields)), refused);
+        return new IdempotencyCheck<>(sender, Set.copyOf(List.of(fields)), revoke);
     }
 
     /**
-     * {@return a copy that also requires 401, 403 or 404 for a caller without permission}
+     * {@return a copy that then sends the request a third time, and requires a refusal that is not a replay}
      *
-     * @param request builds the same request from the key. Use the same user with fewer rights, because each user has
-     *     separate records.
+     * @param revoke withdraws the permission of the request's user. Another user has separate records, and would prove
+     *     nothing.
      */
-    public IdempotencyCheck<R> refusing(Function<String, R> request) {
-        return new IdempotencyCheck<>(sender, ignored, request);
+    public IdempotencyCheck<R> revoking(Runnable revoke) {
+        return new IdempotencyCheck<>(sender, ignored, Objects.requireNonNull(revoke, "revoke"));
     }
 
     /**
@@ -135,11 +136,15 @@ public final class IdempotencyCheck<R> {
                 "The retry got " + second + " instead of " + first + "." + OUTER_FILTER);
         require(second.isReplay, "The retry lacks the header " + MARKER + ". The route is probably not covered.");
 
-        if (refused != null) {
-            Response third = sender.applyWithException(refused.apply(key));
+        if (revoke != null) {
+            revoke.run();
+            Response third = sender.applyWithException(request.apply(key));
             require(
-                    Set.of(401, 403, 404).contains(third.status) && !third.isReplay,
-                    "A caller without permission got " + third + ". The authorization probably runs inside the"
+                    third.status >= 300
+                            && third.status < 500
+                            && !third.isReplay
+                            && (third.status == 401 || !isProblem(third)),
+                    "After the revocation, the caller got " + third + ". The authorization probably runs inside the"
                             + " handler, which a replay skips. Use @PreAuthorize or the security filter chain.");
             require(effects.getAsLong() == before + 1, "The request of a caller without permission had an effect.");
         }
@@ -147,7 +152,9 @@ public final class IdempotencyCheck<R> {
 
     private static boolean isProblem(Response response) {
         return Arrays.stream(Problem.values())
-                .anyMatch(problem -> Arrays.equals(problem.response().body(), response.body));
+                .flatMap(problem ->
+                        Arrays.stream(IdemdProperties.Profile.values()).map(problem::response))
+                .anyMatch(document -> Arrays.equals(document.body(), response.body));
     }
 
     /** Returns the JSON tokens without the ignored fields, or else the bytes. */

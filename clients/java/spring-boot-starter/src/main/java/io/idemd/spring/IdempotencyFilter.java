@@ -22,7 +22,11 @@ import org.springframework.web.filter.OncePerRequestFilter;
 public final class IdempotencyFilter extends OncePerRequestFilter {
     private static final String HAS_CONTAINER = IdempotencyFilter.class.getName() + ".hasContainer";
 
-    IdempotencyFilter() {}
+    private final Exchange.Shared shared;
+
+    IdempotencyFilter(Exchange.Shared shared) {
+        this.shared = shared;
+    }
 
     @Override
     protected boolean shouldNotFilterErrorDispatch() {
@@ -36,7 +40,7 @@ public final class IdempotencyFilter extends OncePerRequestFilter {
         Exchange exchange = Exchange.of(request);
         if (exchange == null) {
             // MockMvc renders no error page, and calls no listener.
-            exchange = new Exchange(captured, request.getAttribute(HAS_CONTAINER) != null);
+            exchange = new Exchange(shared, captured, request.getAttribute(HAS_CONTAINER) != null);
             request.setAttribute(Exchange.ATTRIBUTE, exchange);
         } else {
             exchange.beginErrorPage(captured);
@@ -52,7 +56,7 @@ public final class IdempotencyFilter extends OncePerRequestFilter {
             }
             if (!exchange.awaitsErrorPage()) {
                 request.removeAttribute(Exchange.ATTRIBUTE);
-                exchange.close();
+                exchange.end();
             }
         }
     }
@@ -68,7 +72,7 @@ public final class IdempotencyFilter extends OncePerRequestFilter {
         public void requestDestroyed(ServletRequestEvent event) {
             Exchange exchange = Exchange.of(event.getServletRequest());
             if (exchange != null) {
-                exchange.endWithoutErrorPage();
+                exchange.endWithoutErrorPage(event.getServletRequest());
             }
         }
     }

@@ -26,15 +26,15 @@ import java.lang.annotation.Target;
  *
  * <p>In a controller, each authenticated user has separate keys, and the result is the rendered
  * response. That includes an exception that the application renders with a 4xx status other than
- * 401, 403, 408 and 429. The start fails for a method that the starter cannot cover.
+ * 408 and 429. The start fails for a method that the starter cannot cover.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
 @Target(ElementType.METHOD)
 public @interface Idempotent {
     /**
-     * Names the operation. The record's key is {@code idemd.prefix}, the name, a colon and the key. A
-     * renamed operation therefore runs again.
+     * Names the operation. The record's key depends on {@code idemd.prefix}, the name and the key. A renamed operation
+     * therefore runs again.
      *
      * @return 1 to 64 characters of {@code A-Za-z0-9_.-}, unique in the application
      */
@@ -43,14 +43,33 @@ public @interface Idempotent {
     /**
      * Identifies one operation. The expression can use parameters ({@code #order}, {@code #p0}) and
      * beans. It can join values with separators, as in {@code #tenant + ':' + #id}. A null or empty
-     * value fails the call.
+     * value fails the call. Only a controller has a default: the header {@code Idempotency-Key}.
      *
      * @return a SpEL expression that yields a string, a number, a UUID or an enum
      */
-    String key();
+    String key() default "";
+
+    /**
+     * Whether a controller refuses a request without a key. Otherwise such a request runs unprotected.
+     *
+     * @return false while a live API still has clients without keys
+     */
+    boolean keyRequired() default true;
+
+    /**
+     * Selects the tenant of a controller's request, so that users with the same name have separate keys. Never take it
+     * from a value that the client controls. After you add or change it, a retry of an earlier request runs again.
+     *
+     * @return a SpEL expression like that of {@link #key}, or a constant such as {@code 'shop'}
+     */
+    String scope() default "";
 
     /**
      * Lists the request's contents. A call with the same key but different contents fails with {@code CONFLICT}.
+     *
+     * <p>A controller always compares the method, the path and the parameters. Without this attribute, it also compares
+     * the raw body, or the parts of an upload, up to {@code idemd.http.max-request-bytes}. The exception is a method with
+     * a {@link #key}, no {@link #scope} and no parameter for its body: that body is not compared.
      *
      * @return SpEL expressions that each yield a string, a number, a UUID, an enum or null
      */
@@ -60,7 +79,7 @@ public @interface Idempotent {
      * Gives the time at which the operation was created. Without it, a repeated call runs the method again if the
      * server has forgotten the record, as after the retention or a restore. With it, that call is abandoned instead.
      *
-     * <p>The time is the same in each repeated call, so select a field of the payload. Null, or a time before 1970 or
+     * <p>The time is the same in each repeated call, so select a field of the payload. Null, or a time before 2001 or
      * over 60 s in the future, fails the call with {@code INVALID}, and a controller's request with 400. This
      * attribute needs {@link #keepUnresolved}.
      *
@@ -72,11 +91,30 @@ public @interface Idempotent {
 
     /**
      * Overrides {@code idemd.keep-unresolved}: whether a record without a result stays until it is resolved. In a
-     * controller the default is always false, because any client can make a handler fail and so fill the server.
+     * controller only {@link #repeatable} turns it on, because any client can make a handler fail and so fill the server.
      *
      * @return {@code true}, {@code false} or a placeholder
      */
     String keepUnresolved() default "";
+
+    /**
+     * Lets a retry run the method again after the hold of a failed attempt, if that attempt was repeatable too. This
+     * attribute needs {@link #keepUnresolved}.
+     *
+     * <p>A repeatable controller does not store a 408, 429 or 5xx. In a repeat, nothing frees the key, and the only 4xx
+     * that is stored is 402, because the earlier attempt may have taken effect.
+     *
+     * @return true only if each effect is safe to repeat, such as a charge with the key from {@link Idempotency#derive}
+     */
+    boolean repeatable() default false;
+
+    /**
+     * Limits the age at which an operation is repeated, because providers forget their keys too. The resolver or an
+     * operator decides about an older one. This attribute needs {@link #repeatable}.
+     *
+     * @return a duration or a placeholder, from 1 ms; {@code 23h} by default
+     */
+    String repeatFor() default "";
 
     /**
      * Names the bean that decides about an abandoned attempt. Without one, such a call fails.

@@ -91,6 +91,15 @@ final class IdempotentPostProcessor implements SmartInstantiationAwareBeanPostPr
                 .forEach(method -> check(method.method(), method::prepare));
     }
 
+    /** Returns null if the bean's method is not covered. */
+    CoveredMethod find(Object bean, Method method) {
+        Class<?> type = ClassUtils.getUserClass(AopProxyUtils.ultimateTargetClass(bean));
+        return methodsByClass.getOrDefault(type, List.of()).stream()
+                .filter(covered -> covered.matches(method, type))
+                .findFirst()
+                .orElse(null);
+    }
+
     private List<CoveredMethod> methods(Object bean, String beanName) {
         // A scoped proxy only forwards to a covered bean.
         return bean instanceof ScopedObject

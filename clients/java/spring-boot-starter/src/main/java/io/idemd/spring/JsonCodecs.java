@@ -4,8 +4,13 @@ import com.fasterxml.jackson.databind.ObjectMapper;
 import io.idemd.Codec;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.io.OutputStream;
 import java.lang.reflect.Type;
+import java.util.HashMap;
+import java.util.Map;
 import java.util.Objects;
+import java.util.function.BiConsumer;
+import java.util.function.Consumer;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.util.Assert;
 import org.springframework.util.ClassUtils;
@@ -34,7 +39,11 @@ final class JsonCodecs {
         return ClassUtils.isPresent(name, JsonCodecs.class.getClassLoader());
     }
 
-    private static final class Jackson2 {
+    private record Jackson2(
+            com.fasterxml.jackson.databind.JavaType type,
+            com.fasterxml.jackson.databind.ObjectReader reader,
+            com.fasterxml.jackson.databind.ObjectWriter writer)
+            implements JsonCodec.Mapper {
         static final ObjectMapper PLAIN = new ObjectMapper()
                 .enable(com.fasterxml.jackson.databind.DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS);
 
@@ -47,35 +56,86 @@ final class JsonCodecs {
             var variables =
                     mapper.constructType(target).findSuperType(declaring).getBindings();
             var javaType = mapper.getTypeFactory().resolveMemberType(type, variables);
-            // The next release of the application may remove a field, and must still replay.
+            // The next release of the application may add or remove a field, and must still replay.
             var reader = mapper.readerFor(javaType)
                     .without(com.fasterxml.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
+                    .without(com.fasterxml.jackson.databind.DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
                     .without(com.fasterxml.jackson.databind.DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
             var writer = mapper.writer()
                     .without(com.fasterxml.jackson.databind.SerializationFeature.WRITE_DATES_AS_TIMESTAMPS);
-            return new JsonCodec(
-                    javaType.toCanonical(),
-                    writer.forType(javaType)::writeValueAsBytes,
-                    reader::readValue,
-                    (value, sources) -> {
-                        var json = new ByteArrayOutputStream();
-                        try (var generator =
-                                new com.fasterxml.jackson.core.util.JsonGeneratorDelegate(
-                                        writer.createGenerator(json), false) {
-                                    @Override
-                                    public void writeStartObject(Object source) throws IOException {
-                                        sources.accept(source);
-                                        super.writeStartObject(source);
-                                    }
-                                }) {
-                            writer.writeValue(generator, value);
+            return new JsonCodec(javaType.toCanonical(), new Jackson2(javaType, reader, writer));
+        }
+
+        @Override
+        public byte[] write(Object value) throws IOException {
+            return writer.forType(type).writeValueAsBytes(value);
+        }
+
+        @Override
+        public Object read(byte[] json) throws IOException {
+            return reader.readValue(json);
+        }
+
+        @Override
+        public Object parse(byte[] json) throws IOException {
+            return PLAIN.readValue(json, Object.class);
+        }
+
+        @Override
+        public byte[] writeUndeclared(Object value, Consumer<Object> sources) throws IOException {
+            var json = new ByteArrayOutputStream();
+            try (var generator =
+                    new com.fasterxml.jackson.core.util.JsonGeneratorDelegate(writer.createGenerator(json), false) {
+                        @Override
+                        public void writeStartObject(Object source) throws IOException {
+                            sources.accept(source);
+                            super.writeStartObject(source);
                         }
-                        return PLAIN.readValue(json.toByteArray(), Object.class);
-                    });
+                    }) {
+                writer.writeValue(generator, value);
+            }
+            return json.toByteArray();
+        }
+
+        @Override
+        public void locate(Object value, BiConsumer<String, Object> sources) throws IOException {
+            var discarding = writer.createGenerator(OutputStream.nullOutputStream());
+            try (var generator = new com.fasterxml.jackson.core.util.JsonGeneratorDelegate(discarding, false) {
+                @Override
+                public void writeEndObject() throws IOException {
+                    var object = getOutputContext();
+                    sources.accept(object.getParent().pathAsPointer().toString(), object.getCurrentValue());
+                    super.writeEndObject();
+                }
+            }) {
+                writer.forType(type).writeValue(generator, value);
+            }
+        }
+
+        @Override
+        public Map<String, String> names(Class<?> bean) {
+            var config = reader.getConfig();
+            var properties = config.introspect(config.constructType(bean)).findProperties();
+            var names = new HashMap<String, String>();
+            for (var property : properties) {
+                names.put(property.getName(), property.getName());
+                var member = property.getPrimaryMember();
+                var aliases = member == null
+                        ? null
+                        : config.getAnnotationIntrospector().findPropertyAliases(member);
+                if (aliases != null) {
+                    aliases.forEach(alias -> names.putIfAbsent(alias.getSimpleName(), property.getName()));
+                }
+            }
+            return names;
         }
     }
 
-    private static final class Jackson3 {
+    private record Jackson3(
+            tools.jackson.databind.JavaType type,
+            tools.jackson.databind.ObjectReader reader,
+            tools.jackson.databind.ObjectWriter writer)
+            implements JsonCodec.Mapper {
         static final JsonMapper PLAIN = JsonMapper.builder()
                 .enable(tools.jackson.databind.DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
                 .build();
@@ -92,26 +152,78 @@ final class JsonCodecs {
             var javaType = mapper.getTypeFactory().resolveMemberType(type, variables);
             var reader = mapper.readerFor(javaType)
                     .without(tools.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
+                    .without(tools.jackson.databind.DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
                     .without(DateTimeFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
             var writer = mapper.writer();
-            return new JsonCodec(
-                    javaType.toCanonical(),
-                    writer.forType(javaType)::writeValueAsBytes,
-                    reader::readValue,
-                    (value, sources) -> {
-                        var json = new ByteArrayOutputStream();
-                        try (var generator =
-                                new tools.jackson.core.util.JsonGeneratorDelegate(writer.createGenerator(json), false) {
-                                    @Override
-                                    public JsonGenerator writeStartObject(Object source) {
-                                        sources.accept(source);
-                                        return super.writeStartObject(source);
-                                    }
-                                }) {
-                            writer.writeValue(generator, value);
+            return new JsonCodec(javaType.toCanonical(), new Jackson3(javaType, reader, writer));
+        }
+
+        @Override
+        public byte[] write(Object value) {
+            return writer.forType(type).writeValueAsBytes(value);
+        }
+
+        @Override
+        public Object read(byte[] json) {
+            return reader.readValue(json);
+        }
+
+        @Override
+        public Object parse(byte[] json) {
+            return PLAIN.readValue(json, Object.class);
+        }
+
+        @Override
+        public byte[] writeUndeclared(Object value, Consumer<Object> sources) {
+            var json = new ByteArrayOutputStream();
+            try (var generator =
+                    new tools.jackson.core.util.JsonGeneratorDelegate(writer.createGenerator(json), false) {
+                        @Override
+                        public JsonGenerator writeStartObject(Object source) {
+                            sources.accept(source);
+                            return super.writeStartObject(source);
                         }
-                        return PLAIN.readValue(json.toByteArray(), Object.class);
-                    });
+                    }) {
+                writer.writeValue(generator, value);
+            }
+            return json.toByteArray();
+        }
+
+        @Override
+        public void locate(Object value, BiConsumer<String, Object> sources) {
+            var discarding = writer.createGenerator(OutputStream.nullOutputStream());
+            try (var generator = new tools.jackson.core.util.JsonGeneratorDelegate(discarding, false) {
+                @Override
+                public JsonGenerator writeEndObject() {
+                    var object = streamWriteContext();
+                    sources.accept(object.getParent().pathAsPointer().toString(), object.currentValue());
+                    return super.writeEndObject();
+                }
+            }) {
+                writer.forType(type).writeValue(generator, value);
+            }
+        }
+
+        @Override
+        public Map<String, String> names(Class<?> bean) {
+            var config = reader.getConfig();
+            var introspector = config.classIntrospectorInstance();
+            var beanType = config.constructType(bean);
+            var properties = introspector
+                    .introspectForDeserialization(beanType, introspector.introspectClassAnnotations(beanType))
+                    .findProperties();
+            var names = new HashMap<String, String>();
+            for (var property : properties) {
+                names.put(property.getName(), property.getName());
+                var member = property.getPrimaryMember();
+                var aliases = member == null
+                        ? null
+                        : config.getAnnotationIntrospector().findPropertyAliases(config, member);
+                if (aliases != null) {
+                    aliases.forEach(alias -> names.putIfAbsent(alias.getSimpleName(), property.getName()));
+                }
+            }
+            return names;
         }
     }
 }

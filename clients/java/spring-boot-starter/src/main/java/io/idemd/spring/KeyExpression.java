@@ -31,7 +31,7 @@ import org.springframework.expression.spel.support.StandardEvaluationContext;
 import org.springframework.util.Assert;
 
 /**
- * The expression of a key, or of one part of a fingerprint.
+ * The expression of a key, a scope, or one part of a fingerprint.
  *
  * <p>SpEL reads an unknown variable as null, and its {@code +} prints null and any object. Different
  * operations would then share a key. This class therefore joins the operands itself.
@@ -64,6 +64,7 @@ final class KeyExpression {
     private final Map<String, ResolvableType> types = new HashMap<>();
     private final Set<Integer> inputs = new HashSet<>();
     private final List<SpelNode> operands = new ArrayList<>();
+    private boolean hasInput;
 
     /** The parameter names are those of {@code annotated}; an override can have other names. */
     KeyExpression(String text, Method annotated, Class<?> beanType, BeanFactory beans) {
@@ -79,7 +80,6 @@ final class KeyExpression {
         }
         variables.forEach((name, i) -> types.put(name, ResolvableType.forMethodParameter(annotated, i, beanType)));
         split(new SpelExpressionParser().parseRaw(text).getAST());
-        boolean hasInput = false;
         for (int i = 0; i < operands.size(); i++) {
             hasInput |= checkInputs(operands.get(i));
             if (i > 0 && isValue(i - 1)) {
@@ -88,7 +88,12 @@ final class KeyExpression {
                         "needs a separator between its values, as in #a + ':' + #b.");
             }
         }
+    }
+
+    /** Fails for a constant, which would make all calls equal. */
+    KeyExpression checkInput() {
         require(hasInput, "uses no parameter. Write a parameter as #name.");
+        return this;
     }
 
     private void split(SpelNode node) {
@@ -111,11 +116,11 @@ final class KeyExpression {
             inputs.add(variables.get(name.substring(1)));
             return true;
         }
-        boolean hasInput = node instanceof BeanReference || node instanceof TypeReference;
+        boolean readsInput = node instanceof BeanReference || node instanceof TypeReference;
         for (int i = 0; i < node.getChildCount(); i++) {
-            hasInput |= checkInputs(node.getChild(i));
+            readsInput |= checkInputs(node.getChild(i));
         }
-        return hasInput;
+        return readsInput;
     }
 
     /** Fails if the declared type of a value rules out a key. */

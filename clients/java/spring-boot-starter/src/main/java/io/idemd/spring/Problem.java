@@ -5,7 +5,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import org.springframework.http.HttpStatus;
 
-/** The problem documents (RFC 9457) of a controller. Apart from UNSTORABLE and ROLLED_BACK, the bytes equal those of the HTTP layers. */
+/** The problem documents (RFC 9457) of a controller. A document that the other adapters have too has their text. */
 enum Problem {
     UNAUTHENTICATED(401, "The request has no authenticated subject."),
     KEY_MISSING(400, Kind.BAD_KEY, "Send one Idempotency-Key header."),
@@ -19,7 +19,16 @@ enum Problem {
             400,
             Kind.BAD_KEY,
             "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7."
-                    + " The time must be from 1970 to 60 seconds in the future."),
+                    + " The time must be from 2001 to 60 seconds in the future."),
+    SCOPE_INVALID(500, "The service is misconfigured: the scope is empty or too long."),
+    REQUEST_TOO_LARGE(413, "The request body is over the limit. The handler did not run."),
+    REQUEST_BROKEN(400, "The request body ended early. The handler did not run."),
+    LENGTH_REQUIRED(
+            411, "The request has no length, and its body is empty or was already read. Send Content-Length: 0."),
+    BODY_CONSUMED(
+            500,
+            "The service is misconfigured: a filter has read the request body. That filter must pass on a"
+                    + " request with the whole body and its length, or @Idempotent needs a fingerprint."),
     PENDING(
             409,
             Kind.IN_PROGRESS,
@@ -48,7 +57,8 @@ enum Problem {
     UNSTORABLE(500, "The handler ran, but its response cannot be stored. Do not retry with a new key."),
     ROLLED_BACK(500, "The handler ran, but its transaction was rolled back. Do not retry with a new key."),
     MALFORMED_ENVELOPE(500, "The stored response cannot be read. The handler did not run."),
-    HOLD_ENDED(500, "The handler did not finish before the hold ended.");
+    RESPONSE_TOO_LARGE(500, "The handler ran, but its response body is over the limit."),
+    HEADERS_TOO_LARGE(500, "The handler ran, but the headers to store exceed 8192 bytes.");
 
     private record Kind(String type, String title) {
         static final Kind BAD_KEY = new Kind("missing-or-invalid", "Idempotency-Key is missing or invalid");
@@ -58,29 +68,54 @@ enum Problem {
     }
 
     private final int status;
-    private final String document;
+    private final Kind kind;
+    private final String detail;
 
     Problem(int status, String detail) {
         this(status, null, detail);
     }
 
     Problem(int status, Kind kind, String detail) {
-        String type = kind == null ? "about:blank" : "urn:idem:http:problem:" + kind.type();
-        String title = kind == null ? HttpStatus.valueOf(status).getReasonPhrase() : kind.title();
-        // Stripe's SDKs raise an error only for a document with the member "error".
-        String error = kind != null ? "idempotency_error" : status >= 500 ? "api_error" : "invalid_request_error";
         this.status = status;
-        this.document = """
-        {"type":"%s","title":"%s","status":%s,"detail":"%s","error":{"type":"%s","message":"%s"}}\
-        """.formatted(type, title, status, detail, error, detail);
+        this.kind = kind;
+        this.detail = detail;
     }
 
-    StoredResponse response() {
+    StoredResponse response(IdemdProperties.Profile profile) {
+        return document(this == CONFLICT && profile == IdemdProperties.Profile.IETF ? 422 : status, kind, detail);
+    }
+
+    /** Replaces a 3xx or 4xx that is too large. */
+    static StoredResponse onlyStatus(int status) {
+        return document(status, null, "The response is too large to store, so only its status is kept.");
+    }
+
+    /** Returns the attribute of the span. */
+    String outcome() {
+        return switch (this) {
+            case PENDING -> "pending";
+            case ABANDONED, FORGOTTEN -> "abandoned";
+            case CONFLICT -> "conflict";
+            case SCOPE_INVALID, BODY_CONSUMED -> "refused";
+            default -> status < 500 ? "refused" : status == 503 ? "unavailable" : "failed";
+        };
+    }
+
+    private static StoredResponse document(int status, Kind kind, String detail) {
+        String type = kind == null ? "about:blank" : "urn:idem:http:problem:" + kind.type();
+        HttpStatus known = HttpStatus.resolve(status);
+        String title = kind != null ? kind.title() : known != null ? known.getReasonPhrase() : "Error";
+        // Stripe's SDKs raise an error only for a document with the member "error".
+        String error = kind != null ? "idempotency_error" : status >= 500 ? "api_error" : "invalid_request_error";
+        String document = """
+        {"type":"%s","title":"%s","status":%s,"detail":"%s","error":{"type":"%s","message":"%s"}}\
+        """.formatted(type, title, status, detail, error, detail);
         var headers = new ArrayList<Header>();
-        headers.add(new Header("Content-Type", "application/problem+json"));
-        if (status == 503 || this == PENDING) {
-            headers.add(new Header("Retry-After", "1"));
+        headers.add(new Header("content-type", "application/problem+json"));
+        if (status == 503 || kind == Kind.IN_PROGRESS) {
+            headers.add(new Header("retry-after", "1"));
         }
-        return new StoredResponse(status, headers, document.getBytes(StandardCharsets.US_ASCII));
+        byte[] body = StoredResponse.allowsBody(status) ? document.getBytes(StandardCharsets.US_ASCII) : new byte[0];
+        return new StoredResponse(status, headers, body);
     }
 }

@@ -22,7 +22,7 @@ record StoredResponse(int status, List<Header> headers, byte[] body) {
 
     static final int BODY_BYTES_MAX = 1 << 20;
 
-    /** The headers that a controller stores, in the order of the envelope. */
+    /** The headers that a controller always stores, in the order of the envelope. */
     static final List<String> STORED = List.of("content-type", "content-language", "etag", "last-modified", "location");
 
     /** Such a header has its index plus one in the envelope. Any other header has {@link #NAMED} and its name. */
@@ -31,7 +31,7 @@ record StoredResponse(int status, List<Header> headers, byte[] body) {
     private static final int NAMED = 5;
     private static final int HEADER_BYTES_MAX = 8192;
     private static final int HEADER_VALUES_MAX = 255;
-    private static final Pattern NAME = Pattern.compile("[a-z0-9!#$%&'*+.^_`|~-]+");
+    private static final Pattern NAME = Pattern.compile("[a-z0-9!#$%&'*+.^_`|~-]{1,255}");
     private static final Pattern VALUE = Pattern.compile("[\\t\\x20-\\x7e\\x80-\\xff]*");
     private static final Set<String> FORBIDDEN = Set.of(
             "authentication-info",
@@ -123,16 +123,25 @@ record StoredResponse(int status, List<Header> headers, byte[] body) {
     private void check() {
         require(status >= 200 && status <= 999, "the status is not from 200 to 999");
         require(body.length <= (allowsBody(status) ? BODY_BYTES_MAX : 0), "the body is too large");
-        int bytes = 0;
         int previous = 1;
         for (Header header : headers) {
             require(number(header) >= previous, "the headers are out of order");
-            require(NAME.matcher(header.name).matches() && !FORBIDDEN.contains(header.name), "a header is forbidden");
+            require(mayHaveHeader(header.name), "a header is forbidden");
             require(VALUE.matcher(header.value).matches(), "a header has an invalid character");
             previous = number(header);
-            bytes += header.value.length() + (previous == NAMED ? header.name.length() : 0);
         }
-        require(headers.size() <= HEADER_VALUES_MAX && bytes <= HEADER_BYTES_MAX, "the headers are too large");
+        require(headersFit(), "the headers are too large");
+    }
+
+    static boolean mayHaveHeader(String name) {
+        return NAME.matcher(name).matches() && !FORBIDDEN.contains(name);
+    }
+
+    boolean headersFit() {
+        int bytes = headers.stream()
+                .mapToInt(header -> header.value.length() + (number(header) == NAMED ? header.name.length() : 0))
+                .sum();
+        return headers.size() <= HEADER_VALUES_MAX && bytes <= HEADER_BYTES_MAX;
     }
 
     private int version() {

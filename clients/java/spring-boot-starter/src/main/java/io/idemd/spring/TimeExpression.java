@@ -18,7 +18,7 @@ final class TimeExpression {
     private final KeyExpression expression;
 
     TimeExpression(String text, Method annotated, Class<?> beanType, BeanFactory beans) {
-        expression = new KeyExpression(text, annotated, beanType, beans);
+        expression = new KeyExpression(text, annotated, beanType, beans).checkInput();
         Assert.isTrue(!expression.isJoined(), "createdAt uses +. Select one time.");
         Class<?> declared = expression.declaredTypes().get(0);
         if (!DeclaredTypes.canBe(declared, ACCEPTED)) {

@@ -367,7 +367,7 @@ class CallsTest {
     void aResultOfAnotherReleaseReplaysOrFailsWithoutBeingQuoted() {
         runner(Receipts.class).run(context -> {
             var executor = context.getBean(IdemExecutor.class);
-            executor.run(Call.of("one:1", Codec.utf8()), () -> "{\"run\":7,\"removed\":1}");
+            executor.run(Call.of("one:1", Codec.utf8()), () -> "{\"run\":7,\"time\":null,\"removed\":1}");
             executor.run(Call.of("one:2", Codec.utf8()), () -> "{\"run\":\"secret\"}");
             var echo = context.getBean(Receipts.class);
             assertThat(echo.one(1, null).run()).isEqualTo(7);

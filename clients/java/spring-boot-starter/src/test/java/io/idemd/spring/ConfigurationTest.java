@@ -75,6 +75,10 @@ class ConfigurationTest {
                 "wait-for=-1s",
                 "settle-for=0",
                 "ssl.bundle=absent",
+                "http.profile=x",
+                "http.max-request-bytes=0",
+                "http.max-response-bytes=1048577",
+                "http.replay-headers=Set-Cookie",
                 "key-file=absent",
                 "allow-plaintext=true"
             })

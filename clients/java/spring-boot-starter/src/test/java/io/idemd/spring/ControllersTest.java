@@ -5,19 +5,32 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.post;
 
 import com.fasterxml.jackson.databind.ObjectMapper;
+import io.idemd.Call;
+import io.idemd.Codec;
+import io.idemd.IdemException.Kind;
 import io.idemd.IdemExecutor;
 import io.idemd.MemoryStore;
 import io.idemd.testing.Idemd;
+import io.micrometer.observation.Observation;
+import io.micrometer.observation.ObservationHandler;
+import io.micrometer.observation.ObservationRegistry;
+import jakarta.servlet.http.HttpServletResponse;
 import java.io.IOException;
 import java.net.ConnectException;
 import java.net.SocketTimeoutException;
+import java.net.URI;
 import java.nio.file.Files;
 import java.security.Principal;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.EnumSet;
+import java.util.HexFormat;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
 import org.springframework.context.annotation.Bean;
@@ -99,10 +112,13 @@ class ControllersTest {
     private WebApplicationContext context;
     private MockMvc mvc;
 
+    private String[] properties = {};
+
     private void serve(Executable test, Class<?>... beans) {
         new WebApplicationContextRunner()
                 .withConfiguration(AutoConfigurations.of(IdemdAutoConfiguration.class))
                 .withPropertyValues("idemd.prefix=test:", "idemd.hold=10m")
+                .withPropertyValues(properties)
                 .withBean(MemoryStore.class, MemoryStore::new)
                 .withUserConfiguration(Web.class, Api.class)
                 .withUserConfiguration(beans)
@@ -202,8 +218,8 @@ class ControllersTest {
             assertThat(send("/fail", "k").getStatus()).isEqualTo(599);
             assertProblem(send("/keep?created=" + nowMs, "k"), 409, "did not finish", null);
 
-            assertProblem(send("/keep?created=1", "old"), 409, "forgotten", null);
-            for (String path : List.of("/keep", "/keep?created=-1", "/keep?created=" + 2 * nowMs)) {
+            assertProblem(send("/keep?created=1000000000000", "old"), 409, "forgotten", null);
+            for (String path : List.of("/keep", "/keep?created=" + nowMs / 1000, "/keep?created=" + 2 * nowMs)) {
                 assertProblem(send(path, "new"), 400, "problem:missing-or-invalid", null);
             }
         };
@@ -228,12 +244,13 @@ class ControllersTest {
 
     private MockHttpServletResponse sendAs(Principal user) throws Exception {
         var request = post("/pay").content("42").header("Idempotency-Key", "k").principal(user);
+        return withoutSecurity().perform(request).andReturn().getResponse();
+    }
+
+    private MockMvc withoutSecurity() {
         return MockMvcBuilders.webAppContextSetup(context)
                 .addFilters(context.getBean(IdempotencyFilter.class))
-                .build()
-                .perform(request)
-                .andReturn()
-                .getResponse();
+                .build();
     }
 
     @Test
@@ -264,11 +281,144 @@ class ControllersTest {
         serve(test, CatchAll.class);
     }
 
+    @RestController
+    static class Unchanged {
+        @PostMapping("/listed")
+        @Idempotent(name = "listed", key = "#key", fingerprint = "#body")
+        public ResponseEntity<String> listed(@RequestHeader("Idempotency-Key") String key, @RequestBody String body) {
+            return ResponseEntity.created(URI.create("/1")).body(Idempotency.derive("bank"));
+        }
+
+        @PostMapping("/bodiless")
+        @Idempotent(name = "bodiless", key = "#key")
+        public String bodiless(@RequestHeader("Idempotency-Key") String key) {
+            return Idempotency.derive("bank");
+        }
+    }
+
+    /** The starter of version 0.3.0 wrote these records. Each body is a derived id. */
+    @ParameterizedTest
+    @CsvSource({
+        "listed, 93507eb795120a9d888c0cbd24ddd26c2af6912573329dd6f619591c4c9d4976, 37fa3aaf-0c51-8e85-9308-08c2494b5c6a,"
+                + "0200c90201001d746578742f706c61696e3b636861727365743d49534f2d383835392d3105086c6f636174696f6e00022f31"
+                + "0000002433376661336161662d306335312d386538352d393330382d303863323439346235633661",
+        "bodiless, 37cc4de7504ad53827e8249c5de3e5444f3e4a63a80e945b884dde01721bb858, 7c48f5e2-56cc-8a1f-a619-ec9f17497f06,"
+                + "0100c80101001d746578742f706c61696e3b636861727365743d49534f2d383835392d31"
+                + "0000002437633438663565322d353663632d386131662d613631392d656339663137343937663036"
+    })
+    void aRetryAcrossTheUpgradeReplaysAndKeepsItsId(String name, String fingerprint, String derived, String envelope) {
+        Executable test = () -> {
+            String key = name + ":bff4d1182001709d2e493aa1967321d35a9330be1e6ef1e8e40df5b30aefa04b:k";
+            context.getBean(IdemExecutor.class)
+                    .run(
+                            Call.of(key, Codec.bytes()).fingerprint(fingerprint),
+                            () -> HexFormat.of().parseHex(envelope));
+            var request = post("/" + name + "?a=1")
+                    .contentType("application/json")
+                    .content("{}")
+                    .header("Idempotency-Key", "k")
+                    .principal(new TestingAuthenticationToken("ann", ""));
+            for (String marker : Arrays.asList("true", null)) {
+                var response = withoutSecurity().perform(request).andReturn().getResponse();
+                assertThat(response.getHeader("Idempotent-Replayed")).isEqualTo(marker);
+                assertThat(response.getContentAsString()).isEqualTo(derived);
+                context.getBean(MemoryStore.class).advance(Duration.ofDays(2));
+            }
+        };
+        serve(test, Unchanged.class);
+    }
+
+    @RestController
+    static class Tenants {
+        @PostMapping("/tenant")
+        @Idempotent(name = "n", scope = "#tenant", keyRequired = false)
+        public String pay(@RequestParam String tenant, @RequestBody String body, HttpServletResponse response) {
+            assertThat(Idempotency.derive("a"))
+                    .isEqualTo(Idempotency.derive("a"))
+                    .isNotEqualTo(Idempotency.derive("b"));
+            response.setHeader("X-Order", "17");
+            return body;
+        }
+    }
+
+    @Test
+    void aScopeGivesTheStoredKeyOfTheOtherAdapters() {
+        Executable test = () -> {
+            var request = post("/tenant").param("tenant", "\u00e9").content("1").header("Idempotency-Key", "\"\\");
+            withoutSecurity().perform(request.principal(() -> "x"));
+            String golden =
+                    Files.readString(Idemd.REPOSITORY.resolve("clients/rust-http/testdata/storage-key-bytes.txt"));
+            var call = Call.of(golden.strip().replace("idem:http:v1:", ""), Codec.utf8());
+            Contexts.assertFails(
+                    Kind.CONFLICT, () -> context.getBean(IdemExecutor.class).run(call, () -> ""));
+            assertProblem(send("/tenant?tenant=", "k"), 500, "the scope is empty", null);
+        };
+        serve(test, Tenants.class);
+    }
+
+    @Test
+    void thePropertiesSetTheProfileTheLimitsAndTheHeaders() {
+        properties = new String[] {
+            "idemd.http.profile=ietf",
+            "idemd.http.replay-headers=X-Order",
+            "idemd.http.max-request-bytes=3",
+            "idemd.http.max-response-bytes=2"
+        };
+        Executable test = () -> {
+            String path = "/tenant?tenant=a";
+            send("a.ann", path, "12", "k");
+            assertThat(send("a.ann", path, "12", "k").getHeader("X-Order")).isEqualTo("17");
+            assertProblem(send("a.ann", path, "13", "k"), 422, "problem:reused", null);
+            assertProblem(send("a.ann", path, "123", "three"), 500, "response body is over the limit", null);
+            assertProblem(send("a.ann", path, "1234", "four"), 413, "request body is over the limit", null);
+            assertThat(send(null, path, "no key and no limit").getContentAsString())
+                    .isEqualTo("no key and no limit");
+        };
+        serve(test, Tenants.class);
+    }
+
+    static class Spans implements ObservationHandler<Observation.Context> {
+        final List<String> ended = new ArrayList<>();
+
+        @Bean
+        ObservationRegistry registry() {
+            var registry = ObservationRegistry.create();
+            registry.observationConfig().observationHandler(this);
+            return registry;
+        }
+
+        @Override
+        public boolean supportsContext(Observation.Context span) {
+            return span.getName() != null && span.getName().startsWith("idem");
+        }
+
+        @Override
+        public void onStop(Observation.Context span) {
+            span.getAllKeyValues()
+                    .forEach(tag -> ended.add(span.getName() + " " + tag.getKey() + "=" + tag.getValue()));
+        }
+    }
+
+    @Test
+    void eachRequestHasOneSpanWithItsOutcome() {
+        Executable test = () -> {
+            for (String request : List.of("/pay a", "/pay a", "/fail a", "/fail b", "/fail b", "/pay \"\"")) {
+                send(request.split(" ")[0], request.split(" ")[1]);
+            }
+            assertThat(context.getBean(Spans.class).ended)
+                    .map(span -> span.replace("idempotent_request outcome=", ""))
+                    .containsExactly("executed", "replayed", "conflict", "failed", "pending", "refused");
+        };
+        serve(test, Spans.class, CatchAll.class);
+    }
+
     @Test
     void theTextsEqualThoseOfTheNodePackage() throws IOException {
         String node = Files.readString(Idemd.REPOSITORY.resolve("clients/node/lib/http/problem.js"));
-        for (Problem problem : EnumSet.complementOf(EnumSet.of(Problem.UNSTORABLE, Problem.ROLLED_BACK))) {
-            var document = new ObjectMapper().readTree(problem.response().body());
+        var own = EnumSet.of(Problem.UNSTORABLE, Problem.ROLLED_BACK, Problem.BODY_CONSUMED, Problem.LENGTH_REQUIRED);
+        for (Problem problem : EnumSet.complementOf(own)) {
+            var document = new ObjectMapper()
+                    .readTree(problem.response(IdemdProperties.Profile.STANDARD).body());
             assertThat(node).contains(document.get("detail").toString());
             if (!document.get("type").asText().equals("about:blank")) {
                 assertThat(node).contains(document.get("title").toString());

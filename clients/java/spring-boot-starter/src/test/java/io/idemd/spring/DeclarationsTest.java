@@ -330,6 +330,32 @@ class DeclarationsTest {
         public void run(String id, long time) {}
     }
 
+    @Fails("needs a key")
+    static class ServiceWithoutKey {
+        @Idempotent(name = "a")
+        public void run(String id) {}
+    }
+
+    @Fails("scope needs a controller")
+    static class ServiceWithScope {
+        @Idempotent(name = "a", key = "#id", scope = "#id")
+        public void run(String id) {}
+    }
+
+    @Fails("repeatFor needs repeatable")
+    static class OnlyRepeatFor {
+        @Idempotent(name = "a", key = "#id", repeatFor = "1h")
+        public void run(String id) {}
+    }
+
+    @Fails("repeatable needs the option keepUnresolved")
+    @RestController
+    static class ExpiringRepeats {
+        @PostMapping
+        @Idempotent(name = "a", repeatable = true, keepUnresolved = "false")
+        public void run() {}
+    }
+
     @Fails("@TransactionalEventListener")
     static class AfterCommit {
         @TransactionalEventListener

@@ -4,19 +4,21 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.post;
 
 import io.idemd.MemoryStore;
-import io.idemd.Resolution;
 import jakarta.servlet.Filter;
-import java.net.ConnectException;
+import java.net.URI;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.HashSet;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
 import org.springframework.context.annotation.Bean;
 import org.springframework.http.MediaType;
+import org.springframework.http.ResponseEntity;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.annotation.web.configuration.EnableWebSecurity;
 import org.springframework.security.oauth2.jwt.Jwt;
@@ -27,27 +29,20 @@ import org.springframework.test.web.servlet.RequestBuilder;
 import org.springframework.test.web.servlet.setup.MockMvcBuilders;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
-import org.springframework.web.bind.annotation.RequestHeader;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.servlet.config.annotation.EnableWebMvc;
 
-/** Runs the README's examples for controllers and resolvers. */
+/** Runs the README's examples for controllers. */
 class HttpReadmeTest {
     record Order(String card, long cents) {}
 
-    record Receipt(long cents) {}
+    record Receipt(String charge) {}
 
     static class Bank {
-        private final Map<String, Receipt> receipts = new ConcurrentHashMap<>();
         private int charges;
 
-        Receipt charge(String id, Order order) {
-            charges++;
-            return receipts.computeIfAbsent(id, unused -> new Receipt(order.cents()));
-        }
-
-        Optional<Receipt> findCharge(String id) {
-            return Optional.ofNullable(receipts.get(id));
+        String charge(String id, Order order) {
+            return "charge " + ++charges;
         }
 
         int charges() {
@@ -55,64 +50,76 @@ class HttpReadmeTest {
         }
     }
 
-    @RestController
-    static class Payments {
-        private final Bank bank;
+    static class Rows {
+        private final Map<String, Receipt> rows = new ConcurrentHashMap<>();
 
-        Payments(Bank bank) {
-            this.bank = bank;
+        Optional<Receipt> find(String id) {
+            return Optional.ofNullable(rows.get(id));
         }
 
-        @PostMapping("/payments")
-        @Idempotent(
-                name = "pay",
-                key = "#key",
-                fingerprint = {"#order.card", "#order.cents"},
-                noEffectFor = ConnectException.class,
-                resolver = "chargeResolver")
-        public Receipt pay(
-                @RequestHeader(name = "Idempotency-Key", required = false) String key, @RequestBody Order order) {
-            return bank.charge(Idempotency.derive("bank"), order);
+        Receipt insertIfAbsent(String id, String charge) {
+            return rows.computeIfAbsent(id, unused -> new Receipt(charge));
         }
     }
 
-    /** A bearer token is the role of the user ann. */
+    static class Users {
+        private final Set<String> suspended = new HashSet<>();
+
+        void suspend(String name) {
+            suspended.add(name);
+        }
+    }
+
+    @RestController
+    static class Checkout {
+        private final Bank bank;
+        private final Rows orders;
+
+        Checkout(Bank bank, Rows orders) {
+            this.bank = bank;
+            this.orders = orders;
+        }
+
+        @PostMapping("/orders")
+        @Idempotent(name = "order", repeatable = true, hold = "30s")
+        public ResponseEntity<Receipt> order(@RequestBody Order order) {
+            String id = Idempotency.derive("order");
+            Receipt receipt = orders.find(id).orElseGet(() -> orders.insertIfAbsent(id, bank.charge(id, order)));
+            return ResponseEntity.created(URI.create("/orders/" + id)).body(receipt);
+        }
+    }
+
+    /** A bearer token is the name of its user. */
     @EnableWebMvc
     @EnableWebSecurity
     static class Application {
         @Bean
-        SecurityFilterChain security(HttpSecurity http) throws Exception {
-            JwtDecoder decoder = role -> Jwt.withTokenValue(role)
+        SecurityFilterChain security(HttpSecurity http, Users users) throws Exception {
+            JwtDecoder decoder = name -> Jwt.withTokenValue(name)
                     .header("alg", "none")
-                    .subject("ann")
-                    .claim("scope", role)
+                    .subject(name)
+                    .claim("scope", users.suspended.contains(name) ? "viewer" : "payer")
                     .build();
             return http.authorizeHttpRequests(requests -> requests.anyRequest().hasAuthority("SCOPE_payer"))
                     .oauth2ResourceServer(server -> server.jwt(jwt -> jwt.decoder(decoder)))
                     .build();
         }
-
-        @Bean
-        IdempotentResolver<Receipt> chargeResolver(Bank bank) {
-            return call -> bank.findCharge(call.derive("bank"))
-                    .map(Resolution::completed)
-                    .orElse(Resolution.unknown());
-        }
     }
 
     private MockMvc mvc;
     private Bank bank;
+    private Users users;
 
     void aRetryChargesOnce() throws Exception {
         IdempotencyCheck.withMockMvc(mvc)
-                .refusing(key -> payment(key, "viewer"))
-                .assertIdempotent(key -> payment(key, "payer"), bank::charges);
+                .revoking(() -> users.suspend("ann"))
+                .assertIdempotent(this::order, bank::charges);
     }
 
-    RequestBuilder payment(String key, String token) {
-        return post("/payments")
+    RequestBuilder order(String key) {
+        return post("/orders")
                 .header("Idempotency-Key", key)
-                .header("Authorization", "Bearer " + token)
+                .header("Authorization", "Bearer ann")
                 .contentType(MediaType.APPLICATION_JSON)
                 .content("{\"card\": \"visa\", \"cents\": 4200}");
     }
@@ -122,9 +129,11 @@ class HttpReadmeTest {
         new WebApplicationContextRunner()
                 .withConfiguration(AutoConfigurations.of(IdemdAutoConfiguration.class))
                 .withPropertyValues("idemd.prefix=test:")
-                .withUserConfiguration(Application.class, Payments.class, Bank.class, MemoryStore.class)
+                .withUserConfiguration(
+                        Application.class, Checkout.class, Rows.class, Users.class, Bank.class, MemoryStore.class)
                 .run(context -> {
                     bank = context.getBean(Bank.class);
+                    users = context.getBean(Users.class);
                     mvc = MockMvcBuilders.webAppContextSetup(context)
                             .addFilters(
                                     context.getBean("springSecurityFilterChain", Filter.class),
@@ -138,7 +147,7 @@ class HttpReadmeTest {
     void theReadmeHasTheseExamples() throws Exception {
         String source = Files.readString(Path.of("src/test/java/io/idemd/spring/HttpReadmeTest.java"));
         String readme = Files.readString(Path.of("README.md"));
-        for (String start : new String[] {"@PostMapping", "void aRetryChargesOnce", "IdempotentResolver<Receipt>"}) {
+        for (String start : new String[] {"@PostMapping", "void aRetryChargesOnce"}) {
             String example = readme.substring(readme.indexOf("\n" + start)).split("```")[0];
             assertThat(source.replaceAll("\\s", "")).contains(example.replaceAll("\\s", ""));
         }

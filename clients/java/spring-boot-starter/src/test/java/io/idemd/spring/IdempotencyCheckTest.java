@@ -25,9 +25,10 @@ import org.springframework.web.util.ContentCachingResponseWrapper;
 
 class IdempotencyCheckTest {
     private static final AtomicInteger RUNS = new AtomicInteger();
+    private static boolean isRevoked;
 
     private static final Filter AUTHORIZES = (request, response, chain) -> {
-        if ("viewer".equals(((HttpServletRequest) request).getHeader("X-Role"))) {
+        if (isRevoked) {
             ((HttpServletResponse) response).sendError(403);
         } else {
             chain.doFilter(request, response);
@@ -51,7 +52,7 @@ class IdempotencyCheckTest {
         @PostMapping("/covered")
         @Idempotent(name = "pay", key = "#key")
         public Object pay(@RequestHeader("Idempotency-Key") String key, HttpServletRequest request) {
-            if ("viewer".equals(request.getHeader("X-Role"))) {
+            if (isRevoked) {
                 throw new ResponseStatusException(HttpStatus.FORBIDDEN);
             }
             request.setAttribute("order", 1);
@@ -64,12 +65,12 @@ class IdempotencyCheckTest {
         }
     }
 
-    private static RequestBuilder request(String path, String key, String role) {
-        return post(path).header("Idempotency-Key", key).header("X-Role", role).principal(() -> "ann");
+    private static RequestBuilder request(String path, String key) {
+        return post(path).header("Idempotency-Key", key).principal(() -> "ann");
     }
 
     private static RequestBuilder payment(String key) {
-        return request("/covered", key, "payer");
+        return request("/covered", key);
     }
 
     private interface Body {
@@ -77,6 +78,7 @@ class IdempotencyCheckTest {
     }
 
     private static void behind(Filter outer, Body body) {
+        isRevoked = false;
         new WebApplicationContextRunner()
                 .withConfiguration(AutoConfigurations.of(IdemdAutoConfiguration.class))
                 .withPropertyValues("idemd.prefix=test:")
@@ -89,9 +91,9 @@ class IdempotencyCheckTest {
     @Test
     void aCorrectRoutePassesAndAnUncoveredOrRefusedOneFails() {
         behind(AUTHORIZES, check -> {
-            check.refusing(key -> request("/covered", key, "viewer"))
-                    .assertIdempotent(IdempotencyCheckTest::payment, RUNS::get);
-            assertThatThrownBy(() -> check.assertIdempotent(key -> request("/uncovered", key, "payer"), RUNS::get))
+            check.revoking(() -> isRevoked = true).assertIdempotent(IdempotencyCheckTest::payment, RUNS::get);
+            isRevoked = false;
+            assertThatThrownBy(() -> check.assertIdempotent(key -> request("/uncovered", key), RUNS::get))
                     .hasMessageContaining("not covered");
             assertThatThrownBy(() -> check.assertIdempotent(key -> payment("two words"), RUNS::get))
                     .hasMessageContaining("idemd refused the first");
@@ -115,7 +117,7 @@ class IdempotencyCheckTest {
                     .hasMessageContaining("The retry got");
             var tolerant = check.ignoring("trace");
             tolerant.assertIdempotent(IdempotencyCheckTest::payment, RUNS::get);
-            assertThatThrownBy(() -> tolerant.refusing(key -> request("/covered", key, "viewer"))
+            assertThatThrownBy(() -> tolerant.revoking(() -> isRevoked = true)
                             .assertIdempotent(IdempotencyCheckTest::payment, RUNS::get))
                     .hasMessageContaining("authorization probably runs inside");
         });

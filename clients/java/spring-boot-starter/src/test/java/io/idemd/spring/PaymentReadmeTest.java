@@ -1,21 +1,22 @@
 package io.idemd.spring;
 
+import static io.idemd.IdemException.Kind.ABANDONED;
 import static io.idemd.IdemException.Kind.PENDING;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
-import io.idemd.Resolution;
-import io.idemd.spring.PaymentReadmeTest.Payments.Payment;
-import java.net.ConnectException;
 import java.net.SocketTimeoutException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.time.Instant;
-import java.util.Iterator;
+import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import org.junit.jupiter.api.Test;
-import org.springframework.context.annotation.Bean;
 import org.springframework.web.client.ResourceAccessException;
 
 /** Runs the README's payment. */
@@ -26,72 +27,82 @@ class PaymentReadmeTest {
         private static final long serialVersionUID = 1;
     }
 
+    /** Loses its first response, and deduplicates by the key. */
     static class Bank {
-        private final Iterator<RuntimeException> failures = List.of(
-                        new CardDeclinedException(),
-                        new ResourceAccessException("refused", new ConnectException()),
-                        new ResourceAccessException("timeout", new SocketTimeoutException()))
-                .iterator();
+        final Set<String> charges = new HashSet<>();
 
-        String charge(String id, String card, long cents) {
-            throw failures.next();
+        String charge(String key, String card, long cents) {
+            if (card.equals("stolen")) {
+                throw new CardDeclinedException();
+            }
+            if (charges.add(key)) {
+                throw new ResourceAccessException("timeout", new SocketTimeoutException());
+            }
+            return "charge 1";
+        }
+    }
+
+    static class Rows {
+        final Map<String, Payment> rows = new HashMap<>();
+
+        Optional<Payment> find(String id) {
+            return Optional.ofNullable(rows.get(id));
         }
 
-        Optional<Payment> findPayment(String id) {
-            return Optional.of(new Payment("charge " + id, false));
+        Payment insertIfAbsent(String id, String charge) {
+            return rows.computeIfAbsent(id, unused -> new Payment(charge, false));
         }
+    }
+
+    record Payment(String charge, boolean declined) {
+        static final Payment DECLINED = new Payment(null, true);
     }
 
     static class Payments {
         private final Bank bank;
+        private final Rows payments;
 
-        Payments(Bank bank) {
+        Payments(Bank bank, Rows payments) {
             this.bank = bank;
+            this.payments = payments;
         }
-
-        public record Payment(String chargeId, boolean declined) {}
 
         @Idempotent(
                 name = "charge",
                 key = "#order.id",
                 fingerprint = {"#order.card", "#order.cents"},
                 createdAt = "#order.createdAt",
-                noEffectFor = ConnectException.class,
-                resolver = "askBank")
+                repeatable = true,
+                hold = "30s")
         public Payment charge(Order order) {
+            String id = Idempotency.derive("payment");
             try {
-                return new Payment(bank.charge(order.id(), order.card(), order.cents()), false);
+                return payments.find(id)
+                        .orElseGet(() -> payments.insertIfAbsent(id, bank.charge(id, order.card(), order.cents())));
             } catch (CardDeclinedException e) {
-                return new Payment(null, true);
+                return Payment.DECLINED;
             }
         }
     }
 
-    static class Application {
-        @Bean
-        IdempotentResolver<Payment> askBank(Bank bank) {
-            return call ->
-                    bank.findPayment(call.key()).map(Resolution::completed).orElse(Resolution.runAgain());
-        }
-    }
-
     @Test
-    void thePaymentMeetsADeclineAnOutageAndATimeout() {
-        Contexts.runner(Bank.class, Payments.class, Application.class).run(context -> {
+    void thePaymentMeetsADeclineAndATimeout() {
+        Contexts.runner(Bank.class, Rows.class, Payments.class).run(context -> {
             var payments = context.getBean(Payments.class);
-            var declined = new Order("1", "visa", 500, Instant.now());
-            assertThat(payments.charge(declined).declined()).isTrue();
-            assertThat(payments.charge(declined).declined()).isTrue();
+            assertThat(payments.charge(new Order("1", "stolen", 500, Instant.now()))
+                            .declined())
+                    .isTrue();
 
             var order = new Order("2", "visa", 500, Instant.now());
-            assertThatThrownBy(() -> payments.charge(order)).hasMessage("refused");
             assertThatThrownBy(() -> payments.charge(order)).hasMessage("timeout");
             Contexts.assertFails(PENDING, () -> payments.charge(order));
             Contexts.endHolds(context);
-            assertThat(payments.charge(order).chargeId()).isEqualTo("charge 2");
+            assertThat(payments.charge(order).charge()).isEqualTo("charge 1");
+            assertThat(context.getBean(Bank.class).charges).hasSize(1);
+            assertThat(context.getBean(Rows.class).rows).hasSize(1);
 
-            var forgotten = new Order("3", "visa", 500, Instant.EPOCH);
-            assertThat(payments.charge(forgotten).chargeId()).isEqualTo("charge 3");
+            var old = new Order("3", "visa", 500, Instant.now().minus(Duration.ofDays(1)));
+            Contexts.assertFails(ABANDONED, () -> payments.charge(old));
         });
     }
 
@@ -100,7 +111,7 @@ class PaymentReadmeTest {
         String source = Files.readString(Path.of("src/test/java/io/idemd/spring/PaymentReadmeTest.java"))
                 + Files.readString(Path.of("../example/src/main/java/io/idemd/example/PaymentsApplication.java"));
         String readme = Files.readString(Path.of("README.md"));
-        for (String start : List.of("public record Payment", "IdempotentResolver<Payment>", "IdemErrorHandler")) {
+        for (String start : List.of("@Idempotent(name = \"charge\"", "IdemErrorHandler")) {
             String example = readme.substring(readme.indexOf("\n" + start)).split("```")[0];
             assertThat(source.replaceAll("\\s", "")).contains(example.replaceAll("\\s", ""));
         }

@@ -24,6 +24,7 @@ import java.net.SocketTimeoutException;
 import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
+import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse;
 import java.security.Principal;
 import java.time.Duration;
@@ -32,12 +33,17 @@ import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.Arguments;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.MethodSource;
+import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.boot.web.servlet.FilterRegistrationBean;
@@ -49,6 +55,7 @@ import org.springframework.http.HttpStatus;
 import org.springframework.http.HttpStatusCode;
 import org.springframework.http.ProblemDetail;
 import org.springframework.http.ResponseEntity;
+import org.springframework.security.access.AccessDeniedException;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.annotation.web.configuration.EnableWebSecurity;
 import org.springframework.security.web.SecurityFilterChain;
@@ -62,7 +69,9 @@ import org.springframework.web.ErrorResponseException;
 import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.PostMapping;
+import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.RequestHeader;
+import org.springframework.web.bind.annotation.RequestParam;
 import org.springframework.web.bind.annotation.ResponseStatus;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.bind.annotation.RestControllerAdvice;
@@ -70,6 +79,7 @@ import org.springframework.web.client.ResourceAccessException;
 import org.springframework.web.context.request.async.DeferredResult;
 import org.springframework.web.filter.OncePerRequestFilter;
 import org.springframework.web.filter.ShallowEtagHeaderFilter;
+import org.springframework.web.multipart.MultipartFile;
 import org.springframework.web.server.ResponseStatusException;
 import org.springframework.web.servlet.mvc.method.annotation.ResponseEntityExceptionHandler;
 
@@ -122,6 +132,7 @@ class ResponsesTest {
                                         .body(List.of(run));
                     }
                 }
+                case "denied" -> throw new AccessDeniedException("not your item");
                 case "sent-error" -> response.sendError(503);
                 case "redirect" -> response.sendRedirect("/receipts/" + run);
                 case "flushed" -> {
@@ -196,6 +207,16 @@ class ResponsesTest {
             body.append("é").append("" + RUNS.incrementAndGet()).close();
         }
 
+        @PostMapping("/late")
+        @Idempotent(name = "late", hold = "1s")
+        public void declineAfterTheHold() {
+            RUNS.incrementAndGet();
+            while (!Thread.currentThread().isInterrupted()) {
+                LockSupport.park();
+            }
+            throw new Declined();
+        }
+
         @PostMapping("/uncovered")
         public void stream(HttpServletResponse response) throws IOException {
             response.getWriter().println("first");
@@ -226,6 +247,43 @@ class ResponsesTest {
                 @RequestHeader("Idempotency-Key") String key, @PathVariable String action, HttpServletResponse response)
                 throws IOException {
             return handle(action, response);
+        }
+    }
+
+    /** Each method returns the body as it has got it. */
+    @RestController
+    static class Bodies {
+        @Autowired
+        private HttpServletRequest injected;
+
+        @PostMapping("/body/converted")
+        @Idempotent(name = "converted")
+        public String converted(@RequestBody(required = false) String body) {
+            return body;
+        }
+
+        @PostMapping("/body/reader")
+        @Idempotent(name = "reader")
+        public String reader(HttpServletRequest request) throws IOException {
+            return request.getReader().readLine();
+        }
+
+        @PostMapping("/body/injected")
+        @Idempotent(name = "injected")
+        public byte[] injected() throws IOException {
+            return injected.getInputStream().readAllBytes();
+        }
+
+        @PostMapping("/body/form")
+        @Idempotent(name = "form")
+        public String form(@RequestParam(required = false) String date) {
+            return "date=" + date;
+        }
+
+        @PostMapping("/body/upload")
+        @Idempotent(name = "upload")
+        public byte[] upload(@RequestParam(required = false) MultipartFile file) throws IOException {
+            return file.getBytes();
         }
     }
 
@@ -277,11 +335,21 @@ class ResponsesTest {
     @EnableAutoConfiguration
     @EnableTransactionManagement
     @EnableWebSecurity
-    @Import({Bank.class, Plain.class, Advised.class, Pages.class, Advice.class, NoDatabase.class, MemoryStore.class})
+    @Import({
+        Bank.class,
+        Plain.class,
+        Advised.class,
+        Pages.class,
+        Bodies.class,
+        Advice.class,
+        NoDatabase.class,
+        MemoryStore.class
+    })
     static class Application {
         @Bean
         SecurityFilterChain security(HttpSecurity http) throws Exception {
             return http.csrf(csrf -> csrf.disable())
+                    .requestCache(cache -> cache.disable())
                     .servletApi(api -> api.disable())
                     .build();
         }
@@ -298,6 +366,18 @@ class ResponsesTest {
                 ((HttpServletResponse) response).addHeader("Set-Cookie", "a=1");
                 ((HttpServletResponse) response).addHeader("Set-Cookie", "b=2");
                 chain.doFilter(user, response);
+            };
+        }
+
+        /** Reads as many bytes of the body as the header says, and does not pass them on. */
+        @Bean
+        Filter bodyReader() {
+            return (request, response, chain) -> {
+                int bytes = ((HttpServletRequest) request).getIntHeader("X-Read");
+                if (bytes > 0) {
+                    request.getInputStream().readNBytes(bytes);
+                }
+                chain.doFilter(request, response);
             };
         }
 
@@ -387,6 +467,8 @@ class ResponsesTest {
         "/advised/status, 402, declined",
         "/advised/handled, 402, Payment Required",
         "/unchecked/caught-success, 200, [1]",
+        "/plain/denied, 403, timestamp",
+        "/late, 402, declined 1",
         "/plain/sent-error, 503, timestamp",
         "/plain/redirect, 302, ''",
         "/plain/flushed, 200, 1",
@@ -435,8 +517,9 @@ class ResponsesTest {
         "/plain/timeout, 500, timestamp",
         "/unchecked/unrenderable, 500, timestamp",
         "/plain/status?page=401, 401, ''",
+        "/plain/timeout?page=403, 403, ''",
         "/plain/caught-success, 500, rolled back",
-        "/plain/huge, 500, cannot be stored",
+        "/plain/huge, 500, over the limit",
         "/plain/events, 500, cannot be stored",
         "/plain/encoded, 500, cannot be stored",
         "/plain/deferred, 500, cannot be stored",
@@ -452,11 +535,12 @@ class ResponsesTest {
         assertThat(retry.body()).contains("problem:in-progress");
     }
 
-    @Test
-    void aDeclineWithoutAnErrorPageKeepsItsStatus() throws Exception {
-        assertThat(send("/plain/status?page=402").statusCode()).isEqualTo(402);
+    @ParameterizedTest
+    @CsvSource({"/plain/status?page=402, 402", "/plain/denied?page=403, 403"})
+    void aRefusalWithoutAnErrorPageKeepsItsStatus(String path, int status) throws Exception {
+        assertThat(send(path).statusCode()).isEqualTo(status);
         awaitIdle();
-        assertThat(send("/plain/status?page=402").statusCode()).isEqualTo(402);
+        assertThat(send(path).statusCode()).isEqualTo(status);
         assertThat(RUNS).hasValue(1);
     }
 
@@ -495,6 +579,55 @@ class ResponsesTest {
                     .isEmpty();
         }
         assertThat(RUNS).hasValue(1);
+    }
+
+    private HttpResponse<String> sendBody(String route, boolean isChunked, String text, int readBefore)
+            throws Exception {
+        String boundary = UUID.randomUUID().toString();
+        String part = "--%s\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\n%s\r\n--%1$s--\r\n";
+        var body = BodyPublishers.ofString(route.equals("upload") ? part.formatted(boundary, text) : text);
+        String type = switch (route) {
+            case "upload" -> "multipart/form-data; boundary=" + boundary;
+            case "form" -> "application/x-www-form-urlencoded";
+            default -> "text/plain";
+        };
+        var request = HttpRequest.newBuilder(request("/body/" + route + "?a=1", key), (name, value) -> true)
+                .header("Content-Type", type)
+                .header("X-Read", "" + readBefore)
+                .POST(isChunked ? BodyPublishers.fromPublisher(body) : body);
+        return CLIENT.send(request.build(), HttpResponse.BodyHandlers.ofString());
+    }
+
+    static Stream<Arguments> bodies() {
+        return Stream.of("converted", "reader", "injected", "form", "upload")
+                .flatMap(route -> Stream.of(Arguments.of(route, false), Arguments.of(route, true)));
+    }
+
+    @ParameterizedTest
+    @MethodSource("bodies")
+    void withoutAFingerprintTheWholeBodyIsCompared(String route, boolean isChunked) throws Exception {
+        assertThat(sendBody(route, isChunked, "date=" + "1".repeat(65_536), 0).statusCode())
+                .isEqualTo(413);
+        assertThat(sendBody(route, isChunked, "date=1", 0).body()).isEqualTo("date=1");
+        assertThat(sendBody(route, isChunked, "date=2", 0).body()).contains("problem:reused");
+        var replay = sendBody(route, !isChunked, "date=1", 0);
+        assertThat(replay.headers().firstValue("Idempotent-Replayed")).isPresent();
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "converted, false, 1000, 500",
+        "converted, false, 2, 500",
+        "converted, true, 1000, 411",
+        "form, false, 1000, 500",
+        "form, true, 1000, 411",
+        "upload, false, 1000, 500"
+    })
+    void aBodyThatAFilterHasReadIsRefused(String route, boolean isChunked, int readBefore, int status)
+            throws Exception {
+        var response = sendBody(route, isChunked, "date=1", readBefore);
+        assertThat(response.body()).containsAnyOf("a filter has read", "Content-Length: 0");
+        assertThat(response.statusCode()).isEqualTo(status);
     }
 
     @Test

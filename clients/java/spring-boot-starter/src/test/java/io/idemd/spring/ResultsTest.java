@@ -6,23 +6,33 @@ import static io.idemd.spring.Contexts.trace;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
+import com.fasterxml.jackson.annotation.JsonAlias;
+import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
+import com.fasterxml.jackson.annotation.JsonInclude;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.annotation.JsonSubTypes;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import com.fasterxml.jackson.annotation.JsonValue;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import io.idemd.IdemException;
 import io.idemd.IdemException.Kind;
 import java.math.BigDecimal;
+import java.nio.charset.StandardCharsets;
 import java.time.Instant;
 import java.time.ZonedDateTime;
+import java.util.Comparator;
 import java.util.Currency;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.TreeSet;
 import java.util.UUID;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.beans.factory.support.StaticListableBeanFactory;
 import org.springframework.http.ProblemDetail;
 
 /** The starter stores a result only if its replay is the same. */
@@ -112,6 +122,66 @@ class ResultsTest {
                 assertUnstorable("$Result would have other values", () -> echo.result(2, result));
                 assertUnstorable("cannot restore", () -> echo.picky(1, new Picky()));
             });
+        }
+    }
+
+    record Charge(String id, boolean declined) {}
+
+    @JsonIgnoreProperties(ignoreUnknown = true)
+    record Tolerant(@JsonAlias("refused") boolean declined, int cents) {}
+
+    @JsonInclude(JsonInclude.Include.NON_NULL)
+    record Sparse(String note) {}
+
+    @JsonTypeInfo(use = JsonTypeInfo.Id.NAME, property = "type")
+    @JsonSubTypes({
+        @JsonSubTypes.Type(value = Iban.class, name = "iban"),
+        @JsonSubTypes.Type(value = Cash.class, name = "cash")
+    })
+    interface Source {}
+
+    record Iban(String iban) implements Source {}
+
+    record Cash(int coins) implements Source {}
+
+    record Report(List<Charge> charges, Map<String, Charge> byCard, Tolerant tolerant, Sparse sparse, Sorted sources) {}
+
+    @SuppressWarnings("serial")
+    static class Sorted extends TreeSet<Source> {
+        Sorted() {
+            super(Comparator.comparing(Object::toString));
+        }
+    }
+
+    /** The second column has the fields that the error must name. */
+    @ParameterizedTest
+    @CsvSource(delimiter = '|', quoteCharacter = '`', textBlock = """
+            {'bills': []}                                               | bills charges
+            {'charges': [{'id': 'secret', 'refused': true}]}            | refused declined
+            {'byCard': {'secret': {'id': 'secret', 'refused': true}}}   | refused declined
+            {'tolerant': {'declined': true, 'amount': 1}}               | amount cents
+            {'sources': [{'type': 'iban', 'account': 'secret'}]}        | account iban
+            {'charges': [{'id': 'added declined'}]}                     |
+            {'charges': [{'id': '1', 'declined': true, 'removed': 1}]}  |
+            {'byCard': {'any': null, 'a/b': {'id': '1'}}}               |
+            {'tolerant': {'refused': true}}                             |
+            {'tolerant': {'refused': true, 'cents': 1, 'removed': 1}}   |
+            {'sparse': {'removed': 1}}                                  |
+            {'sources': [{'type': 'iban', 'iban': '1'}, {'type': 'cash'}]} |
+            """)
+    void onlyARenamedFieldIsUndecodable(String stored, String fields) throws Exception {
+        var withJackson2 = new StaticListableBeanFactory(Map.of("mapper", new ObjectMapper()));
+        for (var beans : List.of(new StaticListableBeanFactory(), withJackson2)) {
+            var codec = JsonCodecs.of(Report.class, Object.class, Object.class, beans);
+            byte[] json = stored.replace('\'', '"').getBytes(StandardCharsets.UTF_8);
+            if (fields == null) {
+                codec.decode(json);
+            } else {
+                assertThat(catchThrowable(() -> codec.decode(json)))
+                        .isInstanceOf(IdemException.class)
+                        .hasMessageContainingAll(fields.split(" "))
+                        .hasMessageNotContaining("secret");
+            }
         }
     }
 

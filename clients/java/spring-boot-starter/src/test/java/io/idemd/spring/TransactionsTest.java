@@ -235,11 +235,11 @@ class TransactionsTest {
             // The work catches each refusal, which still ends the attempt.
             OperationWork<String, RuntimeException> insideTransaction = operation ->
                     "" + catchThrowable(() -> template.execute(open -> operation.step("a", text, () -> "")));
-            assertThatThrownBy(() -> executor.runOperation(Call.of("2", text), insideTransaction))
+            assertThatThrownBy(() -> executor.runOperation(Call.of("2", text).resumable(), insideTransaction))
                     .isInstanceOf(IllegalTransactionStateException.class);
             OperationWork<String, RuntimeException> rolledBack =
                     operation -> "" + catchThrowable(() -> operation.step("a", text, lost));
-            assertThatThrownBy(() -> executor.runOperation(Call.of("3", text), rolledBack))
+            assertThatThrownBy(() -> executor.runOperation(Call.of("3", text).resumable(), rolledBack))
                     .isInstanceOf(UnexpectedRollbackException.class);
         });
     }

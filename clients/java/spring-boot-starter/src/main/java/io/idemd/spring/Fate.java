@@ -1,0 +1,34 @@
+package io.idemd.spring;
+
+/** What a controller's response does to its record. All HTTP adapters follow the same table. */
+enum Fate {
+    COMPLETE,
+    PENDING,
+    ABORT;
+
+    /** Which attempt has made the response. */
+    enum Run {
+        ORDINARY,
+        REPEATABLE,
+        /** A repeat of an abandoned attempt, which may have taken effect. */
+        TAKEOVER
+    }
+
+    /** {@code isReleased} says that {@link Idempotent#releaseStatus} lists the status. */
+    static Fate of(int status, boolean isThrown, boolean isReleased, Run run) {
+        if (isReleased) {
+            return run == Run.TAKEOVER ? PENDING : ABORT;
+        }
+        boolean isClientError = status / 100 == 4;
+        if (isThrown && !isClientError) {
+            return PENDING;
+        }
+        // These statuses can be a provider's, and do not show that the operation is over.
+        boolean isTransient = status == 408 || status == 429 || status / 100 == 5;
+        if (isTransient && (isThrown || run != Run.ORDINARY)) {
+            return PENDING;
+        }
+        // A stored "sold out" would hide the charge of the earlier attempt.
+        return run == Run.TAKEOVER && isClientError && status != 402 ? PENDING : COMPLETE;
+    }
+}
