@@ -10,12 +10,19 @@ import org.springframework.web.client.ResourceAccessException;
 @RestControllerAdvice
 class Errors {
     @SuppressWarnings("serial")
-    static class CardDeclinedException extends RuntimeException {}
+    static class CardDeclinedException extends RuntimeException {
+        private final String charge;
+
+        CardDeclinedException(String charge) {
+            this.charge = charge;
+        }
+    }
 
     @ExceptionHandler(CardDeclinedException.class)
-    ProblemDetail declined() {
+    ProblemDetail declined(CardDeclinedException error) {
         var problem = ProblemDetail.forStatusAndDetail(HttpStatus.PAYMENT_REQUIRED, "The card was declined.");
         problem.setProperty("code", "card_declined");
+        problem.setProperty("charge", error.charge);
         return problem;
     }
 

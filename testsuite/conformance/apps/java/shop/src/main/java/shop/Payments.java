@@ -18,7 +18,6 @@ import org.springframework.http.ResponseEntity;
 import org.springframework.stereotype.Component;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
-import org.springframework.web.bind.annotation.RequestHeader;
 import org.springframework.web.bind.annotation.RestController;
 import org.springframework.web.server.ResponseStatusException;
 
@@ -37,15 +36,48 @@ class Payments {
     @PostMapping("/payments")
     @Idempotent(
             name = "charge",
-            key = "#key",
-            fingerprint = {"#payment.card", "#payment.cents"},
             noEffectFor = ConnectException.class,
             releaseStatus = 423,
             resolver = "chargeResolver")
-    public ResponseEntity<?> pay(
-            @RequestHeader(name = "Idempotency-Key", required = false) String key,
-            @Valid @RequestBody Payment payment,
-            HttpServletRequest request) {
+    public ResponseEntity<?> pay(@Valid @RequestBody Payment payment, HttpServletRequest request) {
+        return charge(payment, request);
+    }
+
+    @PostMapping("/orders")
+    @Idempotent(
+            name = "order",
+            repeatable = true,
+            noEffectFor = ConnectException.class,
+            releaseStatus = 423,
+            resolver = "chargeResolver")
+    public ResponseEntity<?> order(@Valid @RequestBody Payment payment, HttpServletRequest request) {
+        return charge(payment, request);
+    }
+
+    @PostMapping("/tips")
+    @Idempotent(
+            name = "tip",
+            scope = "'shop'",
+            keyRequired = false,
+            noEffectFor = ConnectException.class,
+            releaseStatus = 423,
+            resolver = "chargeResolver")
+    public ResponseEntity<?> tip(@Valid @RequestBody Payment payment, HttpServletRequest request) {
+        return charge(payment, request);
+    }
+
+    @PostMapping("/transfers")
+    @Idempotent(
+            name = "transfer",
+            hold = "3s",
+            noEffectFor = ConnectException.class,
+            releaseStatus = 423,
+            resolver = "chargeResolver")
+    public ResponseEntity<?> transfer(@Valid @RequestBody Payment payment, HttpServletRequest request) {
+        return charge(payment, request);
+    }
+
+    private ResponseEntity<?> charge(Payment payment, HttpServletRequest request) {
         String id = Shop.USES_IDEMD ? Idempotency.derive("bank") : "";
         Provider.Reply reply = provider.post(
                 request.getHeader("X-Provider") + "/charges",
@@ -57,7 +89,7 @@ class Payments {
                         .header("Set-Cookie", "receipt=" + reply.charge())
                         .body(new Receipt(reply.charge(), payment.cents()));
             }
-            case "decline" -> throw new Errors.CardDeclinedException();
+            case "decline" -> throw new Errors.CardDeclinedException(reply.charge());
             case "fail" -> throw new ResponseStatusException(HttpStatusCode.valueOf(reply.status()));
             case "respond" -> ResponseEntity.status(reply.status()).body(Map.of("charge", reply.charge()));
             case "nothing" -> null;

@@ -21,7 +21,7 @@ import org.springframework.security.web.authentication.UsernamePasswordAuthentic
 import org.springframework.web.filter.OncePerRequestFilter;
 
 @Configuration(proxyBeanMethods = false)
-class Security {
+public class Security {
     @Bean
     SecurityFilterChain filters(HttpSecurity http) {
         return http.csrf(csrf -> csrf.disable())
