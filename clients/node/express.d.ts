@@ -1,5 +1,5 @@
 // This file imports no Express types, because a symlinked package cannot resolve them.
-import type { Abandoned, BeginOptions, EncryptionOptions, Settling, Store } from "./index.js";
+import type { Abandoned, BeginOptions, EncryptionOptions, RepeatOptions, Settling, Store } from "./index.js";
 
 type Awaitable<T> = T | PromiseLike<T>;
 type Next = (error?: any) => void;
@@ -10,13 +10,16 @@ export type Principal = string | { subject: string; issuer?: string; authenticat
 export interface Operation {
   /** The key of the record, for `IDEM key INSPECT`. */
   storageKey: string;
-  /** The raw request body. `resolveAbandoned` runs before the parsers, so it has no `req.body`. */
+  /** The body in the fingerprint: the raw body, or after an earlier parser the JSON of `req.body`. */
   body: Uint8Array;
   /** Derives an idempotency key for one downstream call. All attempts of a request get the same UUID. A name has 1 to 64 characters of `A-Za-z0-9_.:-`. */
   derive(name: string): string;
-  /** Aborts at the response timeout or when the hold ends. A client disconnect does not abort it. */
+  /** Aborts when the hold ends. A client disconnect does not abort it. */
   signal: AbortSignal;
 }
+
+/** The operation of a route whose key is optional. A request without a key has no record. */
+export type OptionalOperation = Pick<Operation, "derive" | "signal"> & Partial<Operation>;
 
 export type IdempotentRequest<Req> = Req & { idempotency: Operation };
 
@@ -27,6 +30,7 @@ export interface AbandonedRequest<Req> extends Abandoned {
   derive(name: string): string;
   principal: Principal;
   scope: string;
+  /** The parsers inside the adapter have not run, so use `req.idempotency.body`. */
   req: IdempotentRequest<Req>;
 }
 
@@ -39,7 +43,7 @@ export type Resolution<Res> =
 export type Outcome =
   | "executed" | "not_stored" | "replayed" | "pending" | "conflict" | "abandoned" | "refused" | "unavailable" | "failed";
 
-export interface Options<Req, Res> extends BeginOptions, EncryptionOptions {
+export interface Options<Req, Res> extends BeginOptions, EncryptionOptions, RepeatOptions {
   /** A stable name for the service: 1 to 8192 bytes. */
   namespace: string;
   /** Returns the authenticated caller. A missing or empty subject gives 401. */
@@ -50,25 +54,25 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions {
   keyPrefix?: string;
   /** The request header with the key. Default: `Idempotency-Key`. */
   keyHeader?: string;
-  /** If false, a request without the header runs the handler untouched, without `req.idempotency`. Default: true. */
+  /** If false, a request without the header runs the handler unprotected, and `derive` gives it random ids. Default: true. */
   keyRequired?: boolean;
   /** More response headers to store, such as `Location`. Cookies, authentication and hop-by-hop headers are refused. */
   replayHeaders?: readonly string[];
-  /** When an unfinished request counts as abandoned. Default: 2 × `responseTimeoutMs` + 60 s, at most the retention. */
+  /** How long the handler may take. A later response is still stored, if no retry has taken over. Default: 120 s, at most the retention. */
   holdMs?: number;
   /** How long the server keeps a response: 1 ms to `maxRetentionMs`. Default: one day. */
   retentionMs?: number;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
   maxRetentionMs?: number;
-  /** Keeps a request without a response until it is resolved. Any caller who can make the handler fail then leaves a record for good. Default: false. */
+  /** Keeps a request without a response until it is resolved. Any caller who can make the handler fail then leaves a record for good. Default: `repeatable`. */
   keepUnresolved?: boolean;
   /**
-   * Returns when the client created the request, equal in every retry: a Date or Unix milliseconds, from 1970 to 60 s in the future.
+   * Returns when the client created the request, equal in every retry: a Date or Unix milliseconds, from 2001 to 60 s in the future.
    * Any other result gives 400. A request that the server may have forgotten is then abandoned, and does not run again.
-   * `key` is the unquoted `Idempotency-Key`. The callback runs before the body is read. Needs `keepUnresolved`.
+   * `key` is the unquoted `Idempotency-Key`. The callback runs before the body is read. Needs `keepUnresolved` or `repeatable`.
    */
   createdAt?: (req: Req, key: string) => Awaitable<Date | number | null | undefined>;
-  /** Finds out whether an abandoned request took effect. After `responseTimeoutMs`, the answer is `unknown`. */
+  /** Finds out whether an abandoned request took effect. After 30 s, the answer is `unknown`. */
   resolveAbandoned?: (abandoned: AbandonedRequest<Req>) => Awaitable<Resolution<Res>>;
   /** Selects the statuses to store. It also gets the `status` of an error. Only `false` releases the key, so that the handler runs again. Default: all. */
   storeStatus?: (status: number) => Awaitable<boolean>;
@@ -78,9 +82,7 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions {
   maxRequestBytes?: number;
   /** 1 byte to 1 MiB. Default: 64 KiB. */
   maxResponseBytes?: number;
-  /** How long a client waits for each callback, for the handler, and then for COMPLETE. Default: 30 s. */
-  responseTimeoutMs?: number;
-  /** The limit for requests in flight, including those whose client has disconnected. Default: 1024. */
+  /** The limit for requests in flight, including those whose client has disconnected, and handlers for 10 minutes after their hold. Default: 1024. */
   maxDetached?: number;
   /** With `ietf`, a reused key gives 422 instead of 409. */
   profile?: "standard" | "ietf";
@@ -104,22 +106,23 @@ export interface Idempotent<Req, Res, Covered = IdempotentRequest<Req>> {
   (...handlers: (Handler<Covered, Res> | Handler<Covered, Res>[])[]): (req: Req, res: Res, next: Next) => void;
   /** With an error handler among the functions, TypeScript needs the types of their parameters, as for a route of Express. */
   (...handlers: (Handler<Covered, Res> | ErrorHandler<Covered, Res> | Handler<Covered, Res>[])[]): (req: Req, res: Res, next: Next) => void;
-  /** Waits until all requests have ended and all lost replies are settled, then closes the connection. */
+  /** Waits for all requests, for lost replies, and for a handler up to 10 minutes after its hold. Then closes the connection. */
   idle(): Promise<void>;
   readonly settling: Settling;
 }
 
 /**
  * Opens no connection. Throws an InvalidError for an invalid or unknown option.
+ * For routes with other options, call it again with the same RedisStore.
  * Write `idempotency<Request, Response>(…)` with the types of Express to get typed handlers.
  */
 export function idempotency<Req = any, Res = any>(store: Store, options: Options<Req, Res> & { keyRequired?: true }): Idempotent<Req, Res>;
 export function idempotency<Req = any, Res = any>(
   store: Store,
   options: Options<Req, Res>,
-): Idempotent<Req, Res, Req & { idempotency?: Operation }>;
+): Idempotent<Req, Res, Req & { idempotency: OptionalOperation }>;
 
-/** Keeps the body for the fingerprint when a parser runs first: `express.json({ verify: keepBody })`. */
+/** Gives the fingerprint the raw body instead of `req.body` when a parser runs first: `express.json({ verify: keepBody })`. */
 export function keepBody(req: object, res: unknown, body: Uint8Array): void;
 
 /** Computes the key of a request's record. `key` is the unquoted `Idempotency-Key`. */

@@ -38,7 +38,10 @@ export class MemoryStore {
 export type Bytes = string | Uint8Array;
 type Awaitable<T> = T | PromiseLike<T>;
 
-/** The type of a value after `JSON.stringify` and `JSON.parse`. For example, a Date becomes a string. */
+/**
+ * The type of a value after `JSON.stringify` and `JSON.parse`. A Date becomes a string, and an instance becomes plain data without methods.
+ * The getters of a class are lost too, but TypeScript cannot tell them from fields.
+ */
 export type Json<T> = unknown extends T ? T : T extends undefined | void ? null : JsonProperty<T>;
 type JsonProperty<T> = unknown extends T ? T
   : T extends { toJSON(): infer R } ? R
@@ -46,7 +49,8 @@ type JsonProperty<T> = unknown extends T ? T
   : T extends bigint | symbol | Function ? never
   : T extends ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | PromiseLike<unknown> ? never
   : T extends readonly unknown[] ? { [K in keyof T]: Json<T[K]> }
-  : { [K in keyof T]: JsonProperty<T[K]> };
+  : { [K in keyof T as K extends symbol ? never : IsMethod<T[K]> extends true ? never : K]: JsonProperty<T[K]> };
+type IsMethod<T> = unknown extends T ? false : [T] extends [never] ? false : [T] extends [Function] ? true : false;
 
 /** Converts values to at most 4 MiB and back. The codec must preserve the values. */
 export interface Codec {
@@ -80,7 +84,7 @@ export type Outcome<T> =
   /** `stored` is false if the record expired or was lost before COMPLETE. The work can then run again. */
   | { outcome: "executed"; value: T; stored: boolean }
   | { outcome: "replayed"; value: T }
-  | { outcome: "pending" }
+  | { outcome: "pending"; retryAfterMs: number }
   | { outcome: "conflict" }
   | ({ outcome: "abandoned" } & Abandoned);
 
@@ -90,11 +94,21 @@ export interface Settling {
   bytes: number;
 }
 
-export interface CallOptions<T = unknown> {
+export interface RepeatOptions {
+  /**
+   * Promises that a second run within `repeatForMs` is harmless, even beside the first. After the hold, a retry then runs the work again.
+   * A call or a route repeats only an attempt that had this option too. Excludes `abortOnError`, `resumable` and `keepUnresolved: false`. Default: false.
+   */
+  repeatable?: boolean;
+  /** The operation's age at which `repeatable` ends, because providers forget their keys: 1 ms to `Infinity`. Needs `repeatable`. Default: 23 hours. */
+  repeatForMs?: number;
+}
+
+export interface CallOptions<T = unknown> extends RepeatOptions {
   /** A digest of the request: 1 to 128 bytes. By default, the key alone identifies the work. */
   fingerprint?: Bytes;
   /**
-   * When the operation was created: a Date or Unix milliseconds, from 1970 to 60 s in the future. It must be equal in every delivery,
+   * When the operation was created: a Date or Unix milliseconds, from 2001 to 60 s in the future. It must be equal in every delivery,
    * and not after the first attempt. If the server then has no record, and the time is before its horizon or more than nine tenths of
    * the retention ago, the operation is `abandoned` and `forgotten`. Needs `keepUnresolved`. By default, such an operation runs again.
    */
@@ -112,7 +126,7 @@ export interface CallOptions<T = unknown> {
 }
 
 export interface OperationOptions<T = unknown> extends CallOptions<T> {
-  /** Promises that all effects are in steps, so a call takes over an abandoned operation. Excludes `abortOnError` and `resolveAbandoned`. */
+  /** Promises that all effects are in steps, so a call takes over an abandoned operation. Steps need it. Excludes `abortOnError`, `repeatable` and `resolveAbandoned`. */
   resumable?: boolean;
 }
 
@@ -120,13 +134,9 @@ export interface OperationOptions<T = unknown> extends CallOptions<T> {
 export type StepResolver<T = unknown> = (abandoned: AbandonedCall & { step: string }) => Awaitable<Resolution<T>>;
 
 /** For an abandoned step, the first of these decides: `repeatable`, `resolveAbandoned`, `resolveSteps`. Without any, it fails with `abandoned`. */
-export interface StepOptions<T = unknown> {
+export interface StepOptions<T = unknown> extends RepeatOptions {
   /** A digest of the step's input: 1 to 128 bytes. If an earlier attempt had another one, the step fails with `conflict`. */
   fingerprint?: Bytes;
-  /** Promises that a second run within `repeatForMs` is harmless, even at the same time. An abandoned step then runs again. Default: false. */
-  repeatable?: boolean;
-  /** The operation's age at which `repeatable` ends, because providers forget their keys: 0 to `Infinity`. Needs `repeatable`. Default: 23 hours. */
-  repeatForMs?: number;
   resolveAbandoned?: StepResolver<T>;
 }
 
@@ -191,7 +201,10 @@ export interface ExecutorOptions<C extends Codec | undefined = undefined> extend
   resumeForMs?: number;
   /** How long a call waits for `resolveAbandoned`, the codec, the key ring and COMPLETE. Settling continues after that. Default: 30 s. */
   settleForMs?: number;
-  /** Default: JSON, which refuses any value but its primitives, arrays, plain objects, and what `toJSON` turns into these. */
+  /**
+   * Default: JSON, which stores an instance's own enumerable fields. It refuses functions, errors, thenables, iterables other than arrays,
+   * subscribables, and an instance without such a field.
+   */
   codec?: C;
   /** A hook for metrics. Steps do not call it. `aborted` means that `abortOnError` or NoEffect released a key. */
   onOutcome?: (outcome: Outcome<unknown>["outcome"] | "aborted") => void;
@@ -233,7 +246,10 @@ export class IdemError<Kind extends ErrorKind = ErrorKind> extends Error {
 /** An argument or an option is wrong. */
 export class InvalidError extends IdemError<"invalid"> {}
 /** Another attempt is running, or has failed and still has its hold. */
-export class PendingError extends IdemError<"pending"> {}
+export class PendingError extends IdemError<"pending"> {
+  /** The caller's own hold. A queue can delay the message by this time, instead of using up its attempts. */
+  readonly retryAfterMs: number;
+}
 /** An attempt's hold has ended without a result, or the server may have forgotten an attempt. */
 export class AbandonedError extends IdemError<"abandoned"> implements Abandoned {
   readonly owner: Uint8Array;
@@ -266,7 +282,7 @@ export class KeyUnavailableError extends IdemError<"key_unavailable"> {}
 /** Work throws this error when it certainly had no effect. The innermost step or call releases its key, and fails with NoEffectError. */
 export class NoEffect extends Error {}
 
-/** A fingerprint that is equal in all languages: the SHA-256 of a string, or of sorted JSON. Throws an InvalidError for a value that the default codec refuses. */
+/** A fingerprint that is equal in all languages: the SHA-256 of a string, or of sorted JSON. Throws an InvalidError for anything but plain data and what `toJSON` turns into it. */
 export function digest(value: unknown): string;
 
 export {};

@@ -15,8 +15,8 @@ export interface TestOptions {
   countEffects: () => Awaitable<number>;
   /** The names of JSON fields, at any depth, that may differ in a replay, such as a request id. */
   ignore?: readonly string[];
-  /** Repeats the request as a caller who must get 401, 403 or 404. The same user without the permission is the strictest test. */
-  sendRefused?: Send;
+  /** Withdraws the caller's permission. The same request must then get 401, 403 or 404, and no replay. */
+  revoke?: () => unknown;
   /** An unused key, for a service that needs a certain form. Default: a random UUID. */
   key?: string;
   /** The middleware's option of this name. Default: `Idempotent-Replayed`. */

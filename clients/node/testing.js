@@ -6,7 +6,7 @@ const { randomUUID } = require("node:crypto");
 const { isDeepStrictEqual } = require("node:util");
 const validate = require("./lib/validate.js");
 
-const DEFAULTS = { countEffects: undefined, ignore: [], sendRefused: undefined, key: undefined, replayHeader: "Idempotent-Replayed" };
+const DEFAULTS = { countEffects: undefined, ignore: [], revoke: undefined, key: undefined, replayHeader: "Idempotent-Replayed" };
 const REFUSING_STATUSES = [401, 403, 404];
 const OUTER_FILTER =
   "Middleware or an error handler outside idempotent(…) probably needs a value that only the handler sets, or the class of its error. " +
@@ -40,8 +40,9 @@ const show = ({ status, text }) => `${status} ${text}`;
 
 async function assertIdempotent(send, options) {
   const settings = validate.withDefaults(options, DEFAULTS);
-  const { countEffects, sendRefused, key = randomUUID() } = settings;
+  const { countEffects, revoke, key = randomUUID() } = settings;
   validate.type("countEffects", countEffects, "function");
+  if (revoke !== undefined) validate.type("revoke", revoke, "function");
   const before = await countEffects();
   const countRuns = async () => (await countEffects()) - before;
 
@@ -66,10 +67,12 @@ async function assertIdempotent(send, options) {
   }
   if (!retry.isReplay) assert.fail(`The retry lacks ${settings.replayHeader}. The route is probably not covered by idempotent(…).`);
 
-  if (sendRefused === undefined) return;
-  const refused = await read(await sendRefused(key), settings);
+  if (revoke === undefined) return;
+  // Another user has another record, so only the same caller can show that a replay is authorized.
+  await revoke();
+  const refused = await read(await send(key), settings);
   if (refused.isReplay || !REFUSING_STATUSES.includes(refused.status) || (await countRuns()) !== 1) {
-    assert.fail(`The caller who must be refused got ${show(refused)}. A replay skips an authorization inside idempotent(…), so move it outside.`);
+    assert.fail(`After revoke, the caller got ${show(refused)}. A replay skips an authorization inside idempotent(…), so move it outside, or into a guard.`);
   }
 }
 

@@ -102,7 +102,7 @@ class Encryption {
   async #currentKey(fullKey) {
     const { id, secret } = await this.#ask("current", Buffer.from(fullKey), (key) => isKeyId(key?.id) && isSecret(key.secret), "the current key");
     // The ring may erase its own copy during the work.
-    return { id, secret: Buffer.from(secret), mark: `enc-${this.#hide("owner").slice(0, 8)}-` };
+    return { id, secret: Buffer.from(secret), ringId: this.#hide("owner").slice(0, 8) };
   }
 
   async #ask(method, argument, isValid, what) {

@@ -77,9 +77,6 @@ class NoEffect extends Error {
 
 /** Carries an error of the work through the package. The work can throw any value, even the IdemError of another call. */
 class WorkFailed {
-  /** The name of a step, once its error has become the error of its operation. */
-  step;
-
   constructor(error) {
     this.error = error;
   }

@@ -24,6 +24,8 @@ const DEFAULTS = {
   resumeForMs: undefined,
   abortOnError: false,
   resumable: false,
+  repeatable: false,
+  repeatForMs: undefined,
   resolveAbandoned: undefined,
   retryForMs: undefined,
   waitMs: 0,
@@ -34,6 +36,9 @@ const DEFAULTS = {
   allowPlaintext: false,
   onOutcome: () => {},
 };
+
+/** The executor's options that are the defaults of each call. */
+const INHERITED = ["renewForMs", "retentionMs", "abortOnError", "resumable", "repeatable", "resolveAbandoned"];
 
 /** Steps must outlive the result of their operation, and by default a long weekend. */
 function resumeFor({ resumeForMs, retentionMs, maxRetentionMs }) {
@@ -58,7 +63,7 @@ class Executor {
       prefix: validate.bytes("prefix", settings.prefix, KEY_BYTES_MAX, "pass a prefix that only this executor uses"),
       onOutcome: validate.hook("onOutcome", settings.onOutcome),
     };
-    this.#callOptions({ holdMs: settings.holdMs });
+    this.#callOptions({ holdMs: settings.holdMs, repeatForMs: settings.repeatForMs });
     this.#resumeForMs = resumeFor(settings);
     this.#settler = new Settler(store, settings);
     this.#runner = new Runner(this.#settler, settings);
@@ -99,7 +104,7 @@ class Executor {
     const { abortOnError, resumable, resolveAbandoned, ...call } = this.#callOptions(options);
     validate.type("work", work, "function");
     if (resumable && !operation) throw new InvalidError("resumable needs work with steps; call runOperation or executeOperation");
-    const record = { ...call, mark: resumable ? "resumable-" : "", key: this.#fullKey(key, operation), wantsFence: operation !== undefined };
+    const record = { ...call, kind: resumable ? "resumable" : "call", key: this.#fullKey(key, operation), wantsFence: operation !== undefined };
     const run = (attempt, hold) => operation?.run(work, attempt, hold) ?? WorkFailed.wrap(() => work({ signal: hold.signal }));
     const ask = (abandoned) => resolveAbandoned({ key, derive: (name) => derive(name, record.key), ...abandoned });
     const resolve = resumable ? runAgain : resolveAbandoned && ask;
@@ -118,9 +123,11 @@ class Executor {
   }
 
   #callOptions(options) {
-    const { holdMs, renewForMs, retentionMs, maxRetentionMs, keepUnresolved, abortOnError, resumable, resolveAbandoned } = this.#settings;
-    const defaults = { fingerprint: "-", createdAt: undefined, holdMs: undefined, renewForMs, retentionMs, abortOnError, resumable, resolveAbandoned };
-    const call = validate.withDefaults(options, defaults);
+    const { holdMs, maxRetentionMs, keepUnresolved } = this.#settings;
+    const inherited = Object.fromEntries(INHERITED.map((name) => [name, this.#settings[name]]));
+    const call = validate.withDefaults(options, { fingerprint: "-", createdAt: undefined, holdMs: undefined, repeatForMs: undefined, ...inherited });
+    if (call.repeatable) call.repeatForMs ??= this.#settings.repeatForMs;
+    const repeatForMs = validate.repeatFor({ ...call, keepUnresolved });
     for (const name of ["abortOnError", "resumable"]) validate.type(name, call[name], "boolean");
     if (call.resolveAbandoned !== undefined) validate.type("resolveAbandoned", call.resolveAbandoned, "function");
     if (call.resumable && (call.abortOnError || call.resolveAbandoned)) {
@@ -131,7 +138,7 @@ class Executor {
     const fingerprint = validate.fingerprint(call.fingerprint);
     const times = validate.times(call, holdMs ?? HOLD_MS, maxRetentionMs);
     validate.integer("renewForMs, which with holdMs must fit retentionMs,", call.renewForMs, 0, times.retentionMs - times.holdMs);
-    return { ...call, fingerprint, ...times, isKept: keepUnresolved, ageMs };
+    return { ...call, fingerprint, ...times, isKept: keepUnresolved, ageMs, repeatForMs };
   }
 }
 

@@ -3,6 +3,7 @@
 "use strict";
 
 const { ReplyError } = require("./connection.js");
+const { FORGOTTEN_SUFFIX } = require("./marks.js");
 const validate = require("./validate.js");
 
 const { RESULT_BYTES_MAX } = validate;
@@ -12,7 +13,6 @@ const WRONG_ARITY = "wrong number of arguments for IDEM";
 /** The deadline of a kept record, and the greatest age. */
 const TIME_MS_MAX = 2 ** 48 - 1;
 const OWNER_BYTES_MAX = 128;
-const FORGOTTEN_SUFFIX = "-forgotten";
 
 function refuse(text) {
   throw new ReplyError(`ERR ${text}`);

@@ -15,23 +15,14 @@ const validate = require("./validate.js");
 
 /** The separator and the longest name. */
 const STEP_SUFFIX_BYTES_MAX = 1 + validate.NAME_LENGTH_MAX;
-/** Providers forget their idempotency keys too: Stripe after 24 hours. */
-const REPEAT_FOR_MS = 23 * 3_600_000;
-/** The server's limit, which stands for Infinity. */
-const REPEAT_FOR_MS_MAX = 2 ** 48 - 1;
 const STEP_DEFAULTS = { fingerprint: undefined, repeatable: false, repeatForMs: undefined, resolveAbandoned: undefined };
 
 function checkStepOptions(options) {
   const { fingerprint, repeatable, repeatForMs, resolveAbandoned } = validate.withDefaults(options, STEP_DEFAULTS);
-  validate.type("repeatable", repeatable, "boolean");
   if (resolveAbandoned !== undefined) validate.type("resolveAbandoned", resolveAbandoned, "function");
-  if (repeatForMs !== undefined) {
-    if (!repeatable) throw new InvalidError("repeatForMs needs repeatable");
-    if (!(typeof repeatForMs === "number" && repeatForMs >= 1)) throw new InvalidError(`repeatForMs is ${repeatForMs}, expected 1 to Infinity`);
-  }
   return {
     fingerprint: fingerprint === undefined ? undefined : validate.fingerprint(fingerprint),
-    repeatForMs: repeatable ? Math.floor(Math.min(repeatForMs ?? REPEAT_FOR_MS, REPEAT_FOR_MS_MAX)) : undefined,
+    repeatForMs: validate.repeatFor({ repeatable, repeatForMs }),
     resolveAbandoned,
   };
 }
@@ -97,8 +88,7 @@ class Operation {
     if (this.failure) WorkFailed.unwrap(this.failure);
     if (this.#hasReturned) throw inStep(new InvalidError("the work of its operation has ended; await each step in that work"), String(name));
     const stepping = traced("idem_step", () => this.#execute(name, work, options)).then(valueOf).catch((error) => {
-      if (error instanceof WorkFailed) error.step ??= name;
-      else if (error.step === undefined) inStep(error, String(name));
+      if (!(error instanceof WorkFailed) && error.step === undefined) inStep(error, String(name));
       this.failure ??= error;
       if (error.kind === "hold_lost") this.#hold.lose(error.cause);
       WorkFailed.unwrap(error);
@@ -108,6 +98,7 @@ class Operation {
   }
 
   async #execute(name, work, options) {
+    if (this.#attempt.kind !== "resumable") throw new InvalidError("steps need resumable, because a resolver of the whole operation could skip them");
     validate.name(name);
     if (this.#names.has(name)) throw new InvalidError("this attempt has already used the name; give each effect its own name, and leave retries to the next attempt");
     this.#names.add(name);
@@ -126,6 +117,7 @@ class Operation {
   #record(name, fingerprint, repeatForMs) {
     const { key, retentionMs, holdMs, renewForMs, ageMs, encryptionKey } = this.#attempt;
     return {
+      kind: "step",
       key: Buffer.concat([key, Buffer.from(`#${name}`)]),
       candidates: this.#candidates(fingerprint),
       retentionMs: Math.max(this.#resumeForMs, retentionMs),

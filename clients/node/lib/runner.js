@@ -1,6 +1,6 @@
 // Takes one record from BEGIN to COMPLETE. Calls and steps both use it.
 //
-// A record is `{ key, fingerprint, retentionMs, holdMs, renewForMs, isKept, ageMs }`. An attempt is a record with an owner.
+// A record is `{ kind, key, fingerprint, retentionMs, holdMs, renewForMs, isKept, ageMs, repeatForMs }`. An attempt is a record with an owner.
 "use strict";
 
 const { callInTime } = require("./callback.js");
@@ -43,11 +43,10 @@ class Runner {
    * `parent` is the operation's hold for a step. A step can also have the outcome `cancelled`.
    */
   async execute(given, work, { resolve, parent, abortOnError, onAborted }) {
-    const [first, record] = await this.#encryption.begin(given, (record) => this.#settler.begin(record).catch(unavailable));
-    const repeats = first.state === "abandoned" && record.repeatForMs !== undefined;
-    const reply = repeats ? await this.#settler.begin({ ...record, isRepeat: true }).catch(unavailable) : first;
+    const [reply, record] = await this.#encryption.begin(given, (record) => this.#settler.begin(record).catch(unavailable));
     const { state, attempt, result, ...details } = resolve ? await this.#resolve(record, reply, resolve) : reply;
     if (state === "completed") return { outcome: "replayed", value: await this.#decode(await this.#encryption.decrypt(record, result)) };
+    if (state === "pending") return { outcome: state, retryAfterMs: record.holdMs };
     if (state !== "acquired") return { outcome: state, ...details };
 
     const hold = new Hold(this.#settler, attempt, parent);
@@ -93,8 +92,7 @@ class Runner {
     const finishing = working.then(
       (value) => this.#complete(attempt, value),
       async (failure) => {
-        // A failed step may have had its effect, so its operation must stay visible.
-        if (!(failure instanceof WorkFailed) || failure.step !== undefined) throw failure;
+        if (!(failure instanceof WorkFailed)) throw failure;
         const hadNoEffect = failure.error instanceof NoEffect;
         // After a lost hold, a resolver may already be deciding about the record.
         if ((hadNoEffect || (abortOnError && !hold.isLost)) && (await this.#settler.abort(attempt))) onAborted?.();

@@ -2,11 +2,11 @@
 //
 // * It repeats BEGIN only with RETRYABLE. When it gives up an owner token whose BEGIN was unanswered, it sends ABORT.
 // * It repeats COMPLETE and ABORT until the server replies, and for at most one retention.
-// * It never sends ABORT after COMPLETE.
+// * It never sends ABORT after COMPLETE, or for a takeover, which is an attempt whose BEGIN had REPEAT.
 "use strict";
 
-const { randomBytes } = require("node:crypto");
 const { setTimeout: sleep } = require("node:timers/promises");
+const { isRepeatable, newOwner } = require("./marks.js");
 const { Store } = require("./store.js");
 const { TIMED_OUT, pauseMs, within } = require("./timeout.js");
 const validate = require("./validate.js");
@@ -51,12 +51,12 @@ class Settler {
   }
 
   /**
-   * Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs, isKept, ageMs, mark }`. The state `acquired` comes with an `attempt`.
+   * Sends BEGIN for `{ kind, key, fingerprint, retentionMs, holdMs, isKept, ageMs, repeatForMs }`. The state `acquired` comes with an `attempt`.
    * An operation adds `wantsFence`. A step adds `waitMs`, and `isCancelled()`, which gives the state `cancelled`.
    */
   async begin(operation) {
     const waitEnd = performance.now() + (operation.waitMs ?? this.#waitMs);
-    const ask = () => this.#ask(operation, performance.now() + this.#retryForMs);
+    const ask = () => this.#askOrTakeOver(operation);
     for (let pauses = 0; ; pauses++) {
       const reply = await ask();
       const leftMs = waitEnd - performance.now();
@@ -64,6 +64,16 @@ class Settler {
       await sleep(Math.min(pauseMs(pauses), leftMs));
       if (leftMs <= pauseMs(pauses)) return ask();
     }
+  }
+
+  /** Each REPEAT follows its own `abandoned`. During a wait, older code can acquire the operation and abandon it. */
+  async #askOrTakeOver(operation) {
+    const reply = await this.#ask(operation, performance.now() + this.#retryForMs);
+    if (reply.state !== "abandoned" || operation.repeatForMs === undefined) return reply;
+    // An attempt without the mark may have charged without the provider's key.
+    if (operation.kind !== "step" && !isRepeatable(reply.owner)) return reply;
+    if (operation.isCancelled?.()) return { state: "cancelled" };
+    return this.#beginWithNewToken({ ...operation, isTakeover: true }, performance.now() + this.#retryForMs);
   }
 
   async #ask(operation, retryEnd) {
@@ -84,9 +94,7 @@ class Settler {
   }
 
   async #beginWithNewToken(operation, retryEnd) {
-    // idemctl needs the marks before the random part to resolve the record correctly.
-    const owner = (operation.encryptionKey?.mark ?? "") + (operation.mark ?? "") + randomBytes(16).toString("hex");
-    const attempt = { ...operation, owner, retryable: this.#retryForMs > 0, unanswered: false };
+    const attempt = { ...operation, owner: newOwner(operation), retryable: this.#retryForMs > 0, unanswered: false };
     const { reply, error, repeated } = await this.#beginUntilAnswered(attempt, retryEnd);
     // The local deadline ends after the server's deadline.
     attempt.deadline = performance.now() + operation.retentionMs;
@@ -96,7 +104,8 @@ class Settler {
     if (reply?.state === "acquired" || (reply?.state === "abandoned" && String(reply.owner) === attempt.owner)) {
       // The hold has ended, so another worker may already have resolved the operation and begun anew.
       const aborting = this.abort(attempt);
-      if (repeated && (await aborting) !== undefined && performance.now() < retryEnd) return this.#ask(operation, retryEnd);
+      const mayAskAgain = repeated && (await aborting) !== undefined && performance.now() < retryEnd;
+      if (mayAskAgain) return operation.isTakeover ? this.#askOrTakeOver({ ...operation, isTakeover: false }) : this.#ask(operation, retryEnd);
       throw new Error("the reply to BEGIN arrived after the hold had ended");
     }
     if (attempt.unanswered) this.abort(attempt);
@@ -161,8 +170,8 @@ class Settler {
    * Repeats continue in the background.
    */
   abort(attempt) {
-    // The attempt before a repeat may have had its effect. ABORT would let the step run after `repeatForMs`.
-    if (attempt.isRepeat) return Promise.resolve(false);
+    // The attempt before a takeover may have had its effect. ABORT would let the work run after `repeatForMs`.
+    if (attempt.isTakeover) return Promise.resolve(false);
     // After several BEGINs, a late one can create the record again, so the reply 1 is not final.
     const mayReturn = attempt.unanswered && attempt.retryable;
     return new Promise((resolve) => {

@@ -4,12 +4,11 @@
 const { ageFromReply } = require("./age.js");
 const { InvalidError } = require("./errors.js");
 const { CommandFailure } = require("./failure.js");
+const { isForgotten } = require("./marks.js");
 const { MemoryStore } = require("./memory.js");
 const { RedisStore } = require("./redis.js");
 
 const BEGIN_REPLY_LENGTHS = { acquired: 1, pending: 1, conflict: 1, completed: 2, abandoned: 3 };
-/** The server appends this to the owner of a record that stands for an operation that it may have forgotten. */
-const FORGOTTEN_SUFFIX = "-forgotten";
 
 /** Gives a MemoryStore the methods and the errors of a RedisStore. */
 function inMemory(store) {
@@ -45,12 +44,12 @@ class Store {
   }
 
   /** With `isKept` and `wantsFence`, the state `acquired` comes with the operation's `ageMs()` by the server's record. */
-  async begin({ key, fingerprint, owner, retentionMs, holdMs, isKept, ageMs, isRepeat, repeatForMs, retryable, wantsFence }) {
+  async begin({ key, fingerprint, owner, retentionMs, holdMs, isKept, ageMs, isTakeover, repeatForMs, retryable, wantsFence }) {
     const command = ["IDEM", key, "BEGIN", fingerprint, owner, String(retentionMs)];
     if (holdMs !== undefined) command.push("HOLD", String(holdMs));
     if (isKept) command.push("KEEP");
     if (ageMs) command.push("AGE", () => String(ageMs()));
-    if (isRepeat) command.push("REPEAT", String(repeatForMs));
+    if (isTakeover) command.push("REPEAT", String(repeatForMs));
     if (retryable) command.push("RETRYABLE");
     if (wantsFence) command.push("FENCE");
     const reply = await this.#backend.send(command);
@@ -61,7 +60,7 @@ class Store {
     if (hasFence) return { state, fence: BigInt(String(reply[1])), ageMs: isKept ? ageFromReply(Number(String(reply[2]))) : undefined };
     if (state === "completed") return { state, result: reply[1] };
     if (state !== "abandoned") return { state };
-    return { state, owner: reply[1], since: new Date(Number(String(reply[2]))), forgotten: String(reply[1]).endsWith(FORGOTTEN_SUFFIX) };
+    return { state, owner: reply[1], since: new Date(Number(String(reply[2]))), forgotten: isForgotten(reply[1]) };
   }
 
   async complete({ key, fingerprint, owner }, result) {

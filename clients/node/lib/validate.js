@@ -8,6 +8,10 @@ const DAY_MS = 86_400_000;
 const WEEK_MS = 7 * DAY_MS;
 const RESULT_BYTES_MAX = 4 * 1024 * 1024;
 const NAME_LENGTH_MAX = 64;
+/** Providers forget their idempotency keys too: Stripe after 24 hours. */
+const REPEAT_FOR_MS = 23 * 3_600_000;
+/** The server's limit, which stands for Infinity. */
+const REPEAT_FOR_MS_MAX = 2 ** 48 - 1;
 
 /** Fills in the defaults. Rejects unknown names, because a misspelled `fingerprint` would turn off conflict detection. */
 function withDefaults(options, defaults) {
@@ -78,6 +82,21 @@ function times({ retentionMs, holdMs }, defaultHoldMs, maxRetentionMs) {
   return { retentionMs, holdMs: integer("holdMs", holdMs ?? Math.min(defaultHoldMs, retentionMs), 1, retentionMs) };
 }
 
+/** Returns the value for REPEAT, or undefined for work that is not repeatable. The options of a call or a route must allow a repeat. */
+function repeatFor({ repeatable, repeatForMs, abortOnError, resumable, keepUnresolved }) {
+  type("repeatable", repeatable, "boolean");
+  if (!repeatable) {
+    if (repeatForMs !== undefined) throw new InvalidError("repeatForMs needs repeatable");
+    return undefined;
+  }
+  if (abortOnError) throw new InvalidError("repeatable excludes abortOnError; throw NoEffect for a failure without an effect");
+  if (resumable) throw new InvalidError("repeatable excludes resumable; make the steps repeatable instead");
+  if (keepUnresolved === false) throw new InvalidError("repeatable excludes keepUnresolved: false, because an expired operation would run again at any age");
+  if (repeatForMs === undefined) return REPEAT_FOR_MS;
+  if (typeof repeatForMs === "number" && repeatForMs >= 1) return Math.floor(Math.min(repeatForMs, REPEAT_FOR_MS_MAX));
+  throw new InvalidError(`repeatForMs is ${repeatForMs}, expected 1 to Infinity`);
+}
+
 /** Returns the action of a result of `resolveAbandoned`. */
 function action(resolution) {
   if (["complete", "runAgain", "unknown"].includes(resolution?.action)) return resolution.action;
@@ -98,5 +117,5 @@ function hook(name, callback) {
 
 module.exports = {
   DAY_MS, NAME_LENGTH_MAX, RESULT_BYTES_MAX, WEEK_MS,
-  action, bytes, duration, fingerprint, hook, integer, isText, name, period, times, type, withDefaults,
+  action, bytes, duration, fingerprint, hook, integer, isText, name, period, repeatFor, times, type, withDefaults,
 };

@@ -85,7 +85,7 @@ async function failOverUnderLoad(t) {
   const runs = [];
   const work = (key) => sleep(runs.push(key) % 50, key);
   const once = new Executor(store, { prefix: "p:", settleForMs: 100_000, ...patient });
-  const idempotent = idempotency(store, { namespace: "n", principal: () => "p", scope: () => "s", responseTimeoutMs: 100_000, ...patient });
+  const idempotent = idempotency(store, { namespace: "n", principal: () => "p", scope: () => "s", ...patient });
   const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
   const callers = [
     { layer: once, call: (key) => once.runOnce(key, () => work(key)) },

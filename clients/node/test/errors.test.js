@@ -55,9 +55,6 @@ both("an error that only looks like a result stays pending", async (start) => {
     await app.post();
     assert.deepEqual([await app.state(), app.outcomes], ["pending", ["failed"]]);
   }
-  const large = await startThrowing(start, new Declined("x".repeat(100)), { maxResponseBytes: 100 });
-  check(await large.post(), 500, /over the limit/);
-  assert.equal(await large.state(), "pending");
 });
 
 both("NoEffect and a listed error release the key, and the error handler gets the original error", async (start) => {

@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { brotliCompressSync, gunzipSync, gzipSync } from "node:zlib";
+import { buffer } from "node:stream/consumers";
 import { keepBody } from "idemd/express";
 import { both, check, echo, runCases, shared } from "./apps.js";
 import { Server, VECTORS, gate, internal, mustNotRun, nextWarning, readTree, require, serve, until } from "./support.js";
@@ -110,14 +111,36 @@ both("requests are checked before BEGIN, in the order method, login, key, body",
   check(await app.post({ key: "k".repeat(255), body: "[12]" }), 201, "[12]");
 });
 
-both("an earlier parser needs keepBody", async (start, express) => {
-  const wrong = await start(echo, { before: [express.json()] });
-  check(await wrong.post(), 500, /error handler: .*keepBody/);
-  assert.deepEqual(wrong.proxy.actions, []);
-  check(await wrong.post({ body: "" }), 201);
+both("the body that an earlier parser has kept is compared, with or without a length", async (start, express) => {
+  const parsers = [
+    [express.json(), "application/json", '{"cents":5}'],
+    [express.urlencoded({ extended: true }), "application/x-www-form-urlencoded", "cents=5"],
+    [express.text(), "text/plain", "5"],
+    [express.raw(), "application/octet-stream", "5"],
+  ];
+  for (const [parser, type, body] of parsers) {
+    const app = await start(echo, { before: [parser], inside: [] });
+    const headers = { "content-type": type, "transfer-encoding": "chunked" };
+    check(await app.post({ body, headers }), 201);
+    check(await app.post({ body, headers: { "content-type": type } }), 201);
+    check(await app.post({ body: body.replace("5", "50000"), headers }), 409, /reused/);
+    assert.equal(app.runs, 1);
+  }
+  const app = await start(echo, { before: [express.json()], inside: [] });
+  for (const body of ["", "{}"]) check(await app.post({ body, key: body.length }), 201);
+});
+
+both("a body that a parser has skipped, and a check has consumed, is refused", async (start, express) => {
+  const consume = (req, _res, next) => buffer(req).then(() => next());
+  const app = await start(mustNotRun, { before: [express.urlencoded({ extended: true }), consume], inside: [] });
+  for (const headers of [{}, { "transfer-encoding": "chunked" }]) check(await app.post({ body: "[5]", headers }), 500, /error handler: .*keepBody/);
+  assert.deepEqual(app.proxy.actions, []);
+});
+
+both("keepBody gives the fingerprint the raw body", async (start, express) => {
   const app = await start(echo, { before: [express.json({ verify: keepBody })], inside: [], maxRequestBytes: 4 });
   check(await app.post({ body: "[1]" }), 201, "[1]");
-  check(await app.post({ body: "[2]" }), 409);
+  check(await app.post({ body: "[ 1]" }), 409);
   check(await app.post({ body: "[123]" }), 413);
 });
 
@@ -126,6 +149,9 @@ both("a wrong configuration fails loudly", async (start, express, t) => {
   for (const keyPrefix of ["", "a b", "{", "}", "#", "é", "p".repeat(129), 1]) await assert.rejects(start(echo, { keyPrefix }), /keyPrefix/);
   for (const noEffectFor of [Error, [() => true], ["ECONNREFUSED"]]) await assert.rejects(start(echo, { noEffectFor }), /noEffectFor/);
   await assert.rejects(start(echo, { replayHeader: "Content-Length" }), /reserved/);
+  await assert.rejects(start(echo, { repeatable: true, keepUnresolved: false }), /repeatable excludes keepUnresolved/);
+  await assert.rejects(start(echo, { repeatForMs: 1 }), /repeatForMs needs repeatable/);
+  await start(echo, { repeatable: true, createdAt: () => Date.now() });
   check(await (await start(mustNotRun, { scope: () => ({}) })).post(), 500, /well-formed strings/);
   const app = await start((...args) => app.idempotent(mustNotRun)(...args));
   check(await app.post(), 500, /two idempotency layers/);
@@ -185,23 +211,50 @@ both("a failed handler or an unstorable response leaves the record pending", asy
   }
 });
 
-both("a slow handler keeps its permit, and its late response is stored", async (start) => {
+both("a slow handler keeps its permit, and idle waits until its late response is stored", async (start) => {
   const resume = gate();
   const handler = (req, res) => resume.then(() => res.json(req.idempotency.signal.aborted));
-  const app = await start(handler, { responseTimeoutMs: 20, maxDetached: 1 });
-  check(await app.post(), 500, /response timeout/);
+  const app = await start(handler, { holdMs: 1000, maxDetached: 1 });
+  await until(async () => /before the hold ended/.test((await app.post()).text));
   check(await app.post({ key: "second" }), 503, /Too many/);
+  const idle = app.idempotent.idle();
+  // The handler ends more than one hold late.
+  const endMs = Date.now() + 1000;
+  await until(() => Date.now() > endMs);
   resume.open();
-  await app.idempotent.idle();
+  await idle;
+  assert.equal(await app.state(), "completed");
   check(await app.post(), 200, "true");
 });
 
-both("a handler that fails after its timeout causes a warning", async (start) => {
+both("a handler that fails after its hold causes a warning", async (start) => {
   const resume = gate();
-  const app = await start(() => resume.then(() => assert.fail("declined")), { responseTimeoutMs: 1 });
-  check(await app.post(), 500, /response timeout/);
+  const app = await start(() => resume.then(() => assert.fail("declined")), { holdMs: 300 });
+  await until(async () => /before the hold ended/.test((await app.post()).text));
   resume.open();
-  await nextWarning(/after its timeout: .*declined/);
+  await nextWarning(new RegExp(`${app.record().slice(-20)}: The handler failed, so the record stays pending.$`));
+});
+
+both("a refusal that is too large keeps its status and the outer headers only", async (start) => {
+  const outer = (_req, res, next) => (res.set("x-outer", "1"), next());
+  const refusals = [
+    (res) => Readable.from(["x".repeat(60_000), "x".repeat(60_000)]).pipe(res),
+    (res) => res.set("etag", "e".repeat(8193)).end(),
+    (res) => res.set("content-encoding", "gzip").end(gzipSync("x".repeat(65_537))),
+  ];
+  const app = await start((req, res) => refusals[req.get("idempotency-key")](res.status(422).set("x-inner", "1")), { before: [outer] });
+  for (const key of refusals.keys()) {
+    for (const replayed of [undefined, "true"]) {
+      const headers = check(await app.post({ key }), 422, /about:blank.*only its status is kept/);
+      assert.deepEqual([headers["x-outer"], headers["x-inner"], headers["idempotent-replayed"]], ["1", undefined, replayed]);
+    }
+  }
+});
+
+both("a large response that is not stored is sent whole", async (start) => {
+  const app = await start((_req, res) => res.status(503).end("x".repeat(70_000)), { repeatable: true });
+  check(await app.post(), 503, /^x{70000}$/);
+  assert.equal(await app.state(), "pending");
 });
 
 both("a deleted record withholds the response, and also an error", async (start) => {
@@ -226,10 +279,10 @@ both("only keepUnresolved keeps a failed request", async (start) => {
 });
 
 both("with createdAt, a request that the server may have forgotten needs the resolver", async (start) => {
-  const createdAt = async (_req, key) => ({ new: new Date(), old: 0, future: Date.now() + 3_600_000, text: "0" })[key];
+  const createdAt = async (_req, key) => ({ new: new Date(), old: 1e12, seconds: Date.now() / 1000, future: Date.now() + 3_600_000, text: "0" })[key];
   await assert.rejects(start(echo, { createdAt }), /createdAt needs keepUnresolved/);
   const app = await start(echo, { createdAt, keepUnresolved: true });
-  for (const key of ["future", "text", "none"]) check(await app.post({ key }), 400, /problem:missing-or-invalid/);
+  for (const key of ["future", "seconds", "text", "none"]) check(await app.post({ key }), 400, /problem:missing-or-invalid/);
   assert.deepEqual(app.proxy.actions, []);
   await shared.send("HORIZON", "CLEAR");
   check(await app.post({ key: '"new"' }), 201);
@@ -257,23 +310,6 @@ both("the request after a lost BEGIN runs", async (start) => {
   check(await app.post(), 503, /did not run/);
   check(await app.post(), 201);
   assert.deepEqual([app.runs, await app.state()], [1, "completed"]);
-});
-
-both("a response is withheld while the store is down, and replayed afterwards", async (start) => {
-  const server = await new Server().start();
-  const app = await start(echo, { server, responseTimeoutMs: 50, storeStatus: stopStore });
-  let stopped;
-  function stopStore() {
-    app.proxy.faults.COMPLETE = "request";
-    stopped = server.stop();
-    return true;
-  }
-  check(await app.post(), 503, /unclear whether/);
-  await stopped;
-  await server.start();
-  await app.idempotent.idle();
-  check(await app.post(), 201, "{}");
-  assert.equal(app.runs, 1);
 });
 
 both("replayHeaders stores and replays the shared vectors", async (start) => {
@@ -318,9 +354,10 @@ both("keyHeader renames the header, also in problem documents", async (start) =>
 });
 
 both("without keyRequired, a request without the header is untouched", async (start) => {
-  const handler = (req, res, next) => (req.method === "GET" ? next() : res.type("text/event-stream").json([req.body, req.idempotency]));
+  const isStable = ({ derive }) => derive("a") === derive("a") && derive("a") !== derive("b");
+  const handler = (req, res, next) => (req.method === "GET" ? next() : res.type("text/event-stream").json([req.body, isStable(req.idempotency)]));
   const app = await start(handler, { keyRequired: false, maxRequestBytes: 2 });
-  check(await app.post({ key: null, body: "[123]", headers: { user: null } }), 200, "[[123],null]");
+  check(await app.post({ key: null, body: "[123]", headers: { user: null } }), 200, "[[123],true]");
   check(await app.post({ key: null, method: "GET", body: "" }), 404);
   check(await app.post({ key: null, body: "{" }), 500, /error handler: .*JSON/);
   assert.deepEqual(app.outcomes, []);

@@ -8,7 +8,7 @@ import { idempotency } from "idemd/express";
 import { assertIdempotent } from "idemd/testing";
 import request from "supertest";
 
-const authorize = (req, res, next) => (req.get("role") === "viewer" ? res.sendStatus(403) : next());
+const authorize = (req, res, next) => (req.app.locals.isRevoked ? res.sendStatus(403) : next());
 const filter = (change) => (_req, res, next) => {
   const end = res.end.bind(res);
   res.end = (body) => (res.removeHeader("content-length"), end(res.statusCode === 201 ? JSON.stringify(change(JSON.parse(body), res)) : body));
@@ -28,7 +28,7 @@ function createShop(route) {
 function run(route, options) {
   const { app, countEffects } = createShop(route);
   const send = (key) => request(app).post("/").set("Idempotency-Key", key);
-  return assertIdempotent(send, { countEffects, sendRefused: (key) => send(key).set("role", "viewer"), ...options });
+  return assertIdempotent(send, { countEffects, revoke: () => (app.locals.isRevoked = true), ...options });
 }
 
 test("a correct application passes, with supertest and with fetch", async (t) => {
@@ -46,7 +46,7 @@ const FAULTS = {
   "an uncovered route": [(_idempotent, pay) => [authorize, pay], /ran again.*not covered/],
   "an outer filter that needs the handler": [(idempotent, pay) => [redact, authorize, idempotent(pay)], /4242.*outside idempotent/],
   "an outer filter that fails on a replay": [(idempotent, pay) => [filter((body, res) => (res.locals.isPrivate ? body : res.destroy())), idempotent(pay)], /no response.*outside/],
-  "authorization inside": [(idempotent, pay) => idempotent(authorize, pay), /must be refused got 201.*authorization inside/],
+  "authorization inside": [(idempotent, pay) => idempotent(authorize, pay), /After revoke, the caller got 201.*authorization inside/],
   "a field that varies": [(idempotent, pay) => [stamp, idempotent(pay)], /`ignore`/],
   "a refusal of the middleware": [(idempotent, pay) => idempotent(pay), /refused the first request: 400/, { key: "a b" }],
   "a request without its effect": [(idempotent) => idempotent((_req, res) => res.sendStatus(422)), /0 effects.*422/],

@@ -1,45 +1,54 @@
 // Runs the examples of the README in processes of their own, and compiles the types.
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { resolve } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
+import ts from "typescript";
 import { Server, readTree, require, until } from "./support.js";
 
 const server = await new Server().start();
-// The order of the examples is older than this server.
-await server.send("HORIZON", "CLEAR");
 const node = async (...args) => (await promisify(execFile)(process.execPath, args)).stdout.trim();
-const examples = [...readTree("clients/node/README.md").matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code);
-assert.equal(examples.length, 7, "each example needs a test");
-const [firstCall, payment, steps, express, memoryStore, expressTest, stores] = examples;
-const worker = `${payment} console.log(await pay(order));`;
+const examples = [...readTree("clients/node/README.md").matchAll(/```[jt]s\n(.*?)```/gs)].map(([, code]) => code);
+assert.equal(examples.length, 8, "each example needs a test");
+const [firstCall, recipe, express, nestjs, bullmq, steps, routeTest, stores] = examples;
 
-const MODULES = ["idemd", "idemd/express", "idemd/testing"];
+const MODULES = ["idemd", "idemd/express", "idemd/nestjs", "idemd/testing"];
+const DECORATORS = { experimentalDecorators: true, emitDecoratorMetadata: true, target: ts.ScriptTarget.ES2022 };
 
-/** The provider records its charges in a file, which survives the worker. */
+/** The bank records its charges in a file, which survives the process. It also counts a repeated key, to show a second run. */
 const PRELUDE = `
   import fs from "node:fs";
-  const order = { id: "1001", card: "visa", cents: 500, createdAt: "${new Date(Date.now() - 3_600_000).toISOString()}" };
-  const findCharge = async (id) => fs.readFileSync("charges", "utf8").includes(id) && "receipt";
-  async function charge({ id }) {
-    fs.appendFileSync("charges", id + "\\n");
-    if (globalThis.dieAfterCharge) process.kill(process.pid, "SIGKILL");
-    return "receipt";
-  }
-  const authenticate = (req, res, next) => ((req.user = { id: "ada", tenant: "acme" }), next());
-  const authorize = (req, res, next) => (req.get("Authorization") === "Bearer viewer" ? res.sendStatus(403) : next());
+  const cart = { card: "visa", cents: 500 };
+  const rows = new Map();
+  const orders = { find: async (id) => rows.get(id), insertUnlessExists: async (order) => rows.set(order.id, order) };
+  const bank = {
+    outages: 0,
+    async charge(_cart, { idempotencyKey }) {
+      if (bank.outages-- > 0) throw new Error("503 Service Unavailable");
+      fs.appendFileSync("charges", idempotencyKey + "\\n");
+      return { id: "ch_1" };
+    },
+  };
+  const countCharges = () => fs.readFileSync("charges", "utf8").split("\\n").length;
+  const suspended = new Set();
+  const suspend = (user) => suspended.add(user);
+  const logIn = (req) => (req.user = { id: "ada", tenant: "acme" });
+  const authenticate = (req, res, next) => (logIn(req), next());
+  const authorize = (req, res, next) => (suspended.has(req.user.id) ? res.sendStatus(403) : next());
   const renderError = (error, req, res, next) => res.sendStatus(error.status ?? 500);
-  class CardDeclined extends Error {}
-  class ConnectionRefused extends Error {}
+  class AuthGuard { canActivate = (context) => !suspended.has(logIn(context.switchToHttp().getRequest()).id); }
+  class CreateOrder {}
+  ${recipe}
 `;
 const run = (code) => node("--input-type=module", "-e", PRELUDE + code.replace("127.0.0.1:7379", server.address));
-const rejectsAnotherAmount = (code) => assert.rejects(run(`order.cents = 900; ${code}`), { stderr: /kind: 'conflict'/ });
 
 function chargesOnce(name, body) {
-  test(name, async () => {
+  test(name, async (t) => {
     writeFileSync("charges", "");
-    await body();
+    await body(t);
     assert.match(readFileSync("charges", "utf8"), /^[\w-]+\n$/);
   });
 }
@@ -49,52 +58,49 @@ test("the first call prints the README's output and exits by itself", async () =
   assert.equal(await node("--input-type=module", "-e", firstCall.replace("127.0.0.1:7379", server.address)), output);
 });
 
-test("the payment stores a decline, frees its key after a refused connection, and keeps it after a timeout", async () => {
-  const output = await run(`${payment}
-    for (const Failure of [CardDeclined, ConnectionRefused, Error]) {
-      for (charge of [() => Promise.reject(new Failure("timeout")), () => "receipt"]) {
-        console.log(await pay({ ...order, id: Failure.name }).catch((error) => error.kind ?? error.message));
-      }
-    }`);
-  assert.deepEqual(output.split("\n"), ["{ declined: true }", "{ declined: true }", "no_effect", "receipt", "timeout", "pending"]);
+chargesOnce("the Express example passes its test", () => run(express + routeTest));
+
+chargesOnce("the NestJS example passes its test, and has the header in OpenAPI", async () => {
+  const { outputText } = ts.transpileModule(nestjs, { compilerOptions: { ...DECORATORS, module: ts.ModuleKind.ES2022 } });
+  const output = await run(`${outputText}
+    import { NestFactory } from "@nestjs/core";
+    import { SwaggerModule } from "@nestjs/swagger";
+    const nest = await NestFactory.create({ module: class {}, controllers: [OrdersController] }, { logger: false });
+    const app = (await nest.init()).getHttpServer();
+    ${routeTest}
+    console.log(JSON.stringify(SwaggerModule.createDocument(nest, {}).paths["/orders"].post.parameters));
+    await nest.close();`);
+  assert.deepEqual(JSON.parse(output), [{ name: "Idempotency-Key", in: "header", required: true, schema: { type: "string" } }]);
 });
 
-chargesOnce("the payment asks the bank about a forgotten order", async () => {
-  assert.equal(await run(`await charge(Object.assign(order, { id: "old", createdAt: "2020-01-01" })); ${worker}`), "receipt");
-});
-
-chargesOnce("the next worker completes the operation of a killed worker", async () => {
-  const dying = `globalThis.dieAfterCharge = true; ${worker.replace("holdMs: 60_000", "holdMs: 1000")}`;
-  // On a slow machine, the hold can end before the charge.
-  await until(() => run(dying).catch((error) => error.signal === "SIGKILL"));
-  const [, , , fingerprint, , owner] = await server.send("IDEM", "payments:1001", "INSPECT");
-  const begin = () => server.send("IDEM", "payments:1001", "BEGIN", fingerprint, "probe", "1", "HOLD", "1");
-  await until(async () => String((await begin())[0]) === "abandoned");
-  assert.equal(await run(worker), "receipt");
-  const record = await server.send("IDEM", "payments:1001", "INSPECT");
-  assert.deepEqual([String(record[1]), record[5]], ["completed", owner]);
-  await rejectsAnotherAmount(worker);
+chargesOnce("a BullMQ job with five quick attempts survives a 503 of the bank", async (t) => {
+  const socket = resolve("redis.sock");
+  const redis = spawn("redis-server", ["--port", "0", "--unixsocket", socket, "--save", ""], { stdio: "ignore" });
+  t.after(() => redis.kill("SIGKILL"));
+  await once(redis, "spawn");
+  await until(() => existsSync(socket));
+  const output = await run(`
+    import { Queue } from "bullmq";
+    const connection = { path: ${JSON.stringify(socket)} };
+    bank.outages = 1;
+    ${bullmq.replace("holdMs: 30_000", "holdMs: 2000")}
+    const queue = new Queue("orders", { connection });
+    const end = new Promise((resolve) => worker.on("completed", resolve).on("failed", (job) => job.finishedOn && resolve(job)));
+    await queue.add("order", { orderId: "1001", createdAt: Date.now(), ...cart }, { attempts: 5, backoff: { type: "fixed", delay: 10 } });
+    const job = await end;
+    console.log([await job.getState(), job.returnvalue?.charge, rows.size, job.attemptsMade].join(" "));
+    await Promise.all([worker.close(), queue.close()]);`);
+  assert.equal(output, "completed ch_1 1 2");
 });
 
 chargesOnce("the next worker resumes after the finished step", async () => {
-  const code = `${steps.replace("prefix:", "holdMs: 4000, waitMs: 60_000, prefix:")} console.log(receipt)`;
-  const dying = code.replace('await step("ledger"', "process.kill(process.pid, 9); $&");
-  await assert.rejects(run(dying), { signal: "SIGKILL" });
-  assert.equal(await run(`const ledger = { post: (_, fence) => console.log(typeof fence) }; ${code}`), "bigint\nreceipt");
-});
-
-test("the example of MemoryStore gets its outcome", async () => {
-  assert.equal(await run(`${memoryStore} console.log(outcome)`), "abandoned");
+  const code = `const ship = ({ charge }) => console.log(charge); ${steps.replace("prefix:", "holdMs: 4000, waitMs: 60_000, prefix:")}`;
+  await assert.rejects(run(code.replace("if (!order.declined)", "process.kill(process.pid, 9); $&")), { signal: "SIGKILL" });
+  assert.equal(await run(code), "ch_1");
 });
 
 test("the stores of the example accept their options", async () => {
   await run(`const [ca, password] = ["", "p/w"]; ${stores}`);
-});
-
-chargesOnce("the Express example passes its test", async () => {
-  await run(`${express}
-    const countCharges = () => fs.readFileSync("charges", "utf8").split("\\n").length;
-    ${expressTest}`);
 });
 
 test("require and import give the same exports", async () => {
@@ -104,9 +110,8 @@ test("require and import give the same exports", async () => {
 });
 
 test("the types pass tsc --strict", () => {
-  const ts = require("typescript");
   const own = ["types.ts", ...MODULES.map((module) => require.resolve(module).replace(/js$/, "d.ts"))];
-  const options = { strict: true, module: ts.ModuleKind.Node16, lib: ["lib.es2022.d.ts"], types: ["node"] };
+  const options = { ...DECORATORS, strict: true, module: ts.ModuleKind.Node16, lib: ["lib.es2022.d.ts"], types: ["node"] };
   const program = ts.createProgram(own, options);
   // Checking the libraries too would take long, and --skipLibCheck would also skip the package.
   const errors = own.flatMap((file) => ts.getPreEmitDiagnostics(program, program.getSourceFile(file)));

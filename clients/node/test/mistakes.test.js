@@ -8,7 +8,6 @@ import { gate, mustNotRun, serve, until } from "./support.js";
 /** Express treats most of these as "no error". The last two cannot be converted to a string. */
 const THROWN = [undefined, null, false, 0, "", "route", "router", Symbol("s"), Object.create(null)];
 const FAILURES = THROWN.flatMap((value) => [() => Promise.reject(value), () => { throw value; }]);
-const never = () => new Promise(() => {});
 /** Fails in the way that the request's key selects. */
 const fail = (req) => FAILURES[req.get("idempotency-key")]();
 
@@ -44,15 +43,6 @@ both("a failed resolver reaches no later route, and changes no record", async (s
   assert.deepEqual(new Set(app.proxy.actions), new Set(["BEGIN"]));
 });
 
-both("a principal or scope that never settles is an error before BEGIN", async (start) => {
-  for (const name of ["principal", "scope"]) {
-    const app = await start(mustNotRun, { [name]: never, responseTimeoutMs: 1 });
-    check(await app.post(), 500, new RegExp(`no result of ${name}`));
-    await app.idempotent.idle();
-    assert.deepEqual(app.proxy.actions, []);
-  }
-});
-
 both("the status of a provider's error releases no key", async (start) => {
   const handler = () => Promise.reject(Object.assign(new Error("the bank answered 429"), { status: 429 }));
   const app = await start(handler, { storeStatus: (status) => status !== 429 });
@@ -71,18 +61,14 @@ both("only false from storeStatus releases the key, and onOutcome changes nothin
   callback = async () => false;
   check(await app.post(), 201);
   assert.equal(await app.state(), "missing");
-  const hanging = await start((_req, res) => res.end(), { storeStatus: never, inside: [], responseTimeoutMs: 20 });
-  await hanging.post();
-  await hanging.idempotent.idle();
-  assert.equal(await hanging.state(), "completed");
 });
 
-both("middleware cannot start the handler twice, or after the timeout", async (start) => {
+both("middleware cannot start the handler twice, or after the hold", async (start) => {
   const twice = await start(echo, { inside: (_req, _res, next) => (next(), next()) });
   check(await twice.post(), 201);
   const resume = gate();
-  const late = await start(echo, { inside: (_req, _res, next) => resume.then(next), responseTimeoutMs: 1 });
-  check(await late.post(), 500, /response timeout/);
+  const late = await start(echo, { inside: (_req, _res, next) => resume.then(next), holdMs: 300 });
+  await until(async () => /before the hold ended/.test((await late.post()).text));
   resume.open();
   await late.idempotent.idle();
   assert.deepEqual([twice.runs, late.runs], [1, 0]);

@@ -216,9 +216,9 @@ both("a parser gets the body after the client has disconnected", async (start, e
   check(await app.post({ body: "[1]" }), 201, "[1]");
 });
 
-both("an earlier reader of the body causes an error before BEGIN", async (start, express) => {
+both("an earlier reader of the body causes an error before BEGIN", async (start) => {
   const tap = (req, _res, next) => (req.on("data", () => {}), next());
-  for (const reader of [multer().any(), express.raw({ type: "*/*" }), tap]) {
+  for (const reader of [multer().any(), tap]) {
     const app = await start(mustNotRun, { before: [reader] });
     check(await app.post(upload("x")), 500, /earlier middleware has read the request body/);
     assert.deepEqual(app.proxy.actions, []);

@@ -42,7 +42,7 @@ test("steps run concurrently, and the attempt outlasts them", async () => {
 });
 
 test("work that returns before its step does not complete", async () => {
-  const { once, commands } = setUp();
+  const { once, commands } = setUp({ resumable: true });
   const call = once.runOperation("k", ({ step }) => void step("s", () => nextTurn(1)).catch(() => {}));
   await assert.rejects(call, { name: "InvalidError", step: "s", message: /^step s: .*await each step/, stack: /step s: / });
   assert.ok(!commands.includes("COMPLETE k"));
@@ -53,7 +53,7 @@ test("throwIfAborted reads the clock", async (t) => {
 });
 
 test("a failed step cancels a step that waits, and no step begins after the call", async () => {
-  const { once, store, commands } = setUp();
+  const { once, store, commands } = setUp({ resumable: true });
   await store.send(["IDEM", "p:k#pending", "BEGIN", digest("step\0-"), "twin", "600000"]);
   const work = ({ step }) => Promise.allSettled([step("pending", mustNotRun), step("bad name", mustNotRun)]);
   await assert.rejects(once.runOperation("k", work), { name: "InvalidError", step: "bad name" });
@@ -65,7 +65,7 @@ test("a failed step cancels a step that waits, and no step begins after the call
 });
 
 test("a step that throws any value ends the attempt with that value", async () => {
-  const { once, commands } = setUp({ abortOnError: true });
+  const { once, commands } = setUp({ resumable: true });
   for (const thrown of [undefined, 0, Object.freeze(new Error("declined"))]) {
     const work = ({ step }) => step("s", () => Promise.reject(thrown)).catch(() => step("fallback", mustNotRun)).catch(() => 7);
     await assert.rejects(once.runOperation(typeof thrown, work), (error) => error === thrown);
@@ -73,17 +73,26 @@ test("a step that throws any value ends the attempt with that value", async () =
   assert.deepEqual(commands.filter((command) => !/^BEGIN \w+(#s)?$/.test(command)), []);
 });
 
+test("a call can turn repeatable on and off", async () => {
+  for (const [ofExecutor, ofCall, outcome] of [[{}, { repeatable: true }, "executed"], [{ repeatable: true, repeatForMs: 1e6 }, { repeatable: false }, "abandoned"]]) {
+    const { once, store } = setUp(ofExecutor);
+    await assert.rejects(once.runOnce("k", fail, { repeatable: true }), failure);
+    store.advance(60_000);
+    assert.equal((await once.executeOnce("k", () => 1, ofCall)).outcome, outcome);
+  }
+});
+
 test("createdAt is a Date or a number", async () => {
   const { once, commands } = setUp();
-  for (const createdAt of [new Date(NaN), NaN, Infinity, null, "0", 0n]) await assert.rejects(once.runOnce("k", mustNotRun, { createdAt }), /createdAt.*1970/);
+  for (const createdAt of [new Date(NaN), NaN, Infinity, null, "0", 0n, Date.now() / 1000]) await assert.rejects(once.runOnce("k", mustNotRun, { createdAt }), /createdAt.*2001/);
   assert.deepEqual(commands, []);
-  for (const createdAt of [new Date(0), 0.5]) await assert.rejects(once.runOnce(typeof createdAt, mustNotRun, { createdAt }), { forgotten: true });
+  for (const createdAt of [new Date("2001-01-01"), 1e12 + 0.5]) await assert.rejects(once.runOnce(typeof createdAt, mustNotRun, { createdAt }), { forgotten: true });
 });
 
 test("an error of another call is an ordinary error of the work", async () => {
   const { once, commands } = setUp();
   const inner = () => once.runOnce("inner", () => Promise.reject(new NoEffect("refused")));
-  await assert.rejects(once.runOperation("k", ({ step }) => step("s", inner)), { kind: "no_effect" });
+  await assert.rejects(once.runOperation("k", ({ step }) => step("s", inner), { resumable: true }), { kind: "no_effect" });
   assert.deepEqual(commands.filter((command) => command.startsWith("ABORT")), ["ABORT inner"]);
 });
 
@@ -100,7 +109,7 @@ test("after a blocked event loop, no step begins and abortOnError sends nothing"
   const { once, commands } = setUp({ abortOnError: true, renewForMs: 600_000 });
   let signal;
   const work = (operation) => (({ signal } = operation), block(t, 57_000), operation.step("s", mustNotRun));
-  await assert.rejects(once.runOperation("a", work), { kind: "hold_lost", step: "s" });
+  await assert.rejects(once.runOperation("a", work, { resumable: true, abortOnError: false }), { kind: "hold_lost", step: "s" });
   await assert.rejects(once.runOnce("b", () => (block(t, 57_000), fail())), failure);
   await assert.rejects(once.runOnce("c", () => (block(t, 57_000), Promise.reject(new NoEffect()))), { kind: "no_effect" });
   await once.idle();
@@ -110,7 +119,7 @@ test("after a blocked event loop, no step begins and abortOnError sends nothing"
 test("renewal keeps no process alive after its work", async () => {
   const code = `
     const { Executor, MemoryStore } = require("idemd");
-    const once = new Executor(new MemoryStore(), { prefix: "p:", holdMs: 3_600_000, renewForMs: 3_600_000 });
+    const once = new Executor(new MemoryStore(), { prefix: "p:", holdMs: 3_600_000, renewForMs: 3_600_000, resumable: true });
     once.runOperation("k", ({ step }) => step("s", () => 7)).then(console.log);`;
   assert.match((await promisify(execFile)(process.execPath, ["-e", code], { timeout: 60_000 })).stdout, /7/);
 });

@@ -24,7 +24,7 @@ async function growAndDrainUnderLoad(t) {
   const work = (key) => sleep(runs.push(key) % 50, key);
   const callers = [];
   const once = executor(sharded(home[0]));
-  const idempotent = idempotency(sharded(home[0]), { namespace: "n", principal: () => "p", scope: () => "s", responseTimeoutMs: 100_000, ...PATIENT });
+  const idempotent = idempotency(sharded(home[0]), { namespace: "n", principal: () => "p", scope: () => "s", ...PATIENT });
   const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
   callers.push((key) => once.runOnce(key, () => work(key)));
   callers.push(async (key) => (await post({ key })).text);

@@ -1,14 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import express from "express";
 import { Executor, MemoryStore, NoEffect } from "idemd";
+import { idempotency } from "idemd/express";
+import { serve } from "./support.js";
 
 const exporter = new InMemorySpanExporter();
 new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
 
 test("each call and step has a span with its outcome, and with nothing else", async () => {
   const store = new MemoryStore();
-  const once = new Executor(store, { prefix: "secret:" });
+  const once = new Executor(store, { prefix: "secret:", resumable: true });
   const work = async ({ step }) => {
     await step("secret-1", () => "secret");
     await step("secret-2", () => Promise.reject(new NoEffect("secret"))).catch(() => {});
@@ -16,7 +19,7 @@ test("each call and step has a span with its outcome, and with nothing else", as
   };
   for (const key of ["secret", "secret", ""]) await once.runOperation(key, work).catch(() => {});
   store.send = () => Promise.reject(new Error("secret"));
-  await once.runOnce("secret", work).catch(() => {});
+  await once.runOperation("secret", work).catch(() => {});
 
   const spans = exporter.getFinishedSpans();
   const parentOf = (span) => spans.findIndex((other) => other.spanContext().spanId === span.parentSpanContext?.spanId);
@@ -28,5 +31,17 @@ test("each call and step has a span with its outcome, and with nothing else", as
   assert.deepEqual(
     spans.map((span) => [span.name, span.attributes, parentOf(span), span.status, span.events]),
     expected.map(([name, outcome, parent, code]) => [name, { outcome }, parent, { code }, []]),
+  );
+});
+
+test("each request has a span with its outcome, and with nothing else", async (t) => {
+  exporter.reset();
+  const idempotent = idempotency(new MemoryStore(), { namespace: "secret", principal: () => "secret", scope: () => "secret" });
+  const handler = (req, res) => (req.get("fail") ? Promise.reject(new Error("secret")) : res.json("secret"));
+  const post = await serve(t, express().set("env", "test").use(idempotent(handler)));
+  for (const request of [{}, {}, { key: null }, { key: "other", headers: { fail: "yes" } }]) await post(request);
+  assert.deepEqual(
+    exporter.getFinishedSpans().map((span) => [span.name, span.attributes, span.events]),
+    ["executed", "replayed", "refused", "failed"].map((outcome) => ["idempotent_request", { outcome }, []]),
   );
 });

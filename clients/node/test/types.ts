@@ -1,8 +1,10 @@
 // This file is only compiled.
 import v8 from "node:v8";
+import { type NestInterceptor, UseInterceptors } from "@nestjs/common";
 import express, { type Request, type Response } from "express";
-import { AbandonedError, Executor, IdemError, MemoryStore, NoEffect, RedisStore, UnstorableError, digest } from "idemd";
+import { AbandonedError, Executor, IdemError, MemoryStore, NoEffect, PendingError, RedisStore, UnstorableError, digest } from "idemd";
 import { idempotency, keepBody } from "idemd/express";
+import { Idempotency, IdempotencyInterceptor, type Operation } from "idemd/nestjs";
 import { assertIdempotent } from "idemd/testing";
 
 const url = "redis://127.0.0.1";
@@ -24,6 +26,16 @@ value satisfies { at: string; flags: boolean[] };
 // @ts-expect-error: JSON has no dates.
 value.at.getTime();
 (await once.runOnce("k", async () => {})) satisfies null;
+class Receipt {
+  id = "pi_1";
+  note: any;
+  refund() {}
+}
+const receipt = await once.runOnce("k", () => new Receipt(), { repeatable: true, repeatForMs: 1 });
+receipt satisfies { id: string; note: unknown };
+// @ts-expect-error: A result has lost its class.
+receipt.refund;
+once.runOnce("k", () => 1).catch((error: unknown) => error instanceof PendingError && error.retryAfterMs.toFixed());
 const exact = new Executor(url, { prefix: "p:", codec: { encode: v8.serialize, decode: v8.deserialize } });
 (await exact.runOnce("k", () => new Date())).getTime();
 
@@ -69,9 +81,22 @@ const idempotent = idempotency<Request, Response>(url, {
 const app = express().use(express.json({ verify: keepBody }));
 app.post("/:id", idempotent(express.json(), [express.urlencoded()], async (req, res) => res.json([req.params.id, req.idempotency.derive("charge")])));
 app.post("/", idempotent(express.Router(), (error: Error, _req: Request, res: Response, _next: unknown) => res.json(error.message)));
-await assertIdempotent((key) => fetch("/", { headers: { "Idempotency-Key": key } }), { countEffects: () => 0, ignore: ["id"] });
+await assertIdempotent((key) => fetch("/", { headers: { "Idempotency-Key": key } }), { countEffects: () => 0, ignore: ["id"], revoke: async () => {} });
 const optional = idempotency<Request, Response>(url, { namespace: "n", principal: () => "p", scope: () => "s", keyRequired: false });
-// @ts-expect-error: A request without a key has no operation.
-optional((req) => req.idempotency.storageKey);
+optional((req) => req.idempotency.derive("bank"));
+// @ts-expect-error: A request without a key has no record.
+optional((req) => req.idempotency.storageKey.length);
 // @ts-expect-error: The scope is required.
 idempotency(url, { namespace: "shop", principal: () => "ada" });
+
+class Idempotent extends IdempotencyInterceptor<Request, Response> implements NestInterceptor {
+  constructor() {
+    super(url, { namespace: "shop", principal: (req) => req.get("user"), scope: () => "acme", repeatable: true });
+  }
+}
+class Orders {
+  @UseInterceptors(Idempotent, new Idempotent())
+  create(@Idempotency() operation: Operation) {
+    return operation.derive("order");
+  }
+}

@@ -1,5 +1,6 @@
 // Values that JSON would silently change, and the errors that the package exports.
 import assert from "node:assert/strict";
+import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import * as idemd from "idemd";
@@ -15,12 +16,21 @@ class Money {
   }
 }
 
+class Receipt {
+  id = "pi_1";
+}
+
+/** Such an object has a field, but its content is elsewhere. */
+const withField = (object) => Object.assign(object, { id: 1 });
+const withMethod = (name) => withField(Object.create({ [name]: (resolve) => resolve?.(new Map()) }));
 const circular = {};
 circular.self = circular;
 const REFUSED = [
   new (require("rxjs").Observable)(mustNotRun), new Map(), new Set(), new Response("{}"), new Money(5), Promise.resolve(), new Error("e"), /r/,
   new Uint8Array(1), new Number(1), (function* () {})(), Object.create({ cents: 5 }), { [Symbol.asyncIterator]() {} }, { toJSON: () => new Map() },
   () => {}, Symbol("s"), 5n, NaN, Infinity, circular,
+  ...[new Error("e"), runInNewContext("new Error()"), new Map(), new (require("rxjs").Subject)(), new PassThrough()].map(withField),
+  ...["then", "subscribe", "next", Symbol.iterator, Symbol.asyncIterator].map(withMethod),
 ];
 const nested = (value) => ({ a: [1, { "b c": value }] });
 const message = /value\.a\[1\]\["b c"\]\S* is /;
@@ -32,7 +42,7 @@ test("work, a step, a resolver and digest refuse what JSON cannot hold, and name
     const once = new Executor(store, { prefix: "p:" });
     const unstorable = { kind: "unstorable", retryable: false, message };
     await assert.rejects(once.runOnce("work", () => nested(value)), { ...unstorable, value: nested(value) });
-    await assert.rejects(once.runOperation("step", ({ step }) => step("s", () => nested(value))), { ...unstorable, step: "s" });
+    await assert.rejects(once.runOperation("step", ({ step }) => step("s", () => nested(value)), { resumable: true }), { ...unstorable, step: "s" });
     if (!(value instanceof Promise)) await assert.rejects(once.runOnce("top", () => value), { kind: "unstorable" });
     store.advance(60_000);
     await assert.rejects(once.runOnce("work", mustNotRun, { resolveAbandoned: () => ({ action: "complete", value: nested(value) }) }), unstorable);
@@ -49,6 +59,18 @@ test("plain data, toJSON and undefined are stored as JSON.stringify does", async
   ];
   for (const [index, value] of values.entries()) {
     assert.deepEqual(await once.runOnce(String(index), () => ({ value })), JSON.parse(JSON.stringify({ value })));
+  }
+});
+
+test("an instance is stored with its own enumerable fields, but has no digest", async () => {
+  const once = new Executor(new MemoryStore(), { prefix: "p:" });
+  const ofSdk = Object.defineProperty(Object.assign(new Receipt(), { [Symbol("raw")]: new Map() }), "lastResponse", { value: new PassThrough() });
+  const values = [new Receipt(), ofSdk, Object.assign(new Money(5), { id: "pi_1" }), { id: "pi_1", [Symbol("type")]: "charge" }];
+  for (const [index, value] of values.entries()) {
+    assert.deepEqual(await once.runOnce(String(index), () => value), { id: "pi_1" });
+    assert.deepEqual(await once.runOnce(String(index), mustNotRun), { id: "pi_1" });
+    assert.deepEqual(await once.runOnce(`nested ${index}`, () => nested(value)), nested({ id: "pi_1" }));
+    assert.throws(() => digest(nested(value)), { kind: "invalid", message });
   }
 });
 

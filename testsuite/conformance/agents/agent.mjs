@@ -14,7 +14,8 @@ const messages = (error) => (error ? [error.message, ...messages(error.cause)] :
 
 function describe(error) {
   const { kind, retryable } = error instanceof IdemError ? error : { kind: "work", retryable: true };
-  return { kind, retryable, message: messages(error).join(": "), step: error.step, value: error.value, forgotten: error.forgotten };
+  const { step, value, forgotten, retryAfterMs } = error;
+  return { kind, retryable, message: messages(error).join(": "), step, value, forgotten, retry_after_ms: retryAfterMs };
 }
 
 const print = (id, event, fields) => console.log(JSON.stringify({ id, event, ...fields }));
@@ -82,9 +83,10 @@ const executors = new Map();
 const calls = new Map();
 
 const REQUESTS = {
-  open({ id, store, options: { resolver, ...options } = {} }) {
+  open({ id, store, options: { resolver, repeat_unlimited, ...options } = {} }) {
     const named = Object.entries(options).map(([name, value]) => [name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), value]);
     const settings = Object.fromEntries(named);
+    if (repeat_unlimited) settings.repeatForMs = Infinity;
     // Each call replaces this resolver with its own.
     if (resolver) settings.resolveAbandoned = () => {};
     executors.set(id, { once: new Executor(openStore(store), settings), resolver });

@@ -1,10 +1,11 @@
 // Runs a handler against a response object that has no socket and buffers its output.
 //
 // Patching the real response would not work. A disconnect would stop `pipe` and `sendFile` halfway, and a handler
-// that responds after the timeout would throw.
+// that responds after its hold would throw.
 //
 // The buffer has the methods that earlier middleware has put above Node's, such as a filter in `res.json`. These methods
 // often refer to the real response. In the handler's asynchronous context, the real response therefore forwards to the buffer.
+// NestJS responds outside that context, so its interceptor also diverts the other contexts once the handler has ended.
 //
 // This is the only module that relies on undocumented behaviour of Node's http and of Express. Neither has an API that lets a
 // handler finish after a disconnect, which would lose its result. `check oldest` and `check newest` test the supported versions.
@@ -20,19 +21,22 @@ const { Problem } = require("./problem.js");
 
 const FORWARDED = [
   "statusCode", "statusMessage", "headersSent", "writableEnded", "setHeader", "appendHeader", "removeHeader", "hasHeader",
-  "getHeader", "getHeaders", "getHeaderNames", "writeHead", "flushHeaders", "write", "end", "send", "json",
+  "getHeader", "getHeaders", "getHeaderNames", "writeHead", "flushHeaders", "write", "end", "destroy", "send", "json",
 ];
 const NO_RESPONSE = "idemd: the handler ended without a response; it must respond or fail, and cannot pass the request on with next()";
 const NODE_RESPONSE = new ServerResponse({});
+/** The response that the current context writes to: a buffer, or the real one. */
 const activeBuffer = new AsyncLocalStorage();
+/** For a real response, the buffer of the contexts that have none. */
+const diversions = new WeakMap();
 
 /** Returns the properties that Express and the application have assigned to `res`, without those that replace Node's. A filter may not be enumerable. */
 const additions = (res) => Reflect.ownKeys(res).filter((name) => !(name in NODE_RESPONSE)).map((name) => [name, res[name]]);
 
-const headOf = (res) => ({ status: res.statusCode, message: res.statusMessage, headers: res.getHeaders() });
+const headOf = (res) => ({ status: res.statusCode, message: res.statusMessage, headers: res.getHeaders(), isFromHandler: true });
 
 /**
- * Resolves to the `{ status, message, headers, body }` that `handler` sends, or rejects with a Problem.
+ * Resolves to the `{ status, message, headers, body }` that `handler` sends, or rejects with a Problem. A stream that exceeds `limit` has no body.
  * If the handler fails, the result has its `error` instead of a body. If an inner error handler responds, it has `renderedError`.
  */
 function capture(handler, req, res, limit) {
@@ -62,7 +66,10 @@ function capture(handler, req, res, limit) {
 
 /** Other code, such as a request timeout of earlier middleware, still reaches the real response. */
 function forward(res, buffered) {
-  const isActive = () => activeBuffer.getStore() === buffered;
+  const isActive = () => {
+    const active = activeBuffer.getStore();
+    return active === buffered || (active !== res && diversions.get(res) === buffered);
+  };
   const methods = additions(res).filter(([, value]) => typeof value === "function").map(([name]) => name);
   const own = {};
   for (const name of new Set([...FORWARDED, ...methods])) {
@@ -78,6 +85,24 @@ function forward(res, buffered) {
       set: (value) => ((isActive() ? buffered : own)[name] = value),
     });
   }
+}
+
+/** From now on, only `withRealResponse` reaches the real response. All other code writes to `buffered`. */
+function divert(res, buffered) {
+  diversions.set(res, buffered);
+}
+
+function withRealResponse(res, callback) {
+  activeBuffer.run(res, callback);
+}
+
+/** Lets `callback` and all later code respond without an effect, although the real response has been sent. */
+function discardOutput(req, res, callback) {
+  const buffered = cloneResponse(req, res);
+  forward(res, buffered);
+  bufferOutput(buffered, Infinity, () => {}, () => {});
+  divert(res, buffered);
+  activeBuffer.run(buffered, callback);
 }
 
 function cloneResponse(req, res) {
@@ -104,6 +129,10 @@ function bufferOutput(res, limit, resolve, reject) {
     process.nextTick(() => res.emit("close"));
     return res;
   };
+  const truncate = () => {
+    resolve(head);
+    close();
+  };
   res.destroy = () => close("responseBroken");
   res.addTrailers = () => close("trailers");
   res.writeHead = (...args) => {
@@ -115,21 +144,22 @@ function bufferOutput(res, limit, resolve, reject) {
   res.flushHeaders = () => {
     if (!head) res.writeHead(res.statusCode);
   };
-  const write = (...args) => {
+  const write = (args, bytesMax) => {
     const callback = args.find((arg) => typeof arg === "function");
     const [chunk, encoding] = args.filter((arg) => typeof arg !== "function");
     res.flushHeaders();
     if (chunk && !res.destroyed && !res.finished && !hasNoBody(head.status)) {
       length += Buffer.byteLength(chunk, encoding);
-      if (length > limit) close("responseTooLarge");
-      else chunks.push(Buffer.from(chunk, encoding));
+      if (length <= bytesMax) chunks.push(Buffer.from(chunk, encoding));
+      else truncate();
     }
     if (callback) process.nextTick(callback, res.destroyed ? new Error("idemd: the response is closed") : undefined);
     return !res.destroyed;
   };
-  res.write = write;
+  res.write = (...args) => write(args, limit);
   res.end = (...args) => {
-    if (!write(...args) || res.finished) return res;
+    // The last chunk is in memory anyway, and a response that is not stored may be larger.
+    if (!write(args, Infinity) || res.finished) return res;
     res.finished = true;
     resolve({ ...head, body: Buffer.concat(chunks) });
     process.nextTick(() => {
@@ -163,4 +193,4 @@ function surviveDisconnect(req) {
   });
 }
 
-module.exports = { capture, surviveDisconnect };
+module.exports = { capture, discardOutput, divert, surviveDisconnect, withRealResponse };

@@ -10,16 +10,17 @@ const DECODERS = new Map([
   ["br", zlib.brotliDecompressSync], ["zstd", zlib.zstdDecompressSync],
 ]);
 
-/** Takes and returns `{ status, headers, body }`. The new body has at most `limit` bytes. */
+/** Takes and returns `{ status, headers, body }`. A new body of more than `limit` bytes is undefined. */
 function decompress(response, limit) {
   const { "content-encoding": encoding = "", ...headers } = response.headers;
   let { body } = response;
   try {
     for (const coding of String(encoding).toLowerCase().match(/[^\s,]+/g)?.reverse() ?? []) {
-      if (body.length > 0) body = DECODERS.get(coding)(body, { maxOutputLength: limit });
+      if (body?.length > 0) body = DECODERS.get(coding)(body, { maxOutputLength: limit });
     }
   } catch (cause) {
-    throw new Problem(cause.code === "ERR_BUFFER_TOO_LARGE" ? "responseTooLarge" : "encoded", { cause });
+    if (cause.code !== "ERR_BUFFER_TOO_LARGE") throw new Problem("encoded", { cause });
+    body = undefined;
   }
   return { ...response, headers, body };
 }

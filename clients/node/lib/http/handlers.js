@@ -8,6 +8,11 @@ const USAGE = "wrap the handlers of a route, as in app.post(path, authorize, ide
 /** Express passes the request on for any other argument of `next`. */
 const isError = (value) => Boolean(value) && value !== "route" && value !== "router";
 
+/** For other values, Express would pass the request to the next matching route, which is not covered. */
+function asError(value) {
+  return isError(value) ? value : new Error(`idemd: a callback failed with the value ${String(value) || '""'}; throw an Error instead`);
+}
+
 /** An error handler gets the application's own error, and not the mark around it. */
 const withoutMark = (error) => (error instanceof NoEffect && isError(error.cause) ? error.cause : error);
 
@@ -31,7 +36,7 @@ function compose(given) {
       };
       try {
         // After the hold, another request may already have resolved the operation.
-        if (!error && req.idempotency?.signal?.aborted) throw new Error("idemd: the handler did not start before the timeout");
+        if (!error && req.idempotency?.signal?.aborted) throw new Error("idemd: the handler did not start before the hold ended");
         noteError(error);
         await (error ? handler(withoutMark(error), req, res, next) : handler(req, res, next));
       } catch (thrown) {
@@ -42,4 +47,4 @@ function compose(given) {
   };
 }
 
-module.exports = { USAGE, compose, isError, withoutMark };
+module.exports = { USAGE, asError, compose, isError, withoutMark };

@@ -4,6 +4,7 @@
 const { STATUS_CODES } = require("node:http");
 
 const METHODS = ["POST", "PUT", "PATCH", "DELETE"];
+const STATUS_ONLY = "The response is too large to store, so only its status is kept.";
 
 const TITLES = {
   "missing-or-invalid": "Idempotency-Key is missing or invalid",
@@ -29,7 +30,7 @@ const PROBLEMS = {
   keyEmpty: badKey("The Idempotency-Key is empty."),
   keyInvalid: badKey("The Idempotency-Key must be 1 to 255 printable ASCII characters without spaces, optionally quoted."),
   creationTime: badKey(
-    "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 1970 to 60 seconds in the future.",
+    "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 2001 to 60 seconds in the future.",
   ),
   pathTooLong: refused(400, "The path is longer than 8192 bytes."),
   queryTooLong: refused(400, "The query is longer than 8192 bytes."),
@@ -64,7 +65,6 @@ const PROBLEMS = {
   ),
   envelopeVersion: failed("The stored response was written by another version. The handler did not run."),
   malformedEnvelope: failed("The stored response cannot be read. The handler did not run."),
-  timeout: failed("The handler did not finish within the response timeout."),
   holdEnded: failed("The handler did not finish before the hold ended."),
   completionRefused: failed(
     "The handler ran, but its response was not stored: the record has expired, or was deleted or resolved.",
@@ -86,20 +86,39 @@ class Problem extends Error {
     this.code = code;
   }
 
+  /** The text for the log. The message of a key ring's failure is the application's, so only its kind appears. */
+  get warning() {
+    return this.cause ? `${this.message} (${this.cause.kind ?? this.cause.message})` : this.message;
+  }
+
   response({ profile, problemBase, challenge, retryAfterSeconds, keyHeader }) {
     const { outcome, type } = PROBLEMS[this.code];
     const status = outcome === "conflict" && profile === "ietf" ? 422 : PROBLEMS[this.code].status;
     const texts = [TITLES[type] ?? STATUS_CODES[status], this.message];
     const [title, detail] = texts.map((text) => text.replace("Idempotency-Key", () => keyHeader));
-    // Stripe's SDKs raise an error only for a document with this member.
-    const error = { type: type ? "idempotency_error" : status >= 500 ? "api_error" : "invalid_request_error", message: detail };
-    const body = Buffer.from(JSON.stringify({ type: type ? problemBase + type : "about:blank", title, status, detail, error }));
-    const headers = { "content-type": "application/problem+json" };
+    const { headers, body } = document(status, title, detail, type && problemBase + type);
     if (status === 405) headers.allow = METHODS.join(", ");
     if (status === 401 && challenge) headers["www-authenticate"] = challenge;
     if (status === 503 || outcome === "pending") headers["retry-after"] = retryAfterSeconds;
-    return { outcome, status, headers, body };
+    return { outcome, status, headers, body, cause: this.cause };
   }
 }
 
-module.exports = { METHODS, PROBLEMS, Problem };
+function document(status, title, detail, type) {
+  // Stripe's SDKs raise an error only for a document with this member.
+  const error = { type: type ? "idempotency_error" : status >= 500 ? "api_error" : "invalid_request_error", message: detail };
+  const body = Buffer.from(JSON.stringify({ type: type ?? "about:blank", title, status, detail, error }));
+  return { status, headers: { "content-type": "application/problem+json" }, body };
+}
+
+/**
+ * Returns the replacement for a 3xx or 4xx that is too large to store, because any caller can provoke one.
+ * For another status, it throws `problem`. A success without its body would be a wrong result.
+ */
+function statusOnly(status, problem) {
+  if (status < 300 || status >= 500) throw problem;
+  const response = document(status, STATUS_CODES[status] ?? "Error", STATUS_ONLY);
+  return status === 304 ? { ...response, body: Buffer.alloc(0) } : response;
+}
+
+module.exports = { METHODS, PROBLEMS, Problem, statusOnly };

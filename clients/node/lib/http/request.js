@@ -1,17 +1,21 @@
 // Validates a request in the order method, login, key, creation time, body.
 "use strict";
 
+const { ServerResponse } = require("node:http");
 const { ageSince, isCreationTime } = require("../age.js");
 const { callInTime } = require("../callback.js");
 const { InvalidError } = require("../errors.js");
 const { isText } = require("../validate.js");
 const { readBody } = require("./body.js");
 const keys = require("./keys.js");
-const { FIELD_BYTES_MAX } = require("./limits.js");
+const { FIELD_BYTES_MAX, WAIT_MS } = require("./limits.js");
 const { METHODS, Problem } = require("./problem.js");
 
 /** With these headers, frameworks run a POST as another method. */
 const METHOD_OVERRIDES = ["x-http-method-override", "x-http-method", "x-method-override"];
+
+/** Other frameworks lack the full path for the fingerprint, or respond in ways that the buffer does not see. */
+const isExpress = (req, res) => res instanceof ServerResponse && typeof req.originalUrl === "string";
 
 /** Returns a request's caller, key, storage key, fingerprint and raw body, and its `ageMs()` if it has a creation time. */
 async function accept(req, res, settings) {
@@ -26,7 +30,7 @@ async function accept(req, res, settings) {
 }
 
 async function identify(req, res, settings) {
-  const ask = (name) => callInTime(name, settings.responseTimeoutMs, () => settings[name](req, res));
+  const ask = (name) => callInTime(name, WAIT_MS, () => settings[name](req, res));
   const principal = (await ask("principal")) || "";
   const fields = keys.principalFields(principal);
   if (!fields.at(-1)) throw new Problem("unauthenticated");
@@ -38,8 +42,8 @@ async function identify(req, res, settings) {
   return { namespace: settings.namespace, principal, scope };
 }
 
-async function askAge(req, key, { createdAt, responseTimeoutMs }) {
-  const time = await callInTime("createdAt", responseTimeoutMs, () => createdAt(req, key));
+async function askAge(req, key, { createdAt }) {
+  const time = await callInTime("createdAt", WAIT_MS, () => createdAt(req, key));
   if (!isCreationTime(time)) throw new Problem("creationTime");
   return ageSince(time);
 }
@@ -81,4 +85,4 @@ function requestFields(req) {
   };
 }
 
-module.exports = { accept, headerValues };
+module.exports = { accept, headerValues, isExpress };

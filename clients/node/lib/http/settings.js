@@ -1,4 +1,4 @@
-// The options of the middleware. express.d.ts documents each one.
+// The options of the HTTP adapters. express.d.ts documents each one.
 "use strict";
 
 const { validateHeaderName, validateHeaderValue } = require("node:http");
@@ -7,6 +7,8 @@ const validate = require("../validate.js");
 const { RESERVED_PREFIX, STORED_HEADERS, isStorableName } = require("./envelope.js");
 const { KEY_PREFIX } = require("./keys.js");
 const { BODY_BYTES_MAX, FIELD_BYTES_MAX } = require("./limits.js");
+
+const HOLD_MS = 120_000;
 
 const DEFAULTS = {
   namespace: undefined,
@@ -21,14 +23,15 @@ const DEFAULTS = {
   holdMs: undefined,
   retentionMs: validate.DAY_MS,
   maxRetentionMs: validate.WEEK_MS,
-  keepUnresolved: false,
+  keepUnresolved: undefined,
+  repeatable: false,
+  repeatForMs: undefined,
   createdAt: undefined,
   resolveAbandoned: () => ({ action: "unknown" }),
   storeStatus: () => true,
   noEffectFor: [],
   maxRequestBytes: 64 * 1024,
   maxResponseBytes: 64 * 1024,
-  responseTimeoutMs: 30_000,
   maxDetached: 1024,
   profile: "standard",
   replayHeader: "Idempotent-Replayed",
@@ -50,16 +53,17 @@ function checkSettings(options) {
   validate.bytes("namespace", settings.namespace, FIELD_BYTES_MAX, "pass a stable name for the service");
   for (const name of ["principal", "scope", "resolveAbandoned", "storeStatus"]) validate.type(name, settings[name], "function");
   for (const name of ["maxRequestBytes", "maxResponseBytes"]) validate.integer(name, settings[name], 1, BODY_BYTES_MAX);
-  validate.duration("responseTimeoutMs", settings.responseTimeoutMs);
   validate.integer("maxDetached", settings.maxDetached, 1, 2 ** 32 - 1);
   validate.integer("retryAfterSeconds", settings.retryAfterSeconds, 0, 2 ** 32 - 1);
   validate.type("problemBase", settings.problemBase, "string");
   if (!["standard", "ietf"].includes(settings.profile)) throw new InvalidError('profile must be "standard" or "ietf"');
   validate.type("keyRequired", settings.keyRequired, "boolean");
+  settings.repeatForMs = validate.repeatFor(settings);
+  settings.keepUnresolved ??= settings.repeatable;
   validate.type("keepUnresolved", settings.keepUnresolved, "boolean");
   if (settings.createdAt !== undefined) {
     validate.type("createdAt", settings.createdAt, "function");
-    if (!settings.keepUnresolved) throw new InvalidError("createdAt needs keepUnresolved");
+    if (!settings.keepUnresolved) throw new InvalidError("createdAt needs keepUnresolved or repeatable");
   }
   if (typeof keyPrefix !== "string" || !/^[!-~]{1,128}$/.test(keyPrefix) || /[{}#]/.test(keyPrefix)) {
     throw new InvalidError("keyPrefix must be 1 to 128 printable ASCII characters without space, {, } or #");
@@ -73,7 +77,7 @@ function checkSettings(options) {
   if (RESERVED_HEADERS.test(replayHeader)) throw new InvalidError(`replayHeader ${replayHeader} is reserved; choose another name`);
   return {
     ...settings,
-    ...validate.times(settings, 2 * settings.responseTimeoutMs + 60_000, settings.maxRetentionMs),
+    ...validate.times(settings, HOLD_MS, settings.maxRetentionMs),
     replayHeaders: extraNames(settings),
     onOutcome: validate.hook("onOutcome", settings.onOutcome),
   };

@@ -9,21 +9,12 @@ const { Problem } = require("./problem.js");
 
 /** Marks an envelope whose body is the JSON `{ name, message, details }` of an error. */
 const ERROR_HEADER = "idemd-error";
-/** A retry can succeed after these statuses, for example with a new token. */
-const TEMPORARY_STATUSES = [401, 403, 408, 429];
 /** These properties describe the server, and can hold the credentials of a provider. */
 const UNSTORED_DETAILS = ["stack", "cause"];
 
 /** A boolean `expose` is the mark of http-errors. The error of an HTTP client has a `status` too, but it is the provider's. */
 function statusOf({ status, expose }) {
   return typeof expose === "boolean" && Number.isInteger(status) && status >= 400 && status <= 599 ? status : undefined;
-}
-
-/** Whether an error that is rendered with this status is the final answer to its request. */
-const isRefusal = (status) => status >= 400 && status < 500 && !TEMPORARY_STATUSES.includes(status);
-
-function isResult(error) {
-  return error.expose === true && isRefusal(statusOf(error));
 }
 
 /** Only plain data is a detail. The settings or the request of an HTTP client would contain the provider's credentials. */
@@ -35,13 +26,12 @@ function isData(value) {
   }
 }
 
-function toResponse({ error, status, headers }, limit) {
+function toResponse({ error, status, headers }) {
   const details = Object.entries(error).filter(([name, value]) => !UNSTORED_DETAILS.includes(name) && isData(value));
   const data = { name: String(error.name ?? "Error"), message: String(error.message ?? ""), details: Object.fromEntries(details) };
   // An error handler may prefer a status that the handler has set before it failed.
   if (status !== 200) data.responseStatus = status;
   const body = Buffer.from(JSON.stringify(data));
-  if (body.length > limit) throw new Problem("responseTooLarge");
   return { status: error.status, headers: { ...headers, "content-type": "application/json", [ERROR_HEADER]: "1" }, body };
 }
 
@@ -60,4 +50,4 @@ function fromResponse({ status, headers: { "content-type": _, ...headers }, body
   }
 }
 
-module.exports = { ERROR_HEADER, fromResponse, isRefusal, isResult, statusOf, toResponse };
+module.exports = { ERROR_HEADER, fromResponse, statusOf, toResponse };

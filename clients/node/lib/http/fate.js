@@ -1,0 +1,20 @@
+// What a handler's response does to its record. All libraries share this table, and its first matching row wins.
+"use strict";
+
+/**
+ * Returns "complete", "abort" or "pending".
+ * `hasNoEffect` stands for the no-effect error and for an excluded status. `status` is undefined if the outcome is unknown.
+ */
+function fateOf({ status, hasNoEffect, isThrown, isRepeatable, isTakeover }) {
+  // The attempt before a takeover may have had its effect.
+  if (hasNoEffect) return isTakeover ? "pending" : "abort";
+  const isClientError = status >= 400 && status < 500;
+  if (status === undefined || (isThrown && !isClientError)) return "pending";
+  // These statuses can be those of a provider, which may have charged.
+  if ((status === 408 || status === 429 || status >= 500) && (isThrown || isRepeatable)) return "pending";
+  // A stored "sold out" would hide the charge of the earlier attempt.
+  if (isTakeover && isClientError && status !== 402) return "pending";
+  return "complete";
+}
+
+module.exports = { fateOf };

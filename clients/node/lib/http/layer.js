@@ -1,0 +1,241 @@
+// One request: BEGIN, the handler, COMPLETE, and only then the response. The adapters for Express and NestJS both use it.
+//
+// A response is `{ status, headers, body }` with an `outcome`. With a `warning`, it leaves its record pending, or the store has failed.
+"use strict";
+
+const { randomBytes } = require("node:crypto");
+const { callInTime, warnFailure } = require("../callback.js");
+const { derive } = require("../digest.js");
+const { Encryption } = require("../encryption.js");
+const { NoEffect } = require("../errors.js");
+const { RESOLUTIONS_MAX, Settler } = require("../settler.js");
+const { TIMED_OUT, within } = require("../timeout.js");
+const { traced } = require("../tracing.js");
+const validate = require("../validate.js");
+const { discardUnread } = require("./body.js");
+const { capture } = require("./capture.js");
+const envelope = require("./envelope.js");
+const { fateOf } = require("./fate.js");
+const { asError, withoutMark } = require("./handlers.js");
+const { WAIT_MS } = require("./limits.js");
+const { Log } = require("./log.js");
+const { Problem, statusOnly } = require("./problem.js");
+const { accept, headerValues } = require("./request.js");
+const { send } = require("./send.js");
+const { checkSettings } = require("./settings.js");
+const thrown = require("./thrown.js");
+
+/** How long a handler keeps its permit after its hold. Handlers that never respond would otherwise use up all permits for good. */
+const LATE_MS_MAX = 600_000;
+
+/** A retry can succeed only if the store or the key ring has failed. */
+function rethrowUnread(cause) {
+  throw new Problem(["undecodable", "key_destroyed"].includes(cause.kind) ? "malformedEnvelope" : "storeUnavailable", { cause });
+}
+
+class Layer {
+  #settings;
+  #settler;
+  #encryption;
+  #log = new Log();
+  #inFlight = 0;
+
+  constructor(store, options) {
+    this.#settings = checkSettings(options);
+    this.#settler = new Settler(store, { ...this.#settings, settleForMs: WAIT_MS });
+    this.#encryption = new Encryption(this.#settings, WAIT_MS);
+  }
+
+  get settling() {
+    return this.#settler.waiting;
+  }
+
+  idle() {
+    return this.#settler.idle();
+  }
+
+  /** Whether the request lacks an optional key. It then gets an operation of its own, so that one handler serves both kinds of client. */
+  letsPass(req) {
+    const { keyRequired, keyHeader } = this.#settings;
+    if (keyRequired || headerValues(req, keyHeader).length > 0) return false;
+    const seed = randomBytes(16);
+    req.idempotency ??= { derive: (name) => derive(name, seed), signal: new AbortController().signal };
+    return true;
+  }
+
+  /**
+   * Sends the response and resolves to its status, or rejects with an error for the application's error handler.
+   * `run(limit)` runs the handler, and resolves like `capture`. Its response may add `isUnknown`.
+   */
+  serve(req, res, run) {
+    return this.#settler.track(this.#serve(req, res, run));
+  }
+
+  async #serve(req, res, run) {
+    // An inner router changes `req.route`. `req.baseUrl` is part of the actual path, which can name a customer.
+    const route = String(req.route?.path ?? "*");
+    const warn = (warning) => warning && this.#log.warn(req.idempotency.storageKey, route, warning);
+    const response = await traced("idempotent_request", () => this.#respond(req, res, run, warn));
+    warn(response.warning);
+    this.#settings.onOutcome(response.outcome, response.error ?? response.renderedError ?? response.cause);
+    if (!response.isRunning) discardUnread(req);
+    send(res, response, this.#settings);
+    return response.status;
+  }
+
+  async #respond(req, res, run, warn) {
+    let request;
+    try {
+      request = await accept(req, res, this.#settings);
+      // The outer middleware would store a 409 or 503 of this one.
+      if (req.idempotency?.storageKey) throw new Problem("nested");
+      if (this.#inFlight >= this.#settings.maxDetached) throw new Problem("tooManyInFlight");
+    } catch (error) {
+      return this.#responseTo(error, "refused");
+    }
+    req.idempotency = { storageKey: request.storageKey, body: request.body };
+    return this.#counted(this.#attempt(request, req, res, run, warn)).catch((error) => this.#failure(error));
+  }
+
+  #responseTo(error, outcome) {
+    return error instanceof Problem ? error.response(this.#settings) : { outcome, headers: {}, error: asError(error) };
+  }
+
+  #failure(error) {
+    const response = this.#responseTo(error, "failed");
+    if (response.outcome !== "failed" && response.outcome !== "unavailable") return response;
+    return { ...response, warning: error instanceof Problem ? error.warning : "The resolver failed, so the record stays pending." };
+  }
+
+  #counted(task) {
+    this.#inFlight++;
+    return task.finally(() => this.#inFlight--);
+  }
+
+  async #attempt(request, req, res, run, warn) {
+    const { holdMs, retentionMs, keepUnresolved, repeatForMs } = this.#settings;
+    const { storageKey, fingerprint, ageMs } = request;
+    const given = { kind: "http", key: Buffer.from(storageKey), fingerprint, retentionMs, holdMs, isKept: keepUnresolved, ageMs, repeatForMs };
+    let [reply, operation] = await this.#encryption.begin(given, (record) => this.#settler.begin(record)).catch(rethrowUnread);
+    const cancel = new AbortController();
+    req.idempotency.signal = cancel.signal;
+    // With the stored form of the fingerprint, idemctl can derive the same id from the record.
+    req.idempotency.derive = (name) => derive(name, storageKey, operation.fingerprint);
+    for (let resolutions = 0; reply.state === "abandoned" && resolutions < RESOLUTIONS_MAX; resolutions++) {
+      const { action, result } = await this.#decide(operation, request, reply, req, res, cancel);
+      if (action === "unknown") break;
+      reply = await this.#settler.resolve(operation, reply.owner, result).catch(rethrowUnread);
+    }
+    if (reply.state === "completed") return this.#replay(operation, reply.result);
+    if (reply.state !== "acquired") throw new Problem(reply.forgotten ? "forgotten" : reply.state);
+    return this.#run(reply.attempt, run, cancel, warn);
+  }
+
+  async #run(attempt, run, cancel, warn) {
+    const capturing = run(this.#settings.maxResponseBytes);
+    const response = await within(attempt.holdEnd - performance.now(), capturing);
+    if (response !== TIMED_OUT) return this.#settle(attempt, response, warn);
+    // JavaScript cannot stop the handler, so its late response is stored for the retry.
+    const settling = capturing.then((late) => this.#settle(attempt, late, warn)).catch((error) => this.#failure(error));
+    this.#waitForLate(settling.then(({ warning }) => warn(warning)));
+    cancel.abort();
+    return { ...this.#failure(new Problem("holdEnded")), isRunning: true };
+  }
+
+  #waitForLate(settling) {
+    const waiting = new Promise((resolve) => {
+      const timer = setTimeout(resolve, LATE_MS_MAX).unref();
+      settling.finally(() => clearTimeout(timer)).then(resolve);
+    });
+    this.#settler.track(this.#counted(waiting));
+  }
+
+  async #replay(operation, result) {
+    const stored = envelope.decode(await this.#encryption.decrypt(operation, result).catch(rethrowUnread));
+    return { outcome: "replayed", ...(thrown.ERROR_HEADER in stored.headers ? thrown.fromResponse(stored) : stored) };
+  }
+
+  async #decide(operation, { key, caller: { principal, scope } }, { owner, since, forgotten }, req, res, cancel) {
+    const { resolveAbandoned, maxResponseBytes } = this.#settings;
+    const decide = async () => {
+      const resolution = await resolveAbandoned({ key, derive: req.idempotency.derive, principal, scope, req, owner, since, forgotten });
+      const action = validate.action(resolution);
+      if (action !== "complete") return { action };
+      const response = await capture((_, buffered) => resolution.respond(buffered), req, res, maxResponseBytes);
+      if (response.error) throw response.error;
+      return { action, result: this.#encode(operation, response) };
+    };
+    const decision = await within(WAIT_MS, decide());
+    if (decision !== TIMED_OUT) return decision;
+    cancel.abort();
+    return { action: "unknown" };
+  }
+
+  /** Does to the record what the handler's response or error calls for, and returns the response for the client. */
+  async #settle(attempt, response, warn) {
+    const { error, renderedError, isUnknown } = response;
+    const failure = error || renderedError;
+    const status = error ? thrown.statusOf(error) : response.status;
+    const isListed = [NoEffect, ...this.#settings.noEffectFor].some((listed) => failure instanceof listed);
+    const fate = fateOf({
+      status: isUnknown || (error && error.expose !== true) ? undefined : status,
+      hasNoEffect: isListed || (status !== undefined && !isUnknown && (await this.#releases(status))),
+      isThrown: Boolean(failure),
+      isRepeatable: attempt.repeatForMs !== undefined,
+      isTakeover: attempt.isTakeover,
+    });
+    if (fate === "complete") return this.#complete(attempt, response, status, warn);
+    if (fate === "abort" && (await this.#settler.abort(attempt)) === undefined) warn("ABORT failed, and is repeated in the background.");
+    const isTruncated = !error && response.body === undefined;
+    const sent = isTruncated ? statusOnly(status, new Problem("responseTooLarge")) : { ...response, error: withoutMark(error) };
+    if (fate === "abort") return { ...sent, outcome: "not_stored" };
+    const what = failure || isUnknown ? "failed" : `responded with ${status}`;
+    return { ...sent, outcome: "failed", warning: `The handler ${what}, so the record stays pending.` };
+  }
+
+  /** A second run needs a clear `false`. After any failure of the predicate, the response is stored. */
+  async #releases(status) {
+    try {
+      const stores = await callInTime("storeStatus", WAIT_MS, () => this.#settings.storeStatus(status));
+      validate.type("the result of storeStatus", stores, "boolean");
+      return !stores;
+    } catch (error) {
+      warnFailure("storeStatus failed, so the response is stored", error);
+      return false;
+    }
+  }
+
+  async #complete(attempt, response, status, warn) {
+    const [sent, result] = this.#encodeOrReplace(attempt, response, status);
+    // While the client waits, its own response has the warning.
+    let isWaiting = true;
+    const onDropped = (reason) => isWaiting || warn(`The handler ran, but its response was dropped: ${reason}`);
+    const stored = await this.#settler.complete(attempt, result, onDropped).catch((cause) => {
+      isWaiting = false;
+      throw new Problem("completionUnknown", { cause });
+    });
+    if (!stored) throw new Problem("completionRefused");
+    return { ...sent, outcome: "executed" };
+  }
+
+  /** Returns the response to send, and the result to store. */
+  #encodeOrReplace(record, response, status) {
+    try {
+      return [response, this.#encode(record, response)];
+    } catch (error) {
+      if (!(error instanceof Problem)) throw error;
+      const replacement = statusOnly(status, error);
+      return [replacement, this.#encryption.encrypt(record, envelope.encode(replacement))];
+    }
+  }
+
+  /** Throws a Problem if the body or the headers exceed their limits. */
+  #encode(record, response) {
+    const { replayHeaders, maxResponseBytes } = this.#settings;
+    const [stored, names] = response.error ? [thrown.toResponse(response), [...replayHeaders, thrown.ERROR_HEADER]] : [response, replayHeaders];
+    if (stored.body === undefined || stored.body.length > maxResponseBytes) throw new Problem("responseTooLarge");
+    return this.#encryption.encrypt(record, envelope.encode(stored, names));
+  }
+}
+
+module.exports = { Layer };

@@ -1,0 +1,46 @@
+// The fate of a response, and the warning for one that stays pending.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import express from "express";
+import { MemoryStore } from "idemd";
+import { idempotency } from "idemd/express";
+import { internal, recordWarnings, serve } from "./support.js";
+
+const { fateOf } = internal("http/fate.js");
+
+const ATTEMPTS = [{}, { isRepeatable: true }, { isRepeatable: true, isTakeover: true }];
+/** Each row has the statuses, what else is known, and the fate in each of ATTEMPTS. */
+const TABLE = [
+  [[undefined, 200, 423, 503], { hasNoEffect: true }, "abort abort pending"],
+  [[undefined], {}, "pending pending pending"],
+  [[undefined, 200, 303, 408, 429, 500, 503], { isThrown: true }, "pending pending pending"],
+  [[408, 429, 500, 503], {}, "complete pending pending"],
+  [[400, 401, 403, 409, 499], {}, "complete complete pending"],
+  [[400, 401, 403, 409, 499], { isThrown: true }, "complete complete pending"],
+  [[200, 303, 399, 402], {}, "complete complete complete"],
+  [[402], { isThrown: true }, "complete complete complete"],
+];
+
+test("the fate of a response follows the table", () => {
+  for (const [statuses, facts, fates] of TABLE) {
+    for (const status of statuses) {
+      assert.equal(ATTEMPTS.map((attempt) => fateOf({ status, ...facts, ...attempt })).join(" "), fates, `${status} ${Object.keys(facts)}`);
+    }
+  }
+});
+
+test("a warning has the route's pattern and no secret, and counts the dropped ones", async (t) => {
+  const warnings = recordWarnings(t);
+  let now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  const idempotent = idempotency(new MemoryStore(), { namespace: "n", principal: () => "secret", scope: () => "secret" });
+  const router = express.Router().post("/orders/:id", idempotent(() => Promise.reject(new Error("secret"))));
+  const post = await serve(t, express().set("env", "test").use("/:tenant", router));
+  for (let number = 0; number <= 12; number++) {
+    if (number === 12) now += 1000;
+    await post({ path: "/secret/orders/secret", key: `secret-${number}` });
+  }
+  const line = "idemd: route /orders/:id, key KEY: The handler failed, so the record stays pending.";
+  const lines = warnings().replaceAll(/idem:http:v1:\{\w{64}\}/g, "KEY").split("\n").filter((text) => text.startsWith("idemd"));
+  assert.deepEqual(lines, [...Array(10).fill(line), `${line} (2 earlier warnings were dropped)`]);
+});
