@@ -5,28 +5,16 @@ const express = require("express");
 const expressWinston = require("express-winston");
 const createError = require("http-errors");
 const winston = require("winston");
+const { ROUTES, askProvider, options, peek } = require("./common.js");
 
 // A user writes require("idemd/express"). The mutation tests load a changed copy of the package.
+const { RedisStore } = require(process.env.IDEMD_PACKAGE + "/index.js");
 const { idempotency } = require(process.env.IDEMD_PACKAGE + "/express.js");
 
 class CardDeclined extends Error {
   status = 402;
   expose = true;
   code = "card_declined";
-}
-
-class ProviderUnreachable extends Error {
-  status = 503;
-}
-
-async function askProvider(req, path, body) {
-  try {
-    const options = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
-    const response = await fetch(req.get("X-Provider") + path, options);
-    return await response.json();
-  } catch (error) {
-    throw error.cause?.code === "ECONNREFUSED" ? new ProviderUnreachable("The provider is unreachable.", { cause: error }) : error;
-  }
 }
 
 function authenticate(req, res, next) {
@@ -65,7 +53,7 @@ async function pay(req, res, next) {
       res.locals.order = { id: charge };
       return res.status(201).location(`/payments/${charge}`).cookie("receipt", charge).json({ charge, cents });
     case "decline":
-      throw new CardDeclined("The card was declined.");
+      throw Object.assign(new CardDeclined("The card was declined."), { charge });
     case "fail":
       throw createError(status);
     case "respond":
@@ -79,28 +67,11 @@ async function pay(req, res, next) {
 
 function renderError(error, _req, res, next) {
   if (res.headersSent) return next(error);
-  const body = error.expose ? { error: error.message, code: error.code, fields: error.fields } : { error: "The payment has failed." };
+  const body = error.expose ? { error: error.message, code: error.code, charge: error.charge, fields: error.fields } : { error: "The payment has failed." };
   res.status(error.status ?? 500).json(body);
 }
 
-function connect(url) {
-  return idempotency(url, {
-    namespace: "shop",
-    principal: (req) => req.user.name,
-    scope: () => "shop",
-    keyPrefix: "payments:",
-    replayHeaders: ["Location"],
-    storeStatus: (status) => status !== 423,
-    noEffectFor: [ProviderUnreachable],
-    async resolveAbandoned({ key, derive, principal, req }) {
-      const { answer, charge } = await askProvider(req, "/lookups", { id: derive("bank"), user: principal, key });
-      if (answer === "charged") return { action: "complete", respond: (res) => res.status(201).json({ charge }) };
-      return { action: answer === "never-seen" ? "runAgain" : "unknown" };
-    },
-  });
-}
-
-const idempotent = process.env.IDEMD_URL ? connect(process.env.IDEMD_URL) : (...handlers) => handlers;
+const store = process.env.IDEMD_URL && new RedisStore(process.env.IDEMD_URL);
 
 const app = express();
 app.use(expressWinston.logger({
@@ -109,7 +80,11 @@ app.use(expressWinston.logger({
   requestWhitelist: ["url"],
   dynamicMeta: (_req, res) => ({ bytes: res.get("Content-Length"), order_id: res.locals.order?.id }),
 }));
-app.post("/payments", authenticate, authorize, idempotent(express.json(), validate, inEnglish, pay));
+app.use(peek);
+for (const [path, further] of Object.entries(ROUTES)) {
+  const idempotent = store ? idempotency(store, { ...options, ...further }) : (...handlers) => handlers;
+  app.post(path, authenticate, authorize, idempotent(express.json(), validate, inEnglish, pay));
+}
 app.use(renderError);
 
 const server = app.listen(0, "127.0.0.1", () => console.log(`ready ${server.address().port}`));
