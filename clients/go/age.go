@@ -1,6 +1,10 @@
 package idemd
 
-import "time"
+import (
+	"time"
+
+	"idemd.example/idemd/internal/bridge"
+)
 
 // clockSkewMax is how far the clock that has set a creation time may be ahead of this process.
 const clockSkewMax = time.Minute
@@ -17,8 +21,8 @@ func (c creationTime) milliseconds() int64 {
 }
 
 func (c creationTime) check() *Error {
-	if c.Before(time.Unix(0, 0)) || c.Round(0).After(time.Now().Add(clockSkewMax)) {
-		return invalid("WithCreatedAt is %s, expected a time from 1970 to 60 s in the future", c.Format(time.RFC3339))
+	if c.Before(bridge.CreatedAtMin) || c.Round(0).After(time.Now().Add(clockSkewMax)) {
+		return invalid("WithCreatedAt is %s, expected a time from 2001 to 60 s in the future; check the unit of a Unix time", c.Format(time.RFC3339))
 	}
 	return nil
 }

@@ -2,16 +2,11 @@ package idemd
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 )
-
-// forgottenSuffix ends the owner of a record that the server has written for an operation in doubt.
-const forgottenSuffix = "-forgotten"
 
 // claim is one owner token for a record.
 type claim struct {
@@ -37,31 +32,16 @@ func (r *record) newClaim(owner string) *claim {
 	return &claim{record: r, fingerprint: r.fingerprint, owner: owner, deadline: time.Now().Add(r.retention)}
 }
 
-// newOwner returns a random token. idemctl needs its marks to resolve the record correctly.
-func (r *record) newOwner() string {
-	owner := rand.Text()
-	if r.resumable {
-		owner = "resumable-" + owner
-	}
-	if r.isHTTP && r.parent == nil {
-		owner = "http-" + owner
-	}
-	if r.encryption != nil {
-		owner = r.encryption.mark + owner
-	}
-	return owner
-}
-
 func (c *claim) command(action string, args ...string) command {
 	words := append(make([]string, 0, 13), "IDEM", c.key, action, c.fingerprint, c.owner)
 	return command{words: append(words, args...)}
 }
 
-// begin repeats BEGIN while the record is pending and the caller wants to wait.
-func (r *record) begin(ctx context.Context) (beginReply, *Error) {
+// begin calls ask again while the record is pending and the caller wants to wait.
+func (r *record) begin(ctx context.Context, ask func(context.Context) (beginReply, error)) (beginReply, *Error) {
 	waitEnd := time.Now().Add(r.wait)
 	for pauses := 0; ; pauses++ {
-		reply, err := r.ask(ctx)
+		reply, err := ask(ctx)
 		if err != nil {
 			return reply, fail(ErrStore, err)
 		}
@@ -103,7 +83,7 @@ func (r *record) beginWithNewToken(ctx context.Context, retryEnd time.Time) (beg
 			return reply, nil
 		}
 		if reply.grant == nil && reply.abandoned.Owner != c.owner {
-			if c.unanswered && !c.isRepeat {
+			if c.unanswered && !c.isTakeover {
 				r.settler.start(c.abortJob(), errNotTried)
 			}
 			return reply, err
@@ -123,7 +103,7 @@ func (c *claim) beginCommand() command {
 	if c.age != nil {
 		begin.words = append(begin.words, "AGE", strconv.FormatInt(c.age.milliseconds(), 10))
 	}
-	if c.isRepeat {
+	if c.isTakeover {
 		begin.words = append(begin.words, "REPEAT", milliseconds(c.repeatFor))
 	}
 	if c.retryFor > 0 {
@@ -183,7 +163,7 @@ func (c *claim) parseBegin(raw any) (beginReply, error) {
 		length = 3
 		reply.abandoned = Attempt{Key: c.callKey, Step: c.step, Owner: item[string](raw, 1), Since: time.UnixMilli(since), prefix: c.prefix}
 		reply.abandoned.requestFingerprint = c.requestFingerprint()
-		reply.abandoned.Forgotten = strings.HasSuffix(reply.abandoned.Owner, forgottenSuffix)
+		reply.abandoned.Forgotten = isForgottenOwner(reply.abandoned.Owner)
 	default:
 		err = errUnexpectedReply
 	}

@@ -20,6 +20,9 @@ import (
 // The default codec uses encoding/json, and decodes a number in an interface as [json.Number].
 // It rejects data that JSON would lose: invalid UTF-8, hidden fields, and unexported fields without the tag `json:"-"`.
 // The error is [ErrInvalid] before the work if T shows the fault, and otherwise [ErrUnstorable].
+//
+// A struct may gain or lose fields while results are stored. A result is [ErrUndecodable] if it shows both, as after a rename:
+// it has an unknown field, and lacks one that the struct always writes.
 type Codec interface {
 	// Marshal encodes the value that pointer points to.
 	Marshal(pointer any) ([]byte, error)
@@ -73,6 +76,17 @@ func (jsonCodec) Marshal(pointer any) ([]byte, error) {
 }
 
 func (jsonCodec) Unmarshal(data []byte, pointer any) error {
+	if err := decodeJSON(data, pointer); err != nil {
+		return err
+	}
+	var stored any
+	if err := decodeJSON(data, &stored); err != nil {
+		return err
+	}
+	return checkRenamed(reflect.TypeOf(pointer), stored)
+}
+
+func decodeJSON(data []byte, pointer any) error {
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
 	if err := decoder.Decode(pointer); err != nil {

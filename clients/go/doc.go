@@ -16,6 +16,7 @@
 //
 // Failed work may have taken effect, so its record stays pending. A panic propagates, and has the same result.
 // After the hold, the record is abandoned, and a [Resolver] or an operator decides about it. It does not expire before that.
+// If each effect of the work is harmless twice, [Repeatable] lets a retry run it again instead.
 // Work that certainly had no effect returns [NoEffect] to free the key.
 //
 // The server forgets a result after the retention, or when it loses data, as in a restore.

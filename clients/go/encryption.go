@@ -43,7 +43,7 @@ func (r *record) protect(ctx context.Context) *Error {
 	if err := checkKey(id, secret, err); err != nil {
 		return err
 	}
-	r.encryption = &encryptionKey{id: id, mark: "enc-" + r.hide("owner")[:8] + "-", secret: newSecret(string(secret))}
+	r.encryption = &encryptionKey{id: id, mark: r.encryptionMark(), secret: newSecret(string(secret))}
 	r.setFingerprints(r.storedForm(r.callFingerprint), r.callFingerprint)
 	return nil
 }

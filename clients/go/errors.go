@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"idemd.example/idemd/internal/bridge"
 )
@@ -17,7 +18,7 @@ const (
 	ErrAbandoned      Kind = "abandoned"       // A hold has ended without a result, or the operation is forgotten. It needs a resolution.
 	ErrStore          Kind = "store"           // BEGIN failed, was cancelled or was answered too late. The work did not run.
 	ErrWork           Kind = "work"            // The work failed. The Error wraps the work's error.
-	ErrNoEffect       Kind = "no_effect"       // The work returned the result of [NoEffect], and the executor has aborted that call or step.
+	ErrNoEffect       Kind = "no_effect"       // The work returned the result of [NoEffect], which frees the key unless the attempt was a repeat.
 	ErrHoldLost       Kind = "hold_lost"       // The hold ended during the work, which may have taken effect.
 	ErrUnsettled      Kind = "unsettled"       // The work ran, and the executor still repeats COMPLETE.
 	ErrKeyUnavailable Kind = "key_unavailable" // The key ring failed. The work did not run.
@@ -69,6 +70,9 @@ type Error struct {
 	Step string // Step names the failed step. It is empty for other errors.
 	// Forgotten is [Attempt.Forgotten] for [ErrAbandoned], and false for other kinds.
 	Forgotten bool
+	// RetryAfter is the call's own hold for [ErrPending], and 0 for other kinds.
+	// Delay the message for that long, or a queue can use up its attempts within the hold.
+	RetryAfter time.Duration
 
 	cause error
 	value func() any // A function keeps the result out of formatted output.

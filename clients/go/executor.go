@@ -72,7 +72,8 @@ func Execute[T any](ctx context.Context, e *Executor, key, fingerprint string, w
 	return call(ctx, e, &record{callKey: key, fingerprint: fingerprint}, work, options)
 }
 
-// RunOperation is like [Run], and passes an [Operation] to the work, which can then use [Step].
+// RunOperation is like [Run], and passes an [Operation] to the work, which can then derive a provider's key.
+// With [WithResumable], the work can also use [Step].
 // The prefix and the key must not contain '#'.
 func RunOperation[T any](ctx context.Context, e *Executor, key, fingerprint string, work func(context.Context, Operation) (T, error), options ...CallOption) (T, error) {
 	return valueOf(ExecuteOperation(ctx, e, key, fingerprint, work, options...))
@@ -92,7 +93,7 @@ func call[T any](ctx context.Context, e *Executor, r *record, work func(context.
 	r.settings, r.settler, r.prefix, r.key = e.defaults, e.settler, e.prefix, e.prefix+r.callKey
 	r.callFingerprint = r.fingerprint
 	for _, option := range options {
-		option(&r.settings)
+		option.apply(&r.settings)
 	}
 	if r.createdAt != nil {
 		r.age = r.createdAt

@@ -84,7 +84,7 @@ func TestPanicAndGoexitEndTheAttempt(t *testing.T) {
 
 func TestPanicOrGoexitOfAStepEndsTheAttempt(t *testing.T) {
 	for _, exit := range []func(){func() { panic(errProvider) }, runtime.Goexit} {
-		e := newExecutor(t, &MemoryStore{}, WithAbortOnError())
+		e := newExecutor(t, &MemoryStore{})
 		err := operate(e, "k", func(ctx context.Context) (int, error) {
 			done := make(chan struct{})
 			go func() {
@@ -194,7 +194,7 @@ func TestConcurrentStepsAreRenewedAfterCancellation(t *testing.T) {
 			}
 			steps.Wait()
 			return Step(context.WithoutCancel(ctx), "last", returning(7))
-		})
+		}, WithResumable())
 		is(t, err, nil)
 	})
 }

@@ -12,15 +12,13 @@ func init() {
 		root := scopeOf(ctx).root
 		return Attempt{Key: root.callKey, prefix: root.prefix, requestFingerprint: root.requestFingerprint()}.Derive
 	}
+	bridge.IsTakeover = func(ctx context.Context) bool { return scopeOf(ctx).root.isTakeover }
 }
 
 // requestFingerprint returns the stored fingerprint of the HTTP request that the record belongs to. It returns nil for other calls.
 func (r *record) requestFingerprint() *string {
-	switch {
-	case !r.isHTTP:
+	if !r.isHTTP {
 		return nil
-	case r.parent != nil:
-		return r.parent.root.requestFingerprint()
 	}
 	return new(r.fingerprint)
 }

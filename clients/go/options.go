@@ -17,14 +17,22 @@ const (
 type Option interface{ apply(*settings) }
 
 // CallOption configures one call. As an [Option] of [New], it sets the default for all calls.
-type CallOption func(*settings)
+type CallOption interface {
+	Option
+	isForCalls()
+}
 
-type executorOption func(*settings)
+type (
+	callOption     func(*settings)
+	executorOption func(*settings)
+)
 
-func (o CallOption) apply(s *settings)     { o(s) }
+func (o callOption) apply(s *settings)     { o(s) }
 func (o executorOption) apply(s *settings) { o(s) }
+func (callOption) isForCalls()             {}
 
 type settings struct {
+	repetition
 	hold, retention, maxRetention, renewFor time.Duration
 	retryFor, wait, settleFor, resumeFor    time.Duration
 	abortOnError, resumable, allowPlaintext bool
@@ -41,45 +49,57 @@ type settings struct {
 // WithHold sets how long the work may take: 1 ms up to the retention.
 // The default is one minute, or the retention if that is shorter.
 func WithHold(d time.Duration) CallOption {
-	return func(s *settings) { s.hold, s.hasHold = d, true }
+	return callOption(func(s *settings) { s.hold, s.hasHold = d, true })
 }
 
 // WithRetention sets how long the server keeps a result: 1 ms up to [WithMaxRetention]. The default is 24 hours.
 // Without [WithCreatedAt], a retry after the retention runs the work again.
-func WithRetention(d time.Duration) CallOption { return func(s *settings) { s.retention = d } }
+func WithRetention(d time.Duration) CallOption {
+	return callOption(func(s *settings) { s.retention = d })
+}
 
 // WithCreatedAt tells when the operation was created, so that the server does not take a late retry for a new operation.
 // If the server has no record and may have forgotten one, the call is abandoned with [Attempt.Forgotten].
 // That applies from nine tenths of the retention on, and to an operation from before a loss of records, such as a restore.
 //
 // The time must be the same in every delivery, and not after the first attempt, so take it from a field of the payload.
-// The range is from 1970 to 60 s in the future. It needs [WithKeepUnresolved], and [New] refuses it.
+// The range is from 2001 to 60 s in the future. It needs [WithKeepUnresolved], and [New] refuses it.
 func WithCreatedAt(t time.Time) CallOption {
-	return func(s *settings) { s.createdAt = &creationTime{t} }
+	return callOption(func(s *settings) { s.createdAt = &creationTime{t} })
 }
 
 // WithRenewFor renews the hold until the work has run for d. The sum of d and the hold is at most the retention.
 // The default, 0, turns renewal off.
-func WithRenewFor(d time.Duration) CallOption { return func(s *settings) { s.renewFor = d } }
+func WithRenewFor(d time.Duration) CallOption {
+	return callOption(func(s *settings) { s.renewFor = d })
+}
 
 // WithWait sets how long a duplicate waits for the result of a pending attempt: 0 to 90 days. The default is 0.
-func WithWait(d time.Duration) CallOption { return func(s *settings) { s.wait = d } }
+func WithWait(d time.Duration) CallOption {
+	return callOption(func(s *settings) { s.wait = d })
+}
 
-// WithAbortOnError frees the key after any error or panic of the work, unless the hold is lost or a step has failed.
+// WithAbortOnError frees the key after any error or panic of the work, unless the hold is lost.
 // Use it only if failed work never has an effect, even when it is cancelled. Otherwise use [NoEffect].
-func WithAbortOnError() CallOption { return func(s *settings) { s.abortOnError = true } }
+func WithAbortOnError() CallOption {
+	return callOption(func(s *settings) { s.abortOnError = true })
+}
 
 // WithResumable promises that all effects of the work are in steps. A call then takes over an abandoned operation.
-// It needs [RunOperation] or [ExecuteOperation], and excludes [WithAbortOnError] and [WithResolver].
-func WithResumable() CallOption { return func(s *settings) { s.resumable = true } }
+// [Step] needs this option. It needs [RunOperation] or [ExecuteOperation], and excludes [WithAbortOnError] and [WithResolver].
+func WithResumable() CallOption {
+	return callOption(func(s *settings) { s.resumable = true })
+}
 
 // WithResolver decides about abandoned calls, but not about their steps. A call with another T fails with [ErrInvalid].
 func WithResolver[T any](resolver Resolver[T]) CallOption {
-	return func(s *settings) { s.resolver = resolver }
+	return callOption(func(s *settings) { s.resolver = resolver })
 }
 
 // WithCodec replaces the default [Codec] for a call and its steps.
-func WithCodec(codec Codec) CallOption { return func(s *settings) { s.codec = codec } }
+func WithCodec(codec Codec) CallOption {
+	return callOption(func(s *settings) { s.codec = codec })
+}
 
 // WithMaxRetention sets the limit for retentions: 1 ms to 90 days. The default is 7 days.
 // The server's idem-max-ttl-ms must allow the retention too.
@@ -88,7 +108,7 @@ func WithMaxRetention(d time.Duration) Option {
 }
 
 // WithKeepUnresolved sets whether the server keeps a record without a result until it is resolved. The default is true.
-// With false, that record expires after the retention, and a retry then runs the work again. Steps and [WithCreatedAt] need true.
+// With false, that record expires after the retention, and a retry then runs the work again. Steps, [Repeatable] and [WithCreatedAt] need true.
 func WithKeepUnresolved(keep bool) Option {
 	return executorOption(func(s *settings) { s.keepUnresolved = keep })
 }
@@ -151,8 +171,15 @@ func (s *settings) check() *Error {
 		return invalid("WithAllowPlaintext needs WithKeyRing")
 	case s.resumable && (s.abortOnError || s.resolver != nil):
 		return invalid("WithResumable excludes WithAbortOnError and WithResolver; give the steps their own resolvers")
+	case s.repeatable && s.resumable:
+		return invalid("Repeatable excludes WithResumable; make the steps repeatable instead")
+	case s.repeatable && s.abortOnError:
+		return invalid("Repeatable excludes WithAbortOnError, because a freed key could run after the provider has forgotten it")
+	case s.repeatable && !s.keepUnresolved:
+		return invalid("Repeatable needs WithKeepUnresolved(true), which is the default")
 	}
 	return cmp.Or(
+		s.repetition.check(),
 		checkRange("WithMaxRetention", s.maxRetention, time.Millisecond, retentionMax, ""),
 		checkRange("WithRetention", s.retention, time.Millisecond, s.maxRetention, "; WithMaxRetention sets that limit"),
 		checkRange("WithHold", s.hold, time.Millisecond, s.retention, ", the retention"),

@@ -24,7 +24,9 @@ type Replayed[T any] struct {
 }
 
 // Pending means that another attempt is running, or has failed and still has its hold.
-type Pending[T any] struct{}
+type Pending[T any] struct {
+	RetryAfter time.Duration // RetryAfter is [Error.RetryAfter].
+}
 
 // Abandoned means that the hold of an attempt has ended without a result, or that the server may have forgotten an attempt.
 type Abandoned[T any] struct{ Attempt }
@@ -49,9 +51,11 @@ func (Conflict[T]) String() string { return "conflict" }
 
 func (o Executed[T]) result() (T, *Error)         { return o.Value, nil }
 func (o Replayed[T]) result() (T, *Error)         { return o.Value, nil }
-func (Pending[T]) result() (zero T, _ *Error)     { return zero, fail(ErrPending, nil) }
+func (o Pending[T]) result() (zero T, _ *Error)   { return zero, o.failure() }
 func (o Abandoned[T]) result() (zero T, _ *Error) { return zero, o.unresolved(nil) }
 func (Conflict[T]) result() (zero T, _ *Error)    { return zero, fail(ErrConflict, nil) }
+
+func (o Pending[T]) failure() *Error { return &Error{Kind: ErrPending, RetryAfter: o.RetryAfter} }
 
 // Attempt describes an abandoned attempt.
 type Attempt struct {
@@ -70,7 +74,7 @@ func (a Attempt) unresolved(cause error) *Error {
 	return &Error{Kind: ErrAbandoned, Forgotten: a.Forgotten, cause: cause}
 }
 
-// Derive returns the result of the attempt's [Operation.Derive]. For a step of an HTTP handler, it equals idemhttp.Derive.
+// Derive returns the result of the attempt's [Operation.Derive].
 func (a Attempt) Derive(name string) (string, error) {
 	if a.requestFingerprint != nil {
 		// A client can reuse its key for another request after the retention.

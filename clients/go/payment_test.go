@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"syscall"
 	"time"
 
 	"idemd.example/idemd"
@@ -18,22 +17,50 @@ type Order struct {
 
 var ErrDeclined = errors.New("declined")
 
-// Bank fails its first request with failure. Only a timeout follows a charge.
+// faults has the error for the first call of each method.
+type faults map[string]error
+
+func (f faults) take(method string) error {
+	defer delete(f, method)
+	return f[method]
+}
+
+// Bank deduplicates by the key. Each of its faults but a decline follows the charge.
 type Bank struct {
-	failure  error
-	requests int
+	faults
+	charges map[string]string
 }
 
-func (b *Bank) Charge(_ context.Context, _, _ string, _ int) (string, error) {
-	b.requests++
-	if b.requests == 1 {
-		return "", b.failure
+func (b *Bank) Charge(_ context.Context, key, _ string, _ int) (string, error) {
+	err := b.take("Charge")
+	if err != ErrDeclined && b.charges[key] == "" {
+		b.charges[key] = fmt.Sprint("charge-", len(b.charges)+1)
 	}
-	return "new", nil
+	return b.charges[key], err
 }
 
-func (b *Bank) FindPayment(context.Context, string) (payment Payment, found bool, err error) {
-	return Payment{ChargeID: "found"}, errors.Is(b.failure, context.DeadlineExceeded), nil
+type Database struct {
+	faults
+	rows map[string]Payment
+}
+
+func (d *Database) Find(_ context.Context, id string) (_ Payment, found bool, _ error) {
+	payment, found := d.rows[id]
+	return payment, found, nil
+}
+
+func (d *Database) InsertIfAbsent(_ context.Context, id string, payment Payment) error {
+	err := d.take("InsertIfAbsent")
+	if _, found := d.rows[id]; !found && err == nil {
+		d.rows[id] = payment
+	}
+	return err
+}
+
+type Shop struct {
+	bank   *Bank
+	db     *Database
+	orders *idemd.Executor
 }
 
 // Results are stored as JSON, so all fields must be exported.
@@ -42,60 +69,61 @@ type Payment struct {
 	Declined bool
 }
 
-func newCharges(store idemd.Store, bank *Bank) (*idemd.Executor, error) {
-	askBank := func(ctx context.Context, abandoned idemd.Attempt) (Payment, idemd.Resolution, error) {
-		payment, found, err := bank.FindPayment(ctx, abandoned.Key)
-		switch {
-		case err != nil:
-			return Payment{}, idemd.Unknown, err
-		case found:
-			return payment, idemd.Completed, nil
-		}
-		return Payment{}, idemd.RunAgain, nil
+func (s *Shop) place(ctx context.Context, id string, order Order) (Payment, error) {
+	if payment, found, err := s.db.Find(ctx, id); found || err != nil {
+		return payment, err
 	}
-	return idemd.New(store, "shop:charge:",
-		idemd.WithHold(time.Minute), idemd.WithRetention(7*24*time.Hour), idemd.WithResolver(askBank))
+	limited, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	chargeID, err := s.bank.Charge(limited, id, order.Card, order.Cents)
+	if errors.Is(err, ErrDeclined) {
+		return Payment{Declined: true}, nil
+	} else if err != nil {
+		return Payment{}, err
+	}
+	payment := Payment{ChargeID: chargeID}
+	return payment, s.db.InsertIfAbsent(ctx, id, payment)
 }
 
-func pay(ctx context.Context, charges *idemd.Executor, bank *Bank, order Order) (Payment, error) {
+func newOrders(store idemd.Store) (*idemd.Executor, error) {
+	return idemd.New(store, "shop:order:", idemd.Repeatable(), idemd.WithHold(30*time.Second))
+}
+
+func (s *Shop) pay(ctx context.Context, order Order) (Payment, error) {
 	fingerprint, err := idemd.Digest([]any{order.Card, order.Cents})
 	if err != nil {
 		return Payment{}, err
 	}
-	return idemd.Run(ctx, charges, order.ID, fingerprint, func(ctx context.Context) (Payment, error) {
-		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-		defer cancel()
-		id, err := bank.Charge(ctx, order.ID, order.Card, order.Cents)
-		switch {
-		case errors.Is(err, ErrDeclined):
-			return Payment{Declined: true}, nil
-		case errors.Is(err, syscall.ECONNREFUSED):
-			return Payment{}, idemd.NoEffect(err)
+	return idemd.RunOperation(ctx, s.orders, order.ID, fingerprint, func(ctx context.Context, op idemd.Operation) (Payment, error) {
+		id, err := op.Derive("order")
+		if err != nil {
+			return Payment{}, err
 		}
-		return Payment{ChargeID: id}, err
+		return s.place(ctx, id, order)
 	}, idemd.WithCreatedAt(order.CreatedAt))
 }
 
 // An order is delivered twice within its hold, and once after it.
 func Example_payment() {
 	order := Order{"order-17", "card-1", 1250, time.Now()}
-	for _, failure := range []error{ErrDeclined, syscall.ECONNREFUSED, context.DeadlineExceeded} {
-		store, bank := &idemd.MemoryStore{}, &Bank{failure: failure}
-		charges, _ := newCharges(store, bank)
-		for _, pause := range []time.Duration{0, 0, time.Minute} {
-			store.Advance(pause)
-			payment, err := pay(context.Background(), charges, bank, order)
+	for _, f := range []faults{{"Charge": ErrDeclined}, {"Charge": context.DeadlineExceeded}, {"InsertIfAbsent": errors.New("the disk is full")}} {
+		store := &idemd.MemoryStore{}
+		orders, _ := newOrders(store)
+		shop := &Shop{&Bank{f, map[string]string{}}, &Database{f, map[string]Payment{}}, orders}
+		for range 3 {
+			payment, err := shop.pay(context.Background(), order)
 			if failed, ok := errors.AsType[*idemd.Error](err); ok {
 				fmt.Print(string(failed.Kind), ", ")
+				store.Advance(failed.RetryAfter)
 			} else {
 				fmt.Print(payment, ", ")
 			}
 		}
-		fmt.Println("requests:", bank.requests)
-		charges.Close()
+		fmt.Println("charges:", len(shop.bank.charges), "rows:", len(shop.db.rows))
+		orders.Close()
 	}
 	// Output:
-	// { true}, { true}, { true}, requests: 1
-	// no_effect, {new false}, {new false}, requests: 2
-	// work, pending, {found false}, requests: 1
+	// { true}, { true}, { true}, charges: 0 rows: 0
+	// work, pending, {charge-1 false}, charges: 1 rows: 1
+	// work, pending, {charge-1 false}, charges: 1 rows: 1
 }

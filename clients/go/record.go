@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"time"
 )
 
 // record describes the IDEM record of a call or a step. This file takes it from BEGIN to COMPLETE.
@@ -19,13 +18,12 @@ type record struct {
 	encryption       *encryptionKey
 	wantsFence       bool
 	age              ageSource // If it is nil, BEGIN has no AGE.
+	// isTakeover means that BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the work run at any age.
+	isTakeover bool
 
 	// Only a step has these fields.
-	step      string
-	parent    *scope
-	repeatFor time.Duration // An abandoned step is taken over while its operation is younger.
-	// isRepeat means that BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the step run at any age.
-	isRepeat bool
+	step   string
+	parent *scope
 }
 
 // resolutionsMax bounds the questions of one call. It needs two if the record that it aborts is older than the server's horizon.
@@ -45,15 +43,10 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 		}
 	}
 
-	reply, err := r.begin(ctx)
+	reply, err := r.begin(ctx, r.askOrTakeOver)
 	if err == nil && reply.state == "conflict" && r.otherFingerprint != "" {
 		r.fingerprint, r.otherFingerprint = r.otherFingerprint, r.fingerprint
-		reply, err = r.begin(ctx)
-	}
-	if err == nil && reply.state == "abandoned" && r.repeatFor > 0 {
-		repeating := *r
-		repeating.isRepeat = true
-		reply, err = repeating.begin(ctx)
+		reply, err = r.begin(ctx, r.askOrTakeOver)
 	}
 	if err == nil && reply.state == "abandoned" && resolver != nil {
 		reply, err = resolve(ctx, r, reply, resolver)
@@ -75,7 +68,7 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 	case "conflict":
 		return Conflict[T]{}, nil
 	}
-	return Pending[T]{}, nil
+	return Pending[T]{RetryAfter: r.hold}, nil
 }
 
 // typedResolver returns nil if the option is not set.
@@ -125,7 +118,7 @@ func resolveOnce[T any](ctx context.Context, r *record, reply beginReply, resolv
 	default:
 		return reply, nil
 	}
-	return r.begin(ctx)
+	return r.begin(ctx, r.ask)
 }
 
 // perform runs the work under its hold, and sends ABORT where that is safe.

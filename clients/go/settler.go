@@ -67,8 +67,8 @@ func (c *claim) settleEnd() time.Time {
 func (c *claim) complete(result string) (bool, error) {
 	complete, end, deadline := c.command("COMPLETE", result), time.Now().Add(c.settleFor), c.settleEnd()
 	stored, err := sendForBool(context.Background(), c.settler.store, complete.until(end))
-	// A resolver has sent no BEGIN with this token, and loses no result.
-	if err == nil && !stored && c.begins > 0 {
+	// A resolver has sent no BEGIN with this token, and loses no result. The HTTP middleware has its own log line.
+	if err == nil && !stored && c.begins > 0 && !c.isHTTP {
 		c.settler.logDropped(errRecordGone)
 	}
 	if err == nil || isFinal(err) {
@@ -86,7 +86,7 @@ func (c *claim) complete(result string) (bool, error) {
 
 // abort waits only for the first ABORT, and reports whether the server has answered it.
 func (c *claim) abort() bool {
-	if c.isRepeat {
+	if c.isTakeover {
 		return true
 	}
 	j := c.abortJob()

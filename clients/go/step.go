@@ -42,7 +42,7 @@ func derive(fullKey, name string) (string, error) {
 
 // Step returns the value of work, which runs in this attempt or ran in an earlier attempt of the same operation.
 //
-// ctx must derive from the context of the work of [RunOperation] or [ExecuteOperation], and the executor needs [WithKeepUnresolved].
+// ctx must derive from the context of the work of [RunOperation] or [ExecuteOperation], which needs [WithResumable] and [WithKeepUnresolved].
 // The name has 1 to 64 characters of A-Za-z0-9_.:-, and an attempt may use it once. A renamed step runs again,
 // so a loop must name its steps by the item's id, not by a counter.
 // Steps may run concurrently, but the operation's work must wait for them.
@@ -82,9 +82,7 @@ func executeStep[T any](ctx context.Context, s *scope, name string, work func(co
 		return nil, err
 	}
 	r := s.newStepRecord(name, step.fingerprint)
-	if step.repeatable {
-		r.repeatFor = step.repeatFor
-	}
+	r.repetition = step.repetition
 	if r.resolver, err = resolverOfStep[T](s, step); err != nil {
 		return nil, err
 	}
@@ -104,7 +102,7 @@ func (s *scope) newStepRecord(name, input string) *record {
 	r := *s.root.record
 	r.parent, r.step, r.key = s, name, r.key+"#"+name
 	r.retention, r.wait, r.age = max(r.resumeFor, r.retention), r.hold, s.root.grantedAge
-	r.abortOnError, r.resumable, r.wantsFence = false, false, false
+	r.wantsFence = false
 
 	storedOperation := r.storedForm(r.callFingerprint)
 	stored, plain := stepFingerprint(storedOperation, r.storedForm(input)), stepFingerprint(r.callFingerprint, input)
@@ -135,10 +133,10 @@ func (s *scope) enterStep(name string, cancel context.CancelCauseFunc) *Error {
 		return &Error{Kind: ErrInvalid, Step: name, cause: errors.New("the call's work has ended; wait for each step in that work")}
 	case !namePattern.MatchString(name):
 		return s.failLocked(name, fail(ErrInvalid, errName))
+	case !s.root.resumable: // A resolver of the whole operation could skip its remaining steps.
+		return s.failLocked(name, invalid("a step needs a resumable operation; call RunOperation with WithResumable"))
 	case !s.root.keepUnresolved:
-		return s.failLocked(name, invalid("a step needs WithKeepUnresolved(true), or KeepUnresolved in idemhttp.Config"))
-	case !s.root.wantsFence: // Only the reply to FENCE has the operation's age.
-		return s.failLocked(name, invalid("a step needs an operation; call RunOperation or ExecuteOperation"))
+		return s.failLocked(name, invalid("a step needs WithKeepUnresolved(true), which is the default"))
 	case isUsed:
 		return s.failLocked(name, invalid("this attempt has already used the name; give each effect its own name"))
 	}
@@ -195,5 +193,7 @@ func (s *scope) finish(workError error) *Error {
 		return s.failure
 	}
 	// In an errgroup, the work's error is the reason why the step was cancelled.
-	return &Error{Kind: s.failure.Kind, Step: s.failure.Step, Forgotten: s.failure.Forgotten, cause: errors.Join(s.failure.cause, workError)}
+	joined := *s.failure
+	joined.cause = errors.Join(joined.cause, workError)
+	return &joined
 }

@@ -67,7 +67,8 @@ func try[T any](e *Executor, key string, work func(context.Context) (T, error), 
 
 // operate is like try, for work with steps.
 func operate[T any](e *Executor, key string, work func(context.Context) (T, error), options ...CallOption) error {
-	_, err := RunOperation(background, e, key, NoFingerprint, func(ctx context.Context, _ Operation) (T, error) { return work(ctx) }, options...)
+	_, err := RunOperation(background, e, key, NoFingerprint, func(ctx context.Context, _ Operation) (T, error) { return work(ctx) },
+		append(options, WithResumable())...)
 	return err
 }
 

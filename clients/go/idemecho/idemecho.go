@@ -44,7 +44,10 @@ func (m *Middleware) Wrap(next echo.HandlerFunc) echo.HandlerFunc {
 	return func(c echo.Context) error {
 		request, response := c.Request(), c.Response()
 		if !m.core.Covers(request) {
-			return m.core.Serve(response, request, func(http.ResponseWriter, *http.Request) error { return next(c) }, nil)
+			return m.core.Serve(response, request, func(_ http.ResponseWriter, r *http.Request) error {
+				c.SetRequest(r)
+				return next(c)
+			}, nil)
 		}
 		defer c.SetRequest(request)
 		defer c.SetResponse(response)
@@ -61,7 +64,9 @@ func (m *Middleware) Wrap(next echo.HandlerFunc) echo.HandlerFunc {
 			c.Error(err)
 			rendered = err
 		}
-		m.core.Serve(response, request.WithContext(context.WithValue(request.Context(), contextKey{}, c)), handler, render)
+		r := request.WithContext(context.WithValue(request.Context(), contextKey{}, c))
+		r.Pattern = c.Path()
+		m.core.Serve(response, r, handler, render)
 		if c.Get(renderedKey) == nil {
 			return nil
 		}

@@ -13,24 +13,24 @@ import (
 	"idemd.example/idemd/idemhttp/idemtest"
 )
 
-func authenticate(next echo.HandlerFunc) echo.HandlerFunc {
+func authorize(next echo.HandlerFunc) echo.HandlerFunc {
 	return func(c echo.Context) error {
 		c.Set("user", "ada")
 		return next(c)
 	}
 }
 
-func newApp(store idemd.Store, createPayment echo.HandlerFunc) (http.Handler, error) {
-	e := echo.New()
+func newApp(store idemd.Store, createOrder echo.HandlerFunc) (http.Handler, error) {
+	e, config := echo.New(), idemhttp.Config{Repeatable: true}
 
 	principal := func(c echo.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.Get("user").(string)} }
 	scope := func(echo.Context) string { return "the only tenant" }
-	once, err := idemecho.New(store, "shop", principal, scope, idemhttp.Config{})
+	once, err := idemecho.New(store, "shop", principal, scope, config)
 	if err != nil {
 		return nil, err
 	}
 	e.HTTPErrorHandler = idemecho.RenderOnce(e.HTTPErrorHandler)
-	e.POST("/payments", createPayment, authenticate, once.Wrap)
+	e.POST("/orders", createOrder, authorize, once.Wrap)
 	return e, nil
 }
 
@@ -43,5 +43,5 @@ func TestQuickStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	idemtest.AssertIdempotent(t, app, httptest.NewRequest("POST", "/payments", nil), func() int { return charges }, idemtest.Options{})
+	idemtest.AssertIdempotent(t, app, httptest.NewRequest("POST", "/orders", nil), func() int { return charges }, idemtest.Options{})
 }

@@ -4,9 +4,12 @@
 package idemgin
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 
 	"github.com/gin-gonic/gin"
@@ -39,6 +42,7 @@ func forRequest[T any](f func(*gin.Context) T) func(*http.Request) T {
 
 // Handler covers the later handlers of a route like [idemhttp.Middleware.Wrap]. List it after authentication and authorization.
 // [idemhttp.Derive] and [idemhttp.SetEffect] also take the gin.Context.
+// An earlier handler may read the body with c.ShouldBindBodyWith or as a form. After c.GetRawData or c.ShouldBind of JSON, it must put the body back.
 //
 // A handler fails if it adds to c.Errors, as c.Error and c.AbortWithError do, unless it also writes a body with a status below 400.
 // The status of the rendered error decides whether it is stored, so pass the application's middleware that renders c.Errors
@@ -52,8 +56,13 @@ func (m *Middleware) Handler(errorHandler gin.HandlerFunc) gin.HandlerFunc {
 			(&exchange{c: c, errorHandler: errorHandler}).serve(m.core)
 			return
 		}
-		c.Next()
-		unmark(c.Errors)
+		m.core.Serve(c.Writer, c.Request, func(_ http.ResponseWriter, r *http.Request) error {
+			c.Request = r
+			c.Set(bridge.ContextName, r.Context())
+			c.Next()
+			unmark(c.Errors)
+			return nil
+		}, nil)
 	}
 }
 
@@ -78,7 +87,7 @@ func (x *exchange) serve(core *idemhttp.Middleware) {
 	if x.errorHandler != nil {
 		render = func(http.ResponseWriter, *http.Request, error) { x.render() }
 	}
-	unrendered := core.Serve(outer, request.WithContext(context.WithValue(request.Context(), contextKey{}, c)), x.handle, render)
+	unrendered := core.Serve(outer, requestOf(c), x.handle, render)
 	if unrendered == nil && x.failure != nil && (x.errorHandler != nil || x.inner.Size() <= 0) {
 		c.Errors = nil // The response is complete, so outer middleware must not add to it.
 	}
@@ -86,6 +95,23 @@ func (x *exchange) serve(core *idemhttp.Middleware) {
 	if unrendered == nil || x.inner.Written() {
 		outer.WriteHeaderNow()
 	}
+}
+
+// requestOf returns a copy of the request, with the route and the body that gin knows.
+func requestOf(c *gin.Context) *http.Request {
+	r := c.Request.WithContext(context.WithValue(c.Request.Context(), contextKey{}, c))
+	r.Pattern = c.FullPath()
+	cached, _ := c.Get(gin.BodyBytesKey)
+	if body, ok := cached.([]byte); ok && r.Body != nil {
+		// A body that was put back comes first, because it can differ from the cache, for example after its decryption.
+		rest := bufio.NewReader(r.Body)
+		if _, err := rest.Peek(1); err == nil {
+			r.Body = io.NopCloser(rest)
+		} else {
+			r.Body = io.NopCloser(bytes.NewReader(body))
+		}
+	}
+	return r
 }
 
 func (x *exchange) handle(w http.ResponseWriter, r *http.Request) error {

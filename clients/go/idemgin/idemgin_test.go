@@ -1,6 +1,7 @@
 package idemgin_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/gin-gonic/gin"
+	"github.com/gin-gonic/gin/binding"
 
 	"idemd.example/idemd"
 	"idemd.example/idemd/idemgin"
@@ -155,6 +157,44 @@ func TestNoFalseSuccess(t *testing.T) {
 		first, _ := send("k")
 		if retry, _ := send("k"); !strings.HasPrefix(first, "500") || record(first, retry, false) != "pending" {
 			t.Errorf("%s: got %q, and then %q", name, first, retry)
+		}
+	}
+}
+
+// The handler works without the body, as if the check had passed the amount on.
+func TestBodyThatACheckHasRead(t *testing.T) {
+	type payment struct{ Cents int }
+	compared, refused := "[201 409 201] [201 409 201]", "[500 500 500] [411 411 411]"
+	for name, test := range map[string]struct {
+		check func(*gin.Context, *payment)
+		want  string // the statuses for 5, 50000 and 5 cents, with and without a length
+	}{
+		"ShouldBindBodyWith": {func(c *gin.Context, p *payment) { c.ShouldBindBodyWith(p, binding.JSON) }, compared},
+		"ShouldBindJSON":     {func(c *gin.Context, p *payment) { c.ShouldBindJSON(p) }, refused},
+		"GetRawData":         {func(c *gin.Context, _ *payment) { c.GetRawData() }, refused},
+		"empty cache":        {func(c *gin.Context, p *payment) { c.GetRawData(); c.ShouldBindBodyWith(p, binding.JSON) }, refused},
+		"PostForm":           {func(c *gin.Context, _ *payment) { c.PostForm("csrf") }, compared},
+		"put back": {func(c *gin.Context, _ *payment) {
+			body, _ := c.GetRawData()
+			c.Request.Body = io.NopCloser(bytes.NewReader(body))
+		}, compared},
+	} {
+		var statuses [2][]int
+		for i := range statuses {
+			router := gin.New()
+			router.POST("/", func(c *gin.Context) { test.check(c, &payment{}) }, cover(nil), func(c *gin.Context) { c.Status(201) })
+			for _, cents := range []int{5, 50000, 5} {
+				w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/", strings.NewReader(fmt.Sprintf(`{"cents":%d}`, cents)))
+				r.Header = http.Header{"Idempotency-Key": {"k"}, "Content-Type": {binding.MIMEPOSTForm}}
+				if i == 1 {
+					r.ContentLength = -1
+				}
+				router.ServeHTTP(w, r)
+				statuses[i] = append(statuses[i], w.Code)
+			}
+		}
+		if got := fmt.Sprint(statuses[0], statuses[1]); got != test.want {
+			t.Errorf("%s: got %s, want %s", name, got, test.want)
 		}
 	}
 }

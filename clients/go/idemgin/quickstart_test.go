@@ -13,18 +13,18 @@ import (
 	"idemd.example/idemd/idemhttp/idemtest"
 )
 
-func newApp(store idemd.Store, createPayment gin.HandlerFunc) (http.Handler, error) {
-	router := gin.New()
-	authenticate := func(c *gin.Context) { c.Set("user", "ada") }
+func newApp(store idemd.Store, createOrder gin.HandlerFunc) (http.Handler, error) {
+	router, config := gin.New(), idemhttp.Config{Repeatable: true}
+	authorize := func(c *gin.Context) { c.Set("user", "ada") }
 
 	principal := func(c *gin.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.GetString("user")} }
 	scope := func(*gin.Context) string { return "the only tenant" }
-	once, err := idemgin.New(store, "shop", principal, scope, idemhttp.Config{})
+	once, err := idemgin.New(store, "shop", principal, scope, config)
 	if err != nil {
 		return nil, err
 	}
 	router.Use(renderErrors)
-	router.POST("/payments", authenticate, once.Handler(renderErrors), createPayment)
+	router.POST("/orders", authorize, once.Handler(renderErrors), createOrder)
 	return router, nil
 }
 
@@ -37,5 +37,5 @@ func TestQuickStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	idemtest.AssertIdempotent(t, app, httptest.NewRequest("POST", "/payments", nil), func() int { return charges }, idemtest.Options{})
+	idemtest.AssertIdempotent(t, app, httptest.NewRequest("POST", "/orders", nil), func() int { return charges }, idemtest.Options{})
 }

@@ -28,18 +28,24 @@ type Config struct {
 	Retention time.Duration
 	// MaxRetention is at most 90 days, and at most the server's idem-max-ttl-ms. The default is 7 days.
 	MaxRetention time.Duration
-	// ResponseTimeout ends the handler's context, and limits the wait for COMPLETE: 1 ms to 7 days. The default is 30 s.
-	// A handler that returns later causes a 500, and its record stays pending.
-	ResponseTimeout time.Duration
-	// Hold is the time after which an unfinished request is abandoned: 1 ms up to Retention.
-	// The default is twice ResponseTimeout plus a minute, or Retention if that is shorter.
+	// Hold is how long the handler may take: 1 ms up to Retention. The default is 120 s, or Retention if that is shorter.
+	// The handler's context then ends, and the request is abandoned. A later response is still stored, unless a retry has taken over.
 	Hold time.Duration
 	// Wait is how long a duplicate waits for the first response before it gets 409: up to 90 days. The default is 0.
 	Wait time.Duration
 	// RetryFor overrides the default of [idemd.WithRetryFor].
 	RetryFor *time.Duration
 
-	// KeepUnresolved keeps an unfinished request until Resolve or an operator decides. [idemd.Step] and CreatedAt need it.
+	// Repeatable promises that each effect of the handler is harmless twice: it looks for its row, charges with the id from [Derive],
+	// and inserts the row. A 408, 429 or 5xx is then not stored, and a retry after the Hold runs the handler again.
+	// In that repeat, nothing frees the key, and of the 4xx responses only a 402 is stored. The option turns KeepUnresolved on.
+	//
+	// For routes without this promise, create another middleware with the same store.
+	Repeatable bool
+	// RepeatFor is [idemd.WithRepeatFor], and needs Repeatable. The default is 23 hours.
+	RepeatFor time.Duration
+
+	// KeepUnresolved keeps an unfinished request until Resolve or an operator decides. CreatedAt needs it.
 	// By default, such a record expires after Retention, because any client that makes a handler fail could fill the server's memory.
 	KeepUnresolved bool
 	// CreatedAt returns the time for [idemd.WithCreatedAt], which must be equal for all retries of a request.
@@ -56,7 +62,7 @@ type Config struct {
 	KeyPrefix string
 	// KeyHeader names the request's key. The default is "Idempotency-Key".
 	KeyHeader string
-	// KeyOptional passes a request without that header to the handler, unprotected.
+	// KeyOptional passes a request without that header to the handler, unprotected. [Derive] then returns random ids.
 	KeyOptional bool
 	// ForwardKey keeps Idempotency-Key and X-Idempotency-Key in the request of the handler and of Resolve. By default, they are removed.
 	// [http.Transport] can resend a request with such a header, so pass it only to a service that deduplicates.
@@ -96,7 +102,8 @@ type Config struct {
 	// AllowPlaintext is [idemd.WithAllowPlaintext].
 	AllowPlaintext bool
 
-	// Logger gets the cause of each 500 and 503 of the middleware, and each error of a handler that leaves its record pending.
+	// Logger gets a warning for each response that leaves its record pending, and for each 500 and 503 of the middleware.
+	// It gets at most 10 of them a second, with the storage key and the route's pattern, but without the handler's error.
 	// The default is [slog.Default].
 	Logger *slog.Logger
 	// Tracer gets one span "idempotent_request" for each covered request, and can count the outcomes. They are executed,
@@ -118,8 +125,8 @@ type Abandoned struct {
 func (c *Config) setDefaults() {
 	c.Retention = cmp.Or(c.Retention, 24*time.Hour)
 	c.MaxRetention = cmp.Or(c.MaxRetention, 7*24*time.Hour)
-	c.ResponseTimeout = cmp.Or(c.ResponseTimeout, 30*time.Second)
-	c.Hold = cmp.Or(c.Hold, min(2*c.ResponseTimeout+time.Minute, c.Retention))
+	c.Hold = cmp.Or(c.Hold, min(2*time.Minute, c.Retention))
+	c.KeepUnresolved = c.KeepUnresolved || c.Repeatable
 	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, 64<<10)
 	c.MaxResponseBytes = cmp.Or(c.MaxResponseBytes, 64<<10)
 	c.MaxDetached = cmp.Or(c.MaxDetached, 1024)
@@ -142,10 +149,8 @@ func (c *Config) check() error {
 		}
 	}
 	switch marker := strings.ToLower(c.ReplayMarker); {
-	case c.ResponseTimeout < 0 || c.ResponseTimeout > 7*24*time.Hour || c.ResponseTimeout%time.Millisecond != 0:
-		return errors.New("ResponseTimeout must be whole milliseconds from 1 ms to 7 days")
 	case c.CreatedAt != nil && !c.KeepUnresolved:
-		return errors.New("CreatedAt needs KeepUnresolved")
+		return errors.New("CreatedAt needs KeepUnresolved or Repeatable")
 	case c.MaxRequestBytes < 1 || c.MaxRequestBytes > bodyBytesMax:
 		return errors.New("MaxRequestBytes must be 1 to 1048576")
 	case c.MaxResponseBytes < 1 || c.MaxResponseBytes > bodyBytesMax:
@@ -171,8 +176,14 @@ func (c *Config) check() error {
 func (c *Config) executorOptions() []idemd.Option {
 	options := []idemd.Option{
 		idemd.WithRetention(c.Retention), idemd.WithMaxRetention(c.MaxRetention), idemd.WithHold(c.Hold),
-		idemd.WithWait(c.Wait), idemd.WithSettleFor(c.ResponseTimeout), idemd.WithLogger(c.Logger),
+		idemd.WithWait(c.Wait), idemd.WithLogger(c.Logger),
 		idemd.WithKeepUnresolved(c.KeepUnresolved), bridge.ForHTTP.(idemd.Option),
+	}
+	if c.Repeatable {
+		options = append(options, idemd.Repeatable())
+	}
+	if c.RepeatFor != 0 {
+		options = append(options, idemd.WithRepeatFor(c.RepeatFor))
 	}
 	if c.RetryFor != nil {
 		options = append(options, idemd.WithRetryFor(*c.RetryFor))

@@ -19,7 +19,7 @@ const (
 	// EffectNone says that the request certainly had no effect. The middleware frees the key, so a retry runs.
 	EffectNone Effect = 1 << iota
 	// EffectUnknown leaves the record pending, for example after a provider's timeout. It overrules EffectNone.
-	// After the hold, [Config.Resolve] or an operator decides.
+	// After the hold, [Config.Resolve] or an operator decides, unless the route is repeatable.
 	EffectUnknown
 )
 
@@ -27,11 +27,12 @@ type handlingKey struct{}
 
 // handling is the value in the context of a handler or a resolver.
 type handling struct {
-	derive  bridge.Derive
-	effects atomic.Uint32
+	derive    bridge.Derive
+	effects   atomic.Uint32
+	isKeyless bool // The request has no record, because its optional key is missing.
 }
 
-// handlingOf returns nil for the context of a request that is not covered.
+// handlingOf returns nil for a context outside the middleware.
 func handlingOf(ctx context.Context) *handling {
 	if covered, ok := ctx.Value(bridge.ContextName).(context.Context); ok {
 		ctx = covered
@@ -42,11 +43,13 @@ func handlingOf(ctx context.Context) *handling {
 
 // Derive returns an idempotency key for a provider: a UUID that is the same for all retries of a request, in every language.
 // Use another name for each call in a handler. The name has 1 to 64 characters of A-Za-z0-9_.:-.
-// Another name is [idemd.ErrInvalid], and so is a context that belongs to no covered request.
+// Another name is [idemd.ErrInvalid], and so is a context outside the middleware.
+//
+// With [Config.KeyOptional], each request without a key gets its own random ids.
 func Derive(ctx context.Context, name string) (string, error) {
 	h := handlingOf(ctx)
 	if h == nil {
-		return "", fmt.Errorf("idemhttp: %w: Derive needs the context of a covered request with a key", idemd.ErrInvalid)
+		return "", fmt.Errorf("idemhttp: %w: Derive needs the context of a request inside the middleware", idemd.ErrInvalid)
 	}
 	return h.derive(name)
 }
@@ -64,27 +67,23 @@ var (
 	errReleased      = idemd.NoEffect(errors.New("the response releases the key"))
 )
 
-// checkEffect applies the table of results. It returns nil if the handler's response is to be stored.
-func (x *exchange) checkEffect(effects Effect) error {
-	status, isRendered := x.first.status, x.unrenderedError() == nil
-	// After a success, an error can only describe a later part of the request.
-	isSuccess := status != 0 && status < 400
-	switch {
-	case effects&EffectUnknown != 0:
-		return errUnknownEffect
-	case effects == EffectNone || isRendered && slices.Contains(x.config.ReleaseStatuses, status):
-		return errReleased
-	case x.handlerError != nil && !isSuccess && x.config.hasNoEffect(x.handlerError):
-		return errReleased
-	case x.handlerError != nil && (!isRendered || !isRejection(status)), status == 0:
-		return errUnknownEffect
+// ending describes the handler's response. ctx is the context of the executor's work.
+func (x *exchange) ending(ctx context.Context, effects Effect) ending {
+	e := ending{
+		isThrown: x.handlerError != nil, isLate: ctx.Err() != nil,
+		isRepeatable: x.config.Repeatable, isTakeover: bridge.IsTakeover(ctx),
 	}
-	return nil
-}
-
-// isRejection reports whether an error with this status is the final answer to its request.
-func isRejection(status int) bool {
-	return status/100 == 4 && !slices.Contains([]int{401, 403, 408, 429}, status)
+	if x.unrenderedError() == nil {
+		e.status = x.first.status
+	}
+	// An application that renders every error as 400 would turn the cancellation into a refusal.
+	isCancelled := e.isLate && (errors.Is(x.handlerError, context.Canceled) || errors.Is(x.handlerError, idemd.ErrHoldLost))
+	e.isUnknown = effects&EffectUnknown != 0 || isCancelled
+	// After a success, an error can only describe a later part of the request.
+	isSuccess := x.first.status != 0 && x.first.status < 400
+	e.hasNoEffect = effects == EffectNone || slices.Contains(x.config.ReleaseStatuses, e.status) ||
+		!isSuccess && x.config.hasNoEffect(x.handlerError)
+	return e
 }
 
 // hasNoEffect does not use [errors.Is], which is content with one of several joined errors.

@@ -72,15 +72,6 @@ func TestErrorOfACancelledHandlerIsRenderedButNotStored(t *testing.T) {
 			return r.Context().Err()
 		})
 		a.expect("400 first error")
-		a.expectProblem(409, pending)
+		h.Equal(t, a.send().StatusCode, 409)
 	})
-}
-
-func TestErrorOfAStepIsRenderedButNotStored(t *testing.T) {
-	a := failing(t, 402, Config{KeepUnresolved: true}, func(_ http.ResponseWriter, r *http.Request) error {
-		_, err := idemd.Step(r.Context(), "step", func(context.Context) (int, error) { return 0, idemd.NoEffect(io.EOF) })
-		return err
-	})
-	a.expect("402 first error")
-	a.expectProblem(409, pending)
 }

@@ -10,9 +10,9 @@ package idemhttp
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -29,6 +29,7 @@ type Middleware struct {
 	config    Config
 	executor  *idemd.Executor
 	inFlight  atomic.Int64
+	logLimit  logLimit
 }
 
 // New returns a middleware. It opens no connection, and each error matches [idemd.ErrInvalid].
@@ -57,17 +58,21 @@ func New(store idemd.Store, namespace string, principal func(*http.Request) Prin
 // Idle waits until no handler runs and every response is stored. It returns ctx.Err() if ctx ends first.
 func (m *Middleware) Idle(ctx context.Context) error { return m.executor.Idle(ctx) }
 
-// Close is [idemd.Executor.Close], and waits for at most the ResponseTimeout. Call it after [http.Server.Shutdown].
+// Close is [idemd.Executor.Close], and waits for at most 30 s. Call it after [http.Server.Shutdown].
 func (m *Middleware) Close() error { return m.executor.Close() }
 
 // Wrap covers a handler for POST, PUT, PATCH or DELETE. Other methods get 405.
 //
 // The handler runs on the request's goroutine. Its context keeps the request's values, but not its cancellation or deadline.
+// That context ends with the [Config.Hold].
 // Its request has no Idempotency-Key, unless [Config.ForwardKey] is set.
 // It writes to a buffer, which is sent after it is stored. Flush sends nothing, Hijack fails, and 1xx responses are dropped.
 //
-// Each response that the handler writes is stored. A handler that writes neither a status nor a byte causes a 500,
-// and its record stays pending. A panic propagates, and also leaves the record pending.
+// Each response that the handler writes is stored, except for a 408, 429 or 5xx after the hold or with [Config.Repeatable].
+// A handler that writes neither a status nor a byte causes a 500, and its record stays pending.
+// A panic propagates, and also leaves the record pending.
+//
+// Outer middleware that reads the body must put it back, unless it parses a form. Otherwise the request gets 500, or 411 without a length.
 func (m *Middleware) Wrap(next http.Handler) http.Handler {
 	handler := func(w http.ResponseWriter, r *http.Request) error {
 		next.ServeHTTP(w, r)
@@ -84,33 +89,37 @@ func (m *Middleware) Covers(r *http.Request) bool {
 // Serve is like [Middleware.Wrap], for one request and a handler that can return an error. Adapters for frameworks call it.
 //
 // render is the application's error handler, and writes the response for that error. The response is stored if its status is 4xx,
-// other than 401, 403, 408 and 429. Otherwise the record stays pending, unless [Config.NoEffectFor] or [idemd.NoEffect] frees it.
+// other than 408 and 429. Otherwise the record stays pending, unless [Config.NoEffectFor] or [idemd.NoEffect] frees it.
 //
 // Without render, an error is stored only if the handler has written its body. Serve then returns the handler's error if the caller still has to render it.
 func (m *Middleware) Serve(w http.ResponseWriter, r *http.Request, handler func(http.ResponseWriter, *http.Request) error, render func(http.ResponseWriter, *http.Request, error)) error {
-	x := &exchange{Middleware: m, w: w, r: r, handler: handler, render: render}
+	x := &exchange{Middleware: m, w: w, r: r, route: r.Pattern, handler: handler, render: render}
 	if !m.Covers(r) {
-		x.run(w, r)
+		x.runWithoutKey()
 		return x.unrenderedError()
 	}
-	ctx, outcome := context.WithoutCancel(r.Context()), "failed"
+	// These values remain after a panic.
+	ctx, outcome, warning := context.WithoutCancel(r.Context()), "failed", "The request ended in a panic, so its record may stay pending."
 	if m.config.Tracer != nil {
 		var end func(string, bool)
 		ctx, end = m.config.Tracer(ctx, "idempotent_request")
 		defer func() { end(outcome, outcome == "failed" || outcome == "unavailable") }()
 	}
-	logger := cmp.Or(m.config.Logger, slog.Default())
+	defer func() {
+		if warning != "" {
+			x.warn(ctx, warning)
+		}
+	}()
 	response, p := x.serve(ctx)
+	warning = x.warning
 	if p != nil {
-		if outcome = p.outcome; p.status >= 500 || x.cause != nil {
-			logger.ErrorContext(ctx, "idemhttp: "+p.detail, "error", errors.Join(x.cause, x.handlerError))
+		if outcome = p.outcome; p.status >= 500 {
+			warning = p.detail
 		}
 		p.send(w, &m.config)
 		return nil
 	}
-	if outcome = response.outcome; outcome == "failed" {
-		logger.ErrorContext(ctx, "idemhttp: The handler failed, so its record stays pending.", "error", x.handlerError)
-	}
+	outcome = response.outcome
 	response.send(w, m.config.ReplayMarker)
 	return x.unrenderedError()
 }
@@ -128,7 +137,24 @@ type exchange struct {
 	createdAt    time.Time // from Config.CreatedAt
 	first        *response // the handler's response
 	handlerError error
-	cause        error // for the log
+
+	// These fields are for the log.
+	route, warning string
+	cause          error // Only the store's errors are safe to log.
+}
+
+// runWithoutKey lets the handler use Derive, so that it serves clients with and without a key.
+func (x *exchange) runWithoutKey() {
+	// An outer middleware has removed the key, and its ids must stay the same in a retry.
+	if handlingOf(x.r.Context()) != nil {
+		x.run(x.w, x.r)
+		return
+	}
+	h := &handling{derive: idemd.Operation{Key: rand.Text()}.Derive, isKeyless: true}
+	r := x.r.WithContext(context.WithValue(x.r.Context(), handlingKey{}, h))
+	// Only in the original request, net/http finds the temporary files to remove, and outer middleware finds the route.
+	defer func() { x.r.MultipartForm, x.r.Pattern = r.MultipartForm, r.Pattern }()
+	x.run(x.w, r)
 }
 
 func (x *exchange) run(w http.ResponseWriter, r *http.Request) {
@@ -175,23 +201,37 @@ func (x *exchange) serve(ctx context.Context) (_ *response, p *problem) {
 
 // notStored chooses between the handler's response and a problem document.
 func (x *exchange) notStored(failure *idemd.Error) (*response, *problem) {
-	// The no-effect error of a step frees only that step, and leaves the request pending.
-	isReleased := failure.Kind == idemd.ErrNoEffect && failure.Step == ""
-	isUnknown := errors.Is(failure, errUnknownEffect)
-	failedAfterStep := failure.Step != "" && x.handlerError != nil && x.first != nil
+	isReleased := failure.Kind == idemd.ErrNoEffect
 	switch {
-	case !isReleased && !isUnknown && !failedAfterStep:
-		x.cause = failure
+	case failure.Step != "":
+		return nil, strayStep
+	case !isReleased && !errors.Is(failure, errUnknownEffect):
+		x.noteFailure(failure)
 		return nil, problemFor(failure)
 	case x.first.status == 0 && x.unrenderedError() == nil:
 		// net/http would send an empty 200.
+		if failure.Kind == idemd.ErrHoldLost {
+			return nil, holdEnded
+		}
 		return nil, noResponse
-	case x.handlerError != nil && !isReleased:
-		x.first.outcome = "failed"
-	default:
+	case isReleased:
 		x.first.outcome = "not_stored"
+	case failure.Kind == idemd.ErrHoldLost:
+		x.first.outcome, x.warning = "failed", holdEnded.detail
+	default:
+		x.first.outcome, x.warning = "failed", fmt.Sprintf("The handler's outcome is unknown after the status %d, so its record stays pending.", x.first.status)
 	}
 	return x.first, nil
+}
+
+// noteFailure omits the errors of a resolver and of a key ring, which are the application's own.
+func (x *exchange) noteFailure(failure *idemd.Error) {
+	switch failure.Kind {
+	case idemd.ErrAbandoned:
+		x.warning = "The resolver failed, so its record stays abandoned."
+	case idemd.ErrStore, idemd.ErrUnsettled, idemd.ErrUnstorable, idemd.ErrUndecodable:
+		x.cause = failure
+	}
 }
 
 func (x *exchange) execute(ctx context.Context) (idemd.Outcome[idemd.Raw], error) {
@@ -201,28 +241,25 @@ func (x *exchange) execute(ctx context.Context) (idemd.Outcome[idemd.Raw], error
 	if x.config.CreatedAt != nil {
 		options = append(options, idemd.WithCreatedAt(x.createdAt))
 	}
-	if !x.config.KeepUnresolved {
-		return idemd.Execute(ctx, x.executor, key, op.fingerprint, x.handle, options...)
-	}
-	// The handler may have steps, which need an operation.
-	return idemd.ExecuteOperation(ctx, x.executor, key, op.fingerprint, func(ctx context.Context, _ idemd.Operation) (idemd.Raw, error) {
-		return x.handle(ctx)
-	}, options...)
+	return idemd.Execute(ctx, x.executor, key, op.fingerprint, x.handle, options...)
 }
 
 func (x *exchange) handle(ctx context.Context) (_ idemd.Raw, err error) {
 	h := &handling{derive: bridge.DeriveOf(ctx)}
-	x.first, err = x.capture(ctx, h, x.run)
-	switch {
-	case err != nil && x.first != nil && x.handlerError != nil:
-		// The handler was cancelled. Its error may hide an effect, but the application still renders it.
+	if x.first, err = x.capture(ctx, h, x.run); err != nil {
+		return nil, err
+	}
+	switch x.ending(ctx, Effect(h.effects.Load())).fate() {
+	case fatePending:
 		return nil, errUnknownEffect
-	case err != nil:
-		return nil, err
+	case fateAbort:
+		return nil, errReleased
 	}
-	if err = x.checkEffect(Effect(h.effects.Load())); err != nil {
-		return nil, err
+	envelope, err := x.first.envelope(x.config.ReplayHeaders)
+	if err == nil || !keepsStatus(x.first.status) {
+		return envelope, err
 	}
+	x.first = shortResponse(x.first.status, x.w, &x.config)
 	return x.first.envelope(x.config.ReplayHeaders)
 }
 
@@ -247,13 +284,13 @@ func (x *exchange) resolve(ctx context.Context, attempt idemd.Attempt) (_ idemd.
 	return envelope, resolution, err
 }
 
-// capture runs a handler on a copy of the request. Each error is a problem. The response is nil if it cannot be sent.
+// capture runs a handler on a copy of the request. Each error is a problem.
 //
 // It starts no goroutine, because routers reuse a request's route parameters after ServeHTTP has returned.
 func (x *exchange) capture(ctx context.Context, h *handling, handler http.HandlerFunc) (*response, error) {
-	limited, cancel := context.WithTimeout(context.WithValue(ctx, handlingKey{}, h), x.config.ResponseTimeout)
+	ctx, cancel := context.WithCancel(context.WithValue(ctx, handlingKey{}, h))
 	defer cancel()
-	r := x.copyRequest(limited)
+	r := x.copyRequest(ctx)
 	r.Header.Set("Accept-Encoding", "identity")
 	if !x.config.ForwardKey {
 		// Any handler may be a proxy. With these headers, http.Transport resends a request after a lost response.
@@ -261,6 +298,7 @@ func (x *exchange) capture(ctx context.Context, h *handling, handler http.Handle
 		r.Header.Del("X-Idempotency-Key")
 	}
 	defer func() {
+		x.route = r.Pattern // The router can be inside the middleware.
 		// net/http removes only the temporary files of the original request.
 		if r.MultipartForm != nil && x.r.MultipartForm == nil {
 			r.MultipartForm.RemoveAll()
@@ -270,15 +308,8 @@ func (x *exchange) capture(ctx context.Context, h *handling, handler http.Handle
 	w := newRecorder(x.w, x.config.MaxResponseBytes, cancel)
 	defer w.abandon(x.config.ReplayMarker)
 	handler(w, r)
-	// A cancelled handler often writes an error that hides its effect.
-	holdError, timeoutError := ctx.Err(), limited.Err()
 	response, p := w.finish(&x.config)
-	switch {
-	case holdError != nil:
-		return response, holdEnded
-	case timeoutError == context.DeadlineExceeded:
-		return response, timedOut
-	case p != nil:
+	if p != nil {
 		return nil, p
 	}
 	return response, nil

@@ -82,52 +82,48 @@ func TestTimeoutHandler(t *testing.T) {
 }
 
 // https://github.com/go-chi/chi/issues/993: a handler that outlives its timeout reads the parameters of another request.
-func TestLateHandlerKeepsItsParametersAndStoresNothing(t *testing.T) {
+func TestLateHandlerKeepsItsParametersAndItsResult(t *testing.T) {
 	everywhere(t, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			for p, config := range map[*problem]Config{timedOut: {}, holdEnded: {Hold: time.Second}} {
-				a := (&app{config: config, handler: func(_ http.ResponseWriter, r *http.Request) {
-					id := chi.URLParam(r, "id")
+			for status, retry := range map[int]int{201: 201, 422: 422, 500: 409} {
+				a := (&app{handler: func(w http.ResponseWriter, r *http.Request) {
+					id, began := chi.URLParam(r, "id"), time.Now()
 					<-r.Context().Done()
-					time.Sleep(time.Second)
+					h.Equal(t, time.Since(began), 2*time.Minute)
+					time.Sleep(time.Hour)
 					h.Equal(t, chi.URLParam(r, "id"), id)
+					w.WriteHeader(status)
 				}}).build(t)
-				a.expectProblem(500, p)
-				a.expectProblem(409, pending)
-				a.expectProblem(409, conflict, target("2"))
+				h.Equal(t, []int{a.send().StatusCode, a.send().StatusCode}, []int{status, retry})
 			}
 		})
 	})
 }
 
-func TestWrongSetUpsFailLoudly(t *testing.T) {
-	everywhere(t, func(t *testing.T) {
-		twice := start(t, &app{inner: layers{new(app).build(t).once.Wrap}})
-		twice.expectProblem(500, nested)
-		parsed := start(t, &app{outer: layers{before(func(_ http.ResponseWriter, r *http.Request) { r.FormValue("csrf") })}})
-		form := header("Content-Type", "application/x-www-form-urlencoded")
-		parsed.expectProblem(500, bodyConsumed, form)
-		parsed.expectProblem(500, bodyConsumed, form, chunked)
-		read := start(t, &app{outer: layers{before(func(_ http.ResponseWriter, r *http.Request) { io.CopyN(io.Discard, r.Body, 2) })}})
-		read.expectProblem(500, bodyConsumed)
-		h.Equal(t, twice.runs.Load()+parsed.runs.Load()+read.runs.Load(), 0)
-		read.expect("201 first ", func(r *http.Request) { r.Body, r.ContentLength = nil, 0 })
-		read.expect("201 replay ", body(""), chunked)
-	})
+func TestTwoLayersFailLoudly(t *testing.T) {
+	twice := (&app{inner: layers{new(app).build(t).once.Wrap}}).build(t)
+	twice.expectProblem(500, nested)
+	h.Equal(t, twice.runs.Load(), 0)
 }
 
 // https://github.com/golang/go/issues/58809: the uploads of a copied request stay on disk.
 func TestUploadsAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
-	a := start(t, &app{handler: func(w http.ResponseWriter, r *http.Request) {
+	a := start(t, &app{config: Config{KeyOptional: true}, handler: func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusOK)
 		h.Equal(t, r.ParseMultipartForm(0), nil)
 		h.Equal(t, len(h.Must(os.ReadDir(dir))), 1)
 	}})
-	a.expect("200 first ", header("Content-Type", "multipart/form-data; boundary=b"),
-		body("--b\r\nContent-Disposition: form-data; name=f; filename=f\r\n\r\ndata\r\n--b--\r\n"))
+	a.expect("200 first ", multiparts, upload("5", "a", "x"))
 	h.Equal(t, len(h.Must(os.ReadDir(dir))), 0)
+
+	// Without a key, the server removes the files, so it must find them in its own request.
+	keyless := httptest.NewRequest("POST", "/", nil)
+	multiparts(keyless)
+	upload("5", "a", "x")(keyless)
+	a.once.Wrap(a.handler).ServeHTTP(httptest.NewRecorder(), keyless)
+	h.Equal(t, len(keyless.MultipartForm.File), 1)
 }
 
 func TestDecompressionOutsideMayKeepTheContentLength(t *testing.T) {

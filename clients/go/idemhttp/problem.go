@@ -11,6 +11,8 @@ import (
 	"idemd.example/idemd"
 )
 
+const problemType = "application/problem+json"
+
 // problem is an error response of the middleware (RFC 9457).
 type problem struct {
 	outcome             string
@@ -23,6 +25,11 @@ func (p *problem) Error() string { return p.detail }
 func refused(status int, detail string) *problem { return &problem{"refused", status, "", "", detail} }
 func unavailable(detail string) *problem         { return &problem{"unavailable", 503, "", "", detail} }
 func failed(detail string) *problem              { return &problem{"failed", 500, "", "", detail} }
+
+// onlyStatus replaces a response that is too large.
+func onlyStatus(status int) *problem {
+	return &problem{status: status, detail: "The response is too large to store, so only its status is kept."}
+}
 
 func badKey(detail string) *problem {
 	return &problem{"refused", 400, "missing-or-invalid", "Idempotency-Key is missing or invalid", detail}
@@ -39,7 +46,7 @@ var (
 	keyRepeated         = badKey("There is more than one Idempotency-Key header.")
 	keyEmpty            = badKey("The Idempotency-Key is empty.")
 	keyInvalid          = badKey("The Idempotency-Key must be 1 to 255 printable ASCII characters without spaces, optionally quoted.")
-	creationTimeInvalid = badKey("This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 1970 to 60 seconds in the future.")
+	creationTimeInvalid = badKey("This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 2001 to 60 seconds in the future.")
 	pathTooLong         = refused(400, "The path is longer than 8192 bytes.")
 	queryTooLong        = refused(400, "The query is longer than 8192 bytes.")
 	contentTypeTooLong  = refused(400, "The Content-Type is longer than 8192 bytes.")
@@ -66,7 +73,6 @@ var (
 	undecryptable     = failed("The stored response cannot be decrypted. The handler did not run.")
 	envelopeVersion   = failed("The stored response was written by another version. The handler did not run.")
 	malformedEnvelope = failed("The stored response cannot be read. The handler did not run.")
-	timedOut          = failed("The handler did not finish within the response timeout.")
 	holdEnded         = failed("The handler did not finish before the hold ended.")
 	completionRefused = failed("The handler ran, but its response was not stored: the record has expired, or was deleted or resolved.")
 	switchedProtocols = failed("The handler switched protocols or returned a 1xx status, which cannot be replayed.")
@@ -81,11 +87,12 @@ var (
 
 // Only this package has these texts.
 var (
-	bodyConsumed = refused(500, "The service is misconfigured: earlier middleware has read the request body.")
-	noResponse   = failed("The handler ran, but wrote no response.")
-	encoded      = failed("The handler ran, but its Content-Encoding is invalid or has no decoder.")
-	lateError    = failed("The handler began a response, and then reported an error.")
-	stepFailed   = failed("The handler ran, but one of its steps did not finish.")
+	bodyConsumed   = refused(500, "The service is misconfigured: earlier middleware has read the request body. It must put the bytes back into Request.Body.")
+	lengthRequired = refused(411, "The request body is empty, or earlier middleware has read it without putting it back. Send an empty body with Content-Length: 0.")
+	noResponse     = failed("The handler ran, but wrote no response.")
+	encoded        = failed("The handler ran, but its Content-Encoding is invalid or has no decoder.")
+	lateError      = failed("The handler began a response, and then reported an error.")
+	strayStep      = failed("The handler has called Step, which needs a resumable operation.")
 )
 
 func unresolved(isForgotten bool) *problem {
@@ -98,9 +105,6 @@ func unresolved(isForgotten bool) *problem {
 func problemFor(err *idemd.Error) *problem {
 	if p, ok := errors.AsType[*problem](err); ok {
 		return p
-	}
-	if err.Step != "" {
-		return stepFailed
 	}
 	switch err.Kind {
 	case idemd.ErrStore:
@@ -117,7 +121,14 @@ func problemFor(err *idemd.Error) *problem {
 	return completionUnknown
 }
 
-func (p *problem) send(w http.ResponseWriter, config *Config) {
+func (p *problem) statusFor(config *Config) int {
+	if p == conflict && config.IETF {
+		return http.StatusUnprocessableEntity
+	}
+	return p.status
+}
+
+func (p *problem) document(config *Config) []byte {
 	var document struct {
 		Type   string `json:"type"`
 		Title  string `json:"title"`
@@ -129,7 +140,7 @@ func (p *problem) send(w http.ResponseWriter, config *Config) {
 			Message string `json:"message"`
 		} `json:"error"`
 	}
-	document.Type, document.Status, document.Error.Type = "about:blank", p.status, "invalid_request_error"
+	document.Type, document.Status, document.Error.Type = "about:blank", p.statusFor(config), "invalid_request_error"
 	if p.name != "" {
 		document.Type, document.Error.Type = config.ProblemBase+p.name, "idempotency_error"
 	} else if p.status >= 500 {
@@ -138,14 +149,17 @@ func (p *problem) send(w http.ResponseWriter, config *Config) {
 	document.Title = strings.ReplaceAll(cmp.Or(p.title, http.StatusText(p.status)), "Idempotency-Key", config.KeyHeader)
 	document.Detail = strings.ReplaceAll(p.detail, "Idempotency-Key", config.KeyHeader)
 	document.Error.Message = document.Detail
-
-	header := w.Header()
-	header.Set("Content-Type", "application/problem+json")
-	switch {
-	case p == conflict && config.IETF:
-		document.Status = http.StatusUnprocessableEntity
-	case p == requestTooLarge:
+	if p.status == http.StatusRequestEntityTooLarge {
 		document.Title = "Payload Too Large" // net/http has an older name.
+	}
+	body, _ := json.Marshal(document) // Strings and numbers cannot fail.
+	return body
+}
+
+func (p *problem) send(w http.ResponseWriter, config *Config) {
+	header := w.Header()
+	header.Set("Content-Type", problemType)
+	switch {
 	case p == wrongMethod:
 		header.Set("Allow", strings.Join(methods, ", "))
 	case p == unauthenticated && config.Challenge != "":
@@ -153,7 +167,6 @@ func (p *problem) send(w http.ResponseWriter, config *Config) {
 	case p == pending || p.status == http.StatusServiceUnavailable:
 		header.Set("Retry-After", strconv.Itoa(config.RetryAfterSeconds))
 	}
-	body, _ := json.Marshal(document) // Strings and numbers cannot fail.
-	w.WriteHeader(document.Status)
-	w.Write(body)
+	w.WriteHeader(p.statusFor(config))
+	w.Write(p.document(config))
 }

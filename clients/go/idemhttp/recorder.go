@@ -53,7 +53,10 @@ func (w *recorder) WriteHeader(status int) {
 	defer w.mu.Unlock()
 	// net/http ignores a second status. But a failed commit or a recovered panic must not be stored as a success.
 	if first := w.response.status; first != 0 && first < 400 && status >= 400 {
-		w.problem = cmp.Or(w.problem, lateError)
+		// An overflow explains the second status, unless the short response would hide the error.
+		if w.problem == nil || keepsStatus(first) {
+			w.problem = lateError
+		}
 	}
 	if status >= 200 || status == http.StatusSwitchingProtocols {
 		w.commit(status)
@@ -90,6 +93,10 @@ func (w *recorder) Write(data []byte) (int, error) {
 		return 0, http.ErrBodyNotAllowed
 	case len(w.response.body)+len(data) > w.limit:
 		w.problem = cmp.Or(w.problem, responseTooLarge)
+	}
+	if w.problem == responseTooLarge && keepsStatus(w.response.status) {
+		// A framework would report an error of Write as a failure of the handler.
+		return len(data), nil
 	}
 	if w.problem != nil {
 		return 0, w.problem
@@ -130,7 +137,9 @@ func (w *recorder) finish(config *Config) (*response, *problem) {
 	if length, err := strconv.Atoi(r.header.Get("Content-Length")); err == nil && length != len(r.body) && !hasNoBody(r.status) {
 		w.problem = cmp.Or(w.problem, responseBroken)
 	}
-	if p := cmp.Or(w.problem, r.decompress(config)); p != nil {
+	if p := cmp.Or(w.problem, r.decompress(config)); p == responseTooLarge && keepsStatus(r.status) {
+		return shortResponse(r.status, w.outer, config), nil
+	} else if p != nil {
 		return nil, p
 	}
 	// net/http would add this header too late for the record. A nil value turns sniffing off.
@@ -155,6 +164,20 @@ type response struct {
 	status  int // The status is 0 if the handler wrote nothing.
 	header  http.Header
 	body    []byte
+}
+
+// keepsStatus reports whether a short response replaces one that is too large. Any caller can provoke a long list of errors,
+// and would leave a pending record. But a success without its body would be a wrong result.
+func keepsStatus(status int) bool { return status >= 300 && status < 500 }
+
+// shortResponse has only the headers of outer middleware.
+func shortResponse(status int, outer http.ResponseWriter, config *Config) *response {
+	r := &response{status: status, header: outer.Header().Clone()}
+	if !hasNoBody(status) {
+		r.header.Set("Content-Type", problemType)
+		r.body = onlyStatus(status).document(config)
+	}
+	return r
 }
 
 func hasNoBody(status int) bool { return status == 204 || status == 205 || status == 304 }

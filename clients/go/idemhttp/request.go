@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"io"
 	"math"
 	"net/http"
@@ -15,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"idemd.example/idemd/internal/bridge"
 )
 
 var methods = []string{"POST", "PUT", "PATCH", "DELETE"}
@@ -68,7 +69,7 @@ func hashFields(fields ...any) string {
 // accept checks the method, the login, the key, the body and the creation time, in this order.
 func (x *exchange) accept() (op operation, _ *problem) {
 	r := x.r
-	if r.Context().Value(handlingKey{}) != nil {
+	if h := handlingOf(r.Context()); h != nil && !h.isKeyless {
 		return op, nested
 	}
 	if !slices.Contains(methods, r.Method) {
@@ -93,7 +94,8 @@ func (x *exchange) accept() (op operation, _ *problem) {
 	if p != nil {
 		return op, p
 	}
-	if x.body, p = readBody(r, int64(x.config.MaxRequestBytes)); p != nil {
+	var compared []byte
+	if x.body, compared, p = readBody(r, int64(x.config.MaxRequestBytes)); p != nil {
 		return op, p
 	}
 	if x.config.CreatedAt != nil {
@@ -101,7 +103,7 @@ func (x *exchange) accept() (op operation, _ *problem) {
 			return op, p
 		}
 	}
-	fields = append(append(fields, x.body), callerFields(x.namespace, principal, scope)...)
+	fields = append(append(fields, compared), callerFields(x.namespace, principal, scope)...)
 	// With these headers, frameworks run a POST as another method.
 	for _, name := range []string{"x-http-method-override", "x-http-method", "x-method-override"} {
 		for _, value := range r.Header.Values(name) {
@@ -115,7 +117,7 @@ func (x *exchange) accept() (op operation, _ *problem) {
 // readCreationTime checks the range of [idemd.WithCreatedAt] itself, because a wrong time is the client's fault.
 func (x *exchange) readCreationTime(key string) (time.Time, *problem) {
 	createdAt := x.config.CreatedAt(x.copyRequest(x.r.Context()), key)
-	if createdAt.Before(time.Unix(0, 0)) || time.Until(createdAt) > time.Minute {
+	if createdAt.Before(bridge.CreatedAtMin) || time.Until(createdAt) > time.Minute {
 		return createdAt, creationTimeInvalid
 	}
 	return createdAt, nil
@@ -188,29 +190,4 @@ func requestFields(r *http.Request) ([]any, *problem) {
 		fields[3] = types[0]
 	}
 	return fields, nil
-}
-
-// readBody leaves the rest of a large body to net/http, which drains it within bounds.
-func readBody(r *http.Request, limit int64) (body []byte, _ *problem) {
-	if r.ContentLength > limit {
-		return nil, requestTooLarge
-	}
-	var err error
-	if r.Body != nil {
-		body, err = io.ReadAll(io.LimitReader(r.Body, limit+1))
-	}
-	_, isOverOuterLimit := errors.AsType[*http.MaxBytesError](err)
-	switch {
-	case int64(len(body)) > limit || isOverOuterLimit:
-		return nil, requestTooLarge
-	case err != nil:
-		return nil, requestBroken
-	case len(body) == 0 && (r.ContentLength > 0 || len(r.PostForm) > 0 || r.MultipartForm != nil):
-		// The fingerprint would not cover the body, so another request could get this response.
-		return nil, bodyConsumed
-	case r.ContentLength > 0 && r.ContentLength != int64(len(body)) && r.Header.Get("Content-Encoding") == "":
-		// Decompressing middleware often leaves the length of the compressed body.
-		return nil, wrongLength
-	}
-	return body, nil
 }

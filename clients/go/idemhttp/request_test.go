@@ -44,7 +44,7 @@ func TestRefusedRequestsDoNotUseTheKey(t *testing.T) {
 func TestBrokenBodiesAreRefused(t *testing.T) {
 	a := new(app).build(t)
 	a.expectProblem(400, requestBroken, func(r *http.Request) { r.Body = io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF)) })
-	a.expectProblem(400, wrongLength, func(r *http.Request) { r.ContentLength = 3 })
+	a.expectProblem(400, wrongLength, func(r *http.Request) { r.ContentLength = 1 })
 	a.expectProblem(413, requestTooLarge, func(r *http.Request) { r.Body = http.MaxBytesReader(nil, r.Body, 1) })
 	// https://github.com/hmchangw/newchat/pull/109: the middleware reads the body without a limit.
 	large := strings.NewReader(strings.Repeat("x", 1<<20))
@@ -96,7 +96,7 @@ func TestWrongOptionsAreNamed(t *testing.T) {
 		h.Contains(t, err, word)
 	}
 	for word, config := range map[string]Config{
-		"Retention": {Retention: 8 * 24 * time.Hour}, "Hold": {Hold: 48 * time.Hour}, "ResponseTimeout": {ResponseTimeout: 30},
+		"Retention": {Retention: 8 * 24 * time.Hour}, "Hold": {Hold: 48 * time.Hour}, "RepeatFor needs Repeatable": {RepeatFor: time.Hour},
 		"MaxRequestBytes": {MaxRequestBytes: 1<<20 + 1}, "MaxResponseBytes": {MaxResponseBytes: -1}, "MaxDetached": {MaxDetached: -1},
 		"KeyHeader": {KeyHeader: "a b"}, "ReplayMarker": {ReplayMarker: "ETag"}, "AllowPlaintext": {AllowPlaintext: true},
 		"KeepUnresolved": {CreatedAt: createdAtOfBody},
@@ -181,7 +181,7 @@ func TestCreatedAt(t *testing.T) {
 			}
 			return idemd.Unknown, nil
 		}}}).build(t)
-	for _, wrong := range []string{"no time", "1969-12-31T23:59:59Z", after(time.Hour)} {
+	for _, wrong := range []string{"no time", "2000-12-31T23:59:59Z", after(time.Hour)} {
 		h.Contains(t, a.expectProblem(400, creationTimeInvalid, body(wrong)).text, "missing-or-invalid")
 	}
 	young, old := after(30*time.Second), after(-23*time.Hour)
@@ -192,19 +192,28 @@ func TestCreatedAt(t *testing.T) {
 	a.expect("201 first "+old, body(old), header("Decision", "again"))
 }
 
-func TestFailedStepStoresNoResponse(t *testing.T) {
-	handler := func(w http.ResponseWriter, r *http.Request) {
-		name := r.Header.Get("Idempotency-Key")
-		value, _ := idemd.Step(r.Context(), name, func(context.Context) (string, error) {
-			return "ok", map[string]error{"failed": io.EOF, "unreachable": idemd.NoEffect(io.EOF)}[name]
-		})
-		io.WriteString(w, value)
-	}
-	a := (&app{config: Config{ForwardKey: true, KeepUnresolved: true}, handler: handler}).build(t)
-	a.expect("200 first ok")
-	for _, name := range []string{"bad/name", "failed", "unreachable"} {
-		a.expectProblem(500, stepFailed, key(name))
-		a.expectProblem(409, pending, key(name))
-	}
-	(&app{config: Config{ForwardKey: true}, handler: handler}).build(t).expectProblem(500, stepFailed)
+func TestStepOfAHandlerStoresNoResponse(t *testing.T) {
+	a := (&app{config: Config{Repeatable: true}, handler: func(w http.ResponseWriter, r *http.Request) {
+		_, err := idemd.Step(r.Context(), "step", func(context.Context) (int, error) { panic("the step ran") })
+		h.Contains(t, err, "WithResumable")
+		w.WriteHeader(http.StatusOK)
+	}}).build(t)
+	a.expectProblem(500, strayStep)
+	a.expectProblem(409, pending)
+}
+
+func TestDeriveWithoutAKey(t *testing.T) {
+	var ids []string
+	optional := (&app{config: Config{KeyOptional: true}, handler: func(w http.ResponseWriter, r *http.Request) {
+		ids = append(ids, h.Must(Derive(r.Context(), "bank")))
+		h.Equal(t, h.Must(Derive(r.Context(), "bank")), ids[len(ids)-1])
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}}).build(t)
+	optional.send(key())
+	optional.send(key())
+	// The outer middleware removes the key, and the retry must still charge with the same id.
+	outer := (&app{config: Config{ReleaseStatuses: []int{503}}, inner: layers{optional.once.Wrap}, handler: optional.handler}).build(t)
+	outer.send()
+	outer.send()
+	h.Equal(t, []bool{ids[0] == ids[1], ids[2] == ids[3]}, []bool{false, true})
 }

@@ -97,6 +97,7 @@ func TestUnstorableResponsesStayPending(t *testing.T) {
 		{tooManyHeaders, respond(200, "", slices.Repeat([]string{"Etag", "a"}, 256)...)},
 		// Inner middleware fails to commit, or recovers from a panic.
 		{lateError, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(201); http.Error(w, "commit", 500) }},
+		{lateError, func(w http.ResponseWriter, r *http.Request) { respond(303, large)(w, r); w.WriteHeader(500) }},
 		{partial, respond(206, "ok")},
 		{trailers, respond(200, "ok", "Trailer", "Sum")},
 		{trailers, func(w http.ResponseWriter, _ *http.Request) {
@@ -123,6 +124,26 @@ func TestUnstorableResponsesStayPending(t *testing.T) {
 			a.expectProblem(409, pending)
 		}
 	})
+}
+
+func TestLargeRefusalKeepsOnlyItsStatus(t *testing.T) {
+	large := strings.Repeat("x", 64<<10+1)
+	for status, handler := range map[int]http.HandlerFunc{
+		303: respond(303, "", "Location", large[:8193]),
+		400: respond(400, large, "Etag", "a", "Content-Length", fmt.Sprint(len(large))),
+		404: respond(404, gzipped(large), "Content-Encoding", "gzip"),
+		422: respond(422, "", slices.Repeat([]string{"Etag", "a"}, 256)...),
+	} {
+		session := before(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Set-Cookie", "s=1") })
+		a := (&app{handler: handler, outer: layers{session}}).build(t)
+		for range 2 {
+			got := a.expectProblem(status, onlyStatus(status)).Header
+			h.Equal(t, fmt.Sprint(got["Location"], got["Etag"], got["Set-Cookie"]), "[] [] [s=1]")
+		}
+	}
+	a := (&app{handler: respond(304, "", "Etag", large[:8193])}).build(t)
+	a.expect("304 first ")
+	a.expect("304 replay ")
 }
 
 func TestReplayHasOnlyStoredAndOuterHeaders(t *testing.T) {

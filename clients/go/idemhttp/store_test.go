@@ -3,7 +3,6 @@ package idemhttp
 import (
 	"context"
 	"encoding/hex"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -125,17 +124,12 @@ func TestDeriveAndOwnerMarkFollowTheRecord(t *testing.T) {
 		return h.Must(idemd.Operation{Key: key + "\x00" + fingerprint}.Derive("bank"))
 	}
 	start := func(config Config, mark string) *app {
-		config.KeepUnresolved = true
 		a := &app{store: store, config: config}
 		a.handler = func(w http.ResponseWriter, r *http.Request) {
 			key := a.once.StorageKey(ada, "acme", "k")
 			h.Equal(t, h.Must(Derive(r.Context(), "bank")), expected(key))
 			h.Contains(t, server.Ask("IDEM", key, "INSPECT"), "owner "+mark+"http-")
 			w.WriteHeader(http.StatusCreated)
-			h.Must(idemd.Step(r.Context(), "step", func(context.Context) (bool, error) {
-				h.Equal(t, strings.Contains(server.Ask("IDEM", key+"#step", "INSPECT"), "http-"), false)
-				return true, nil
-			}))
 		}
 		return a.build(t)
 	}
@@ -155,22 +149,6 @@ func TestPlainRecordKeepsItsDerivedIDAfterAMigrationToAKeyRing(t *testing.T) {
 	store.Advance(time.Hour)
 	(&app{store: store, handler: derive, config: Config{KeyRing: ring, AllowPlaintext: true, Resolve: resolve}}).build(t).send()
 	h.Equal(t, ids, []string{ids[0], ids[0], ids[0]})
-}
-
-func TestResolverOfAStepDerivesTheIDsOfItsHandler(t *testing.T) {
-	runAgain := func(http.ResponseWriter, *http.Request, Abandoned) (idemd.Resolution, error) {
-		return idemd.RunAgain, nil
-	}
-	a := (&app{config: Config{KeepUnresolved: true, Resolve: runAgain}, handler: func(w http.ResponseWriter, r *http.Request) {
-		resolve := func(_ context.Context, step idemd.Attempt) (bool, idemd.Resolution, error) {
-			return h.Must(step.Derive("bank")) == h.Must(Derive(r.Context(), "bank")), idemd.Completed, nil
-		}
-		isEqual, _ := idemd.Step(r.Context(), "step", func(context.Context) (bool, error) { return false, io.EOF }, idemd.WithStepResolver(resolve))
-		fmt.Fprint(w, isEqual)
-	}}).build(t)
-	a.expectProblem(500, stepFailed)
-	a.store.(*idemd.MemoryStore).Advance(time.Hour)
-	a.expect("200 first true")
 }
 
 func TestEnvelopesEqualTheVectors(t *testing.T) {
@@ -241,7 +219,7 @@ func TestNoGoroutineOutlivesClose(t *testing.T) {
 	server, before := h.Node(t).Ready(), goleak.IgnoreCurrent()
 	store := h.Must(idemd.Open(server.URL(), idemd.WithTimeout(h.Patience)))
 	a := (&app{store: store, handler: func(w http.ResponseWriter, _ *http.Request) { server.Kill(); w.WriteHeader(200) }}).build(t)
-	// A short ResponseTimeout would also limit the handler.
+	// The middleware would wait 30 s for COMPLETE.
 	a.once.executor = h.Must(idemd.New(store, "shop:", idemd.WithHold(time.Hour), idemd.WithSettleFor(time.Millisecond)))
 	a.expectProblem(503, completionUnknown)
 	h.Contains(t, a.once.Close(), "1 unfinished")

@@ -54,7 +54,6 @@ func scopeOf(r *http.Request) string { return r.Header.Get("Tenant") }
 
 func (a *app) build(t *testing.T) *app {
 	a.t, a.store = t, cmp.Or[idemd.Store](a.store, &idemd.MemoryStore{})
-	a.config.ResponseTimeout = cmp.Or(a.config.ResponseTimeout, h.Patience)
 	a.once = h.Must(New(a.store, "shop", principalOf, scopeOf, a.config))
 	t.Cleanup(func() { h.Equal(t, a.once.Close(), nil) })
 	handler := chi.Chain(a.inner...).HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -18,7 +18,7 @@ import (
 func TestSpansHaveOnlyTheOutcome(t *testing.T) {
 	recorder := tracetest.NewSpanRecorder()
 	tracer := idemotel.Tracer(trace.NewTracerProvider(trace.WithSpanProcessor(recorder)))
-	e := h.Must(idemd.New(&idemd.MemoryStore{}, "p:", idemd.WithTracer(tracer)))
+	e := h.Must(idemd.New(&idemd.MemoryStore{}, "p:", idemd.WithTracer(tracer), idemd.WithResumable()))
 	idemd.RunOperation(t.Context(), e, "k", idemd.NoFingerprint, func(ctx context.Context, _ idemd.Operation) (int, error) {
 		h.Must(idemd.Step(ctx, "s", func(context.Context) (int, error) { return 7, nil }))
 		return 0, errors.New("card-4242")

@@ -26,9 +26,9 @@ type T interface {
 type Options struct {
 	// Ignore names JSON fields, at any depth, that may differ in a replay, such as a request id that outer middleware adds.
 	Ignore []string
-	// Refused changes a copy of the request, so that the application must refuse its caller with 401, 403 or 404.
-	// Keep the user and take away a permission, because another user has other keys and never gets the replay.
-	Refused func(*http.Request)
+	// Revoke withdraws the permission of the request's caller, for example in the test's database.
+	// The same request is then sent a third time, and must get 401, 403 or 404 instead of the replay.
+	Revoke func()
 	// KeyHeader and ReplayMarker have the values and the defaults of idemhttp.Config. The replay marker must not be turned off.
 	KeyHeader, ReplayMarker string
 	// Key replaces the random key, for an application that reads a creation time from it. It must be new.
@@ -69,7 +69,7 @@ func (c *check) run(effects func() int) (err error) {
 		}
 	}
 	before := effects()
-	first := c.send(nil)
+	first := c.send()
 	switch runs := effects() - before; {
 	case first.panicValue != nil:
 		return fmt.Errorf("the first request got %v", first)
@@ -81,7 +81,7 @@ func (c *check) run(effects func() int) (err error) {
 		return fmt.Errorf("the first request had %d effects, expected 1; it got %v", runs, first)
 	}
 
-	second := c.send(nil)
+	second := c.send()
 	switch {
 	case effects() != before+1:
 		return fmt.Errorf("the retry had an effect too: %s, or the response releases the key", uncovered)
@@ -95,24 +95,22 @@ func (c *check) run(effects func() int) (err error) {
 		return fmt.Errorf("the first request got %v, but the retry got %v: %s", first, second, cause)
 	case !second.isReplay:
 		return fmt.Errorf("the retry's response has no header %s: %s", c.ReplayMarker, uncovered)
-	case c.Refused == nil:
+	case c.Revoke == nil:
 		return nil
 	}
 
-	refused := c.send(c.Refused)
+	c.Revoke()
+	refused := c.send()
 	if refused.isReplay || !slices.Contains([]int{401, 403, 404}, refused.status) || effects() != before+1 {
-		return fmt.Errorf("the caller who must be refused got %v: authorization is probably inside the middleware, where a replay skips it; move it outside", refused)
+		return fmt.Errorf("after Revoke, the request got %v: authorization is probably inside the middleware, where a replay skips it; move it outside", refused)
 	}
 	return nil
 }
 
-func (c *check) send(change func(*http.Request)) (got response) {
+func (c *check) send() (got response) {
 	r := c.request.Clone(c.request.Context())
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(c.body)), int64(len(c.body))
 	r.Header.Set(c.KeyHeader, c.Key)
-	if change != nil {
-		change(r)
-	}
 	defer func() { got.panicValue = recover() }()
 	w := httptest.NewRecorder()
 	c.app.ServeHTTP(w, r)

@@ -19,9 +19,11 @@ type report struct{ strings.Builder }
 func (*report) Helper()                             {}
 func (r *report) Errorf(format string, args ...any) { fmt.Fprintf(r, format, args...) }
 
+var isRevoked bool
+
 func authorize(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Role") == "viewer" {
+		if isRevoked {
 			w.WriteHeader(http.StatusForbidden)
 			return
 		}
@@ -68,11 +70,12 @@ func TestFaultsAreNamed(t *testing.T) {
 		})), "ada", "was not stored"},
 	} {
 		var got report
+		isRevoked = false
 		request := httptest.NewRequest("POST", "/payments", strings.NewReader("cents=1250"))
 		request.Header.Set("User", c.user)
 		AssertIdempotent(&got, c.app, request, func() int { return charges }, Options{
-			Ignore:  []string{"request_id"},
-			Refused: func(r *http.Request) { r.Header.Set("Role", "viewer") },
+			Ignore: []string{"request_id"},
+			Revoke: func() { isRevoked = true },
 		})
 		h.Contains(t, got.String(), c.fault)
 		h.Equal(t, got.Len() == 0, c.fault == "")

@@ -3,7 +3,13 @@
 // The modules idemgin and idemecho can be built with a later version of this package, so keep the names that they use.
 package bridge
 
-import "context"
+import (
+	"context"
+	"time"
+)
+
+// CreatedAtMin is the earliest creation time. An earlier one is usually a number of seconds that was taken for milliseconds.
+var CreatedAtMin = time.Date(2001, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 // Derive is the function Derive of one operation.
 type Derive = func(name string) (string, error)
@@ -14,6 +20,8 @@ var (
 	ForHTTP any
 	// DeriveOf returns the function Derive of the call whose work has received ctx.
 	DeriveOf func(ctx context.Context) Derive
+	// IsTakeover reports whether that call repeats an abandoned attempt.
+	IsTakeover func(ctx context.Context) bool
 )
 
 // ContextName is the key under which a gin.Context has the context of its covered request.

@@ -1,0 +1,41 @@
+package idemd
+
+import (
+	"crypto/rand"
+	"regexp"
+	"strings"
+)
+
+// An owner is [enc-XXXXXXXX-][resumable-|http-|http-gateway-][repeatable-]TOKEN[-forgotten].
+// The marks tell idemctl and later attempts how to resolve the record. Only this file writes and reads them.
+
+// forgottenSuffix ends the owner of a record that the server has written for an operation in doubt.
+const forgottenSuffix = "-forgotten"
+
+var repeatableOwner = regexp.MustCompile(`^(enc-[0-9a-f]{8}-)?(resumable-|http-|http-gateway-)?repeatable-`)
+
+func isRepeatableOwner(owner string) bool { return repeatableOwner.MatchString(owner) }
+
+func isForgottenOwner(owner string) bool { return strings.HasSuffix(owner, forgottenSuffix) }
+
+func (r *record) encryptionMark() string { return "enc-" + r.hide("owner")[:8] + "-" }
+
+// newOwner returns a random token with the marks of the record. A step has only the mark of encryption.
+func (r *record) newOwner() string {
+	var marks string
+	if r.encryption != nil {
+		marks = r.encryption.mark
+	}
+	if r.parent != nil {
+		return marks + rand.Text()
+	}
+	if r.resumable {
+		marks += "resumable-"
+	} else if r.isHTTP {
+		marks += "http-"
+	}
+	if r.repeatable {
+		marks += "repeatable-"
+	}
+	return marks + rand.Text()
+}
