@@ -104,6 +104,9 @@ func describe(err error) fields {
 	if failure.Kind == idemd.ErrAbandoned {
 		described["forgotten"] = failure.Forgotten
 	}
+	if failure.Kind == idemd.ErrPending {
+		described["retry_after_ms"] = failure.RetryAfter.Milliseconds()
+	}
 	return described
 }
 
@@ -157,6 +160,9 @@ func (c *call) open() error {
 			"settle_for_ms":    idemd.WithSettleFor(d),
 			"renew_for_ms":     idemd.WithRenewFor(d),
 			"resume_for_ms":    idemd.WithResumeFor(d),
+			"repeat_for_ms":    idemd.WithRepeatFor(d),
+			"repeat_unlimited": idemd.WithRepeatFor(idemd.Forever),
+			"repeatable":       idemd.Repeatable(),
 			"abort_on_error":   idemd.WithAbortOnError(),
 			"resumable":        idemd.WithResumable(),
 			"allow_plaintext":  idemd.WithAllowPlaintext(),

@@ -30,7 +30,7 @@ func main() {
 	e.Use(middleware.Recover())
 	instrument(e)
 
-	principal := func(c echo.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.Get("user").(string)} }
+	principal := func(c echo.Context) idemhttp.Principal { return shop.Bearer(c.Get("user").(string)) }
 	scope := func(echo.Context) string { return "shop" }
 	store := shop.OpenStore()
 	for path, config := range shop.Routes() {

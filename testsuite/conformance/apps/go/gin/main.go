@@ -25,7 +25,7 @@ func main() {
 	instrument(router)
 	router.Use(renderErrors)
 
-	principal := func(c *gin.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.GetString("user")} }
+	principal := func(c *gin.Context) idemhttp.Principal { return shop.Bearer(c.GetString("user")) }
 	scope := func(*gin.Context) string { return "shop" }
 	store := shop.OpenStore()
 	for path, config := range shop.Routes() {

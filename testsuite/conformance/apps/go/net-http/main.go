@@ -19,7 +19,7 @@ import (
 var instrument = func(app http.Handler) http.Handler { return app }
 
 func main() {
-	principal := func(r *http.Request) idemhttp.Principal { return idemhttp.Principal{Subject: visitOf(r).user} }
+	principal := func(r *http.Request) idemhttp.Principal { return shop.Bearer(visitOf(r).user) }
 	scope := func(*http.Request) string { return "shop" }
 	store, mux := shop.OpenStore(), http.NewServeMux()
 	for path, config := range shop.Routes() {

@@ -50,7 +50,7 @@ func main() {
 			return idemhttp.Principal{Subject: r.Header.Get("Authorization")}
 		}
 		scope := func(*http.Request) string { return "shop" }
-		handler = shop.Must(idemhttp.New(store, "shop", principal, scope, idemhttp.Config{Hold: hold})).Wrap(handler)
+		handler = shop.Must(idemhttp.New(store, "shop", principal, scope, idemhttp.Config{Repeatable: true, Hold: hold})).Wrap(handler)
 	}
 	mux := http.NewServeMux()
 	mux.Handle("POST /orders", handler)

@@ -20,6 +20,7 @@ func Routes() map[string]idemhttp.Config {
 		Resolve:         resolve,
 	}
 	orders, tips, transfers := payments, payments, payments
+	orders.Repeatable = true
 	tips.KeyOptional = true
 	transfers.Hold = 3 * time.Second
 	return map[string]idemhttp.Config{"/payments": payments, "/orders": orders, "/tips": tips, "/transfers": transfers}
@@ -50,4 +51,9 @@ func resolve(w http.ResponseWriter, r *http.Request, abandoned idemhttp.Abandone
 		return idemd.RunAgain, err
 	}
 	return idemd.Unknown, err
+}
+
+// Bearer returns the principal of a user.
+func Bearer(user string) idemhttp.Principal {
+	return idemhttp.Principal{AuthenticationType: "Bearer", Subject: user}
 }
