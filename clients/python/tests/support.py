@@ -64,6 +64,13 @@ def example(name, url, broker_url="", page="clients/python/README.md"):
     return re.sub(r"redis://127.0.0.1:(\d+)", lambda found: url if found[1] == "7379" else broker_url, code)
 
 
+class Payments(dict):
+    """The `db` of the pages' workers."""
+
+    find_payment = dict.get
+    insert_payment = dict.setdefault
+
+
 class Server:
     def __init__(self, directory, *options, port=None, **login):
         self.directory = Path(directory)

@@ -1,12 +1,14 @@
 """The examples of docs/how-it-works.md, docs/guides/clients.md and docs/guides/http.md."""
 
+import sys
 import time
 from types import SimpleNamespace
 from unittest.mock import Mock
 
-from support import example, never
-
-from idemd.testing import assert_idempotent
+from fastapi import HTTPException
+from fastapi.testclient import TestClient
+from pydantic import create_model
+from support import Payments, example, fail, never
 
 RECEIPT = {"charge": "ch_1"}
 
@@ -30,15 +32,14 @@ def test_an_order_whose_record_has_expired_gets_the_providers_receipt(server):
 def test_the_worker_acknowledges_only_finished_orders(server):
     provider, queue = Mock(), Mock()
     provider.charge.side_effect = [RECEIPT, TimeoutError]
-    provider.find_charge.return_value = RECEIPT
-    worker = load(server, "docs/guides/clients.md", "worker.py", provider=provider, queue=queue)
+    worker = load(server, "docs/guides/clients.md", "worker.py", provider=provider, queue=queue, db=Payments())
     for delivery, action in [
         (order("paid"), "ack"),
         (order("paid"), "ack"),
         (order("paid", cents=3000), "dead_letter"),
         (order("timed-out"), "retry_later"),
         (order("timed-out"), "retry_later"),
-        (order("forgotten", age_days=10), "ack"),
+        (order("forgotten", age_days=10), "retry_later"),
     ]:
         queue.reset_mock()
         worker.handle(delivery)
@@ -46,10 +47,17 @@ def test_the_worker_acknowledges_only_finished_orders(server):
     assert provider.charge.call_count == 2
 
 
-def test_the_route_charges_once(server):
-    bank = SimpleNamespace(charge=Mock(return_value=RECEIPT))
-    shop = load(server, "docs/guides/http.md", "app.py", __name__="shop", bank=bank, find_user=lambda _: "ada")
-    client = shop.app.test_client()
-    assert_idempotent(
-        lambda key: client.post("/payments", json={"cents": 2000}, headers=key), lambda: bank.charge.call_count
+def test_the_route_charges_once(server, monkeypatch):
+    rows, users, bank = {}, [SimpleNamespace(id=42)], SimpleNamespace(charge=Mock(return_value=RECEIPT))
+    shop = SimpleNamespace(
+        Cart=create_model("Cart", card=str, cents=int),
+        Declined=PermissionError,
+        bank=bank,
+        db=SimpleNamespace(find_order=rows.get, insert_order=rows.setdefault),
+        may_order=lambda: users[0] if users else fail(HTTPException(403)),
     )
+    monkeypatch.setitem(sys.modules, "shop", shop)
+    client, cart = TestClient(load(server, "docs/guides/http.md", "app.py").app), {"card": "visa", "cents": 2000}
+    names = {"client": client, "cart": cart, "count_charges": lambda: bank.charge.call_count, "suspend": users.clear}
+    load(server, "docs/guides/http.md", "test_app.py", **names)
+    assert list(rows.values()) == [RECEIPT]

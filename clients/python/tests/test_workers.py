@@ -16,7 +16,7 @@ from unittest.mock import Mock
 import pytest
 import redis
 import rq
-from support import PATIENCE, ROOT, example, fail, free_port, lose_command, lose_reply, never, until
+from support import PATIENCE, ROOT, Payments, example, fail, free_port, lose_command, lose_reply, never, until
 
 from idemd import AbandonedError, ConflictError, MemoryStore, PendingError, UnstorableError
 
@@ -81,7 +81,10 @@ def test_worker(server):
     queue = Queue(SimpleNamespace(id=name, card="visa", cents=cents, created_at=NOW) for name, cents in orders)
     code = example("worker.py", server.url, page="README.md")
     with pytest.raises(ConflictError):
-        exec(code, {"queue": queue, "charge": lambda order: charged.append(order.id)})
+        exec(
+            code,
+            {"queue": queue, "db": Payments(), "charge": lambda _, idempotency_key: charged.append(idempotency_key)},
+        )
     assert (charged, acknowledged) == (["a", "b"], ["a", "a", "b"])
 
 
@@ -285,25 +288,22 @@ def test_the_readmes_worker_survives_a_failed_charge_for_longer_than_its_retenti
         def retry_later(self, order, reason):
             reasons.append(reason)
 
-    def charge(order):
-        charged.append(order.id)
-        raise TimeoutError("the provider did not answer")
-
-    def deliver(find_charge):
-        exec(code, {"queue": Queue([order]), "charge": charge, "find_charge": find_charge})
+    def deliver(charge):
+        exec(code, {"queue": Queue([order]), "charge": charge, "db": db})
         return acknowledged
 
-    def provider_is_down(key):
-        raise ConnectionError
+    def time_out(order, idempotency_key):
+        keys.add(idempotency_key)
+        raise TimeoutError("the provider did not answer")
 
-    charged, acknowledged, reasons = [], [], []
+    db, keys, acknowledged, reasons = Payments(), set(), [], []
     order = SimpleNamespace(id="a", card="visa", cents=5, created_at=time.time())
     code = example("worker.py", server.url, page="README.md")
     code = code.replace("hold=60, retention=7 * 86_400", "hold=0.5, retention=1")
-    until(lambda: deliver(lambda key: None) or charged)
+    until(lambda: deliver(time_out) or keys)
     server.redis.set("timer", 1, px=1100)
-    until(lambda: deliver(provider_is_down) or not server.redis.exists("timer"))
-    assert (charged, acknowledged) == (["a"], [])
+    until(lambda: deliver(time_out) or not server.redis.exists("timer"))
+    assert (keys, acknowledged, server.state("shop:charge:a")) == ({"a"}, [], "pending")
     assert any(isinstance(reason, TimeoutError) for reason in reasons)
-    until(lambda: deliver(lambda key: "receipt"))
-    assert (charged, acknowledged) == (["a"], ["a"])
+    until(lambda: deliver(lambda order, idempotency_key: "receipt"))
+    assert (db, acknowledged) == ({"a": "receipt"}, ["a"])

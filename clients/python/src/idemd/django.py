@@ -254,9 +254,6 @@ class _Call(BlockingCall):
 
     def read_body(self, request: Any, head: Head, limit: int) -> bytes:
         with suppress(RawPostDataException):
-            # Django reports a consumed stream, so an empty body is real. Only under WSGI does it drop a chunked body.
-            if not request.body and hasattr(request, "scope"):
-                return b""
             return head.check_body(request.body, limit)
         fields = None
         with suppress(RawPostDataException):
