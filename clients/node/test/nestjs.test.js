@@ -5,7 +5,7 @@ import { Readable } from "node:stream";
 import { test } from "node:test";
 import {
   Body, ClassSerializerInterceptor, Controller, Header, HttpCode, HttpException, Post, Redirect, Req, RequestTimeoutException, Res, StreamableFile,
-  UploadedFile, UseInterceptors, VersioningType,
+  UploadedFile, UseFilters, UseInterceptors, VersioningType,
 } from "@nestjs/common";
 import { NestFactory, Reflector } from "@nestjs/core";
 import { FileInterceptor } from "@nestjs/platform-express";
@@ -83,7 +83,7 @@ const RESPONSES = {
   "@Redirect": [() => {}, { decorators: [Redirect("/next", 303)] }, "303 See Other. Redirecting to /next"],
   "@Res": [(res) => void res.status(503).json([1]), { params: [Res()] }, "503 [1]"],
   "@Res in a callback": [(res) => void setImmediate(() => res.json([1])), { params: [Res()] }, "201 [1]"],
-  "@Res before an error": [(res) => (res.json([1]), assert.fail("late")), { params: [Res()] }, "201 [1]"],
+  "@Res before an error": [(res) => (res.json([1]), assert.fail("late")), { params: [Res()], decorators: [UseFilters({ catch() {} })] }, "201 [1]"],
   "an Observable": [() => of(1, [2]), {}, "201 [2]"],
   "a StreamableFile": [() => new StreamableFile(Readable.from(["a", "b"])), {}, "201 ab"],
   "an HttpException": [() => Promise.reject(new HttpException("No.", 402)), {}, '402 {"filtered":"No."}'],
@@ -128,14 +128,26 @@ test("outer interceptors end after a replay and a refusal, and cannot change the
   assert.equal(ends, 3);
 });
 
+/** Fails like `timeout()`, when `expired` resolves. */
+const timeoutAt = (expired) => outer((source) => race(source, from(expired).pipe(mergeMap(() => throwError(() => new RequestTimeoutException())))));
+
 test("the response of an outer timeout is not stored", async (t) => {
   const [running, resume] = [gate(), gate()];
-  const timeout = (source) => race(source, from(running).pipe(mergeMap(() => throwError(() => new RequestTimeoutException()))));
-  const app = await start(t, () => (running.open(), resume), { globals: () => [serializer, outer(timeout)] });
+  const app = await start(t, () => (running.open(), resume), { globals: () => [serializer, timeoutAt(running)] });
   assert.equal((await app.post()).status, 408);
   resume.open(new Account());
   await app.interceptor.idle();
   assert.equal(await app.state(), "pending");
+});
+
+test("an outer timeout after the hold cannot respond again", async (t) => {
+  const [expired, resume, filtered] = [gate(), gate(), gate()];
+  const watch = { catch: (_error, host) => filtered.open(host.switchToHttp().getResponse().headersSent) };
+  const app = await start(t, () => resume, { globals: () => [timeoutAt(expired)], decorators: [UseFilters(watch)], holdMs: 300 });
+  await until(async () => /before the hold ended/.test((await app.post()).text));
+  expired.open();
+  assert.equal(await filtered, false);
+  resume.open();
 });
 
 test("a late value is serialized and stored, and the warning has the route", async (t) => {

@@ -21,11 +21,11 @@ function keepBody(req, _res, body) {
   bodies.set(req, body);
 }
 
-/** For NestJS, whose own parsers run first. Its option `rawBody` keeps the bytes. */
+/** For NestJS, whose own parsers run first, and skip no JSON and no URL-encoded form. Its option `rawBody` keeps the bytes. */
 function keepParsedBody(req) {
   if (bodies.has(req)) return;
-  const body = req.rawBody instanceof Uint8Array ? req.rawBody : parsedBody(req);
-  if (body !== undefined) bodies.set(req, body);
+  const body = req.rawBody instanceof Uint8Array ? req.rawBody : req.is(["json", "urlencoded"]) && parsedBody(req);
+  if (body) bodies.set(req, body);
 }
 
 /** Returns the bytes for `req.body`, or undefined if that may lack a part of the request, such as the files of a multipart form. */

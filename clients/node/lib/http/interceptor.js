@@ -104,8 +104,10 @@ class Call {
 
   /** Ends the chain after a replay or a refusal. An outer timeout or transaction would otherwise wait for ever. */
   end(status) {
-    if (this.#hasStarted) return;
+    if (this.#isDiverted) return;
     discardOutput(this.#req, this.#res, () => {
+      // A handler that has outlasted its hold ends the chain itself. Until then, the filter for an outer timeout may still respond.
+      if (this.#hasStarted) return;
       if (status < 400) this.#emit(undefined);
       else this.#subscriber.error(new HttpException(STATUS_CODES[status] ?? "Error", status));
     });
