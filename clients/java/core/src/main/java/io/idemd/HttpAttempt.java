@@ -21,7 +21,7 @@ public final class HttpAttempt implements AutoCloseable {
 
     private Resolution<Object> completion;
     private boolean isTakeover;
-    private boolean hasFailedLate;
+    private boolean isLate;
 
     /**
      * Creates an attempt that has not begun.
@@ -57,10 +57,9 @@ public final class HttpAttempt implements AutoCloseable {
             open(reply.attempt());
             isTakeover = attempt.claim.isTakeover();
             try {
-                return new Outcome.Executed<>(runner.run(attempt, policy, hold -> hold.run(work)), false);
+                return new Outcome.Executed<>(runner.run(attempt, policy, hold -> run(hold, work)), false);
             } catch (IdemException e) {
-                hasFailedLate = e.kind() == IdemException.Kind.HOLD_LOST;
-                if (hasFailedLate) {
+                if (e.kind() == IdemException.Kind.HOLD_LOST) {
                     // The application may still render this exception as a result, such as a decline.
                     throw new WorkFailure(e.getCause(), true);
                 }
@@ -68,6 +67,14 @@ public final class HttpAttempt implements AutoCloseable {
                 throw e;
             }
         });
+    }
+
+    private Object run(Hold hold, Work<Object, ?> work) {
+        try {
+            return hold.run(work);
+        } finally {
+            isLate = hold.isLost();
+        }
     }
 
     /** Holds back the decision "completed", because its value is not rendered yet. */
@@ -101,9 +108,9 @@ public final class HttpAttempt implements AutoCloseable {
         return isTakeover;
     }
 
-    /** {@return whether the work failed after its hold} The executor's interrupt may have caused that failure. */
-    public boolean hasFailedLate() {
-        return hasFailedLate;
+    /** {@return whether the work ended after its hold} Its outcome may only report the executor's interrupt. */
+    public boolean isLate() {
+        return isLate;
     }
 
     /** {@return whether the value came from the resolver, and the work did not run} */

@@ -269,14 +269,17 @@ final class Exchange {
             return Fate.COMPLETE;
         }
         int status = response.getStatus();
-        Fate.Run first = route.isRepeatable() ? Fate.Run.REPEATABLE : Fate.Run.ORDINARY;
-        Fate fate = Fate.of(
-                status,
-                thrown != null,
-                route.releaseStatus().contains(status),
-                attempt.isTakeover() ? Fate.Run.TAKEOVER : first);
-        // The interrupt at the end of the hold can stop a handler after its effect.
-        return fate == Fate.ABORT && attempt.hasFailedLate() ? Fate.PENDING : fate;
+        return Fate.of(status, thrown != null, route.releaseStatus().contains(status), run());
+    }
+
+    private Fate.Run run() {
+        if (attempt.isTakeover()) {
+            return Fate.Run.TAKEOVER;
+        }
+        if (attempt.isLate()) {
+            return Fate.Run.LATE;
+        }
+        return route.isRepeatable() ? Fate.Run.REPEATABLE : Fate.Run.ORDINARY;
     }
 
     private void settle(Supplier<StoredResponse> rendered) {
@@ -347,7 +350,7 @@ final class Exchange {
     private String describeHandler() {
         return "the handler "
                 + (thrown == null ? "returned" : "threw " + thrown.getClass().getName())
-                + (attempt.hasFailedLate() ? " after its hold had ended" : "");
+                + (attempt.isLate() ? " after its hold had ended" : "");
     }
 
     private void fail(Problem problem, String reason) {

@@ -10,6 +10,8 @@ enum Fate {
     enum Run {
         ORDINARY,
         REPEATABLE,
+        /** A first attempt that has outlasted its hold. The interrupt may have stopped it after its effect. */
+        LATE,
         /** A repeat of an abandoned attempt, which may have taken effect. */
         TAKEOVER
     }
@@ -17,7 +19,7 @@ enum Fate {
     /** {@code isReleased} says that {@link Idempotent#releaseStatus} lists the status. */
     static Fate of(int status, boolean isThrown, boolean isReleased, Run run) {
         if (isReleased) {
-            return run == Run.TAKEOVER ? PENDING : ABORT;
+            return run == Run.TAKEOVER || run == Run.LATE ? PENDING : ABORT;
         }
         boolean isClientError = status / 100 == 4;
         if (isThrown && !isClientError) {

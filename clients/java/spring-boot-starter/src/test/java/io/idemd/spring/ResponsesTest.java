@@ -209,12 +209,15 @@ class ResponsesTest {
 
         @PostMapping("/late")
         @Idempotent(name = "late", hold = "1s")
-        public void declineAfterTheHold() {
+        public ResponseEntity<Void> outlastTheHold(@RequestParam(required = false) Integer status) {
             RUNS.incrementAndGet();
             while (!Thread.currentThread().isInterrupted()) {
                 LockSupport.park();
             }
-            throw new Declined();
+            if (status == null) {
+                throw new Declined();
+            }
+            return ResponseEntity.status(status).build();
         }
 
         @PostMapping("/uncovered")
@@ -550,6 +553,12 @@ class ResponsesTest {
         var first = send("/views/forward");
         assertThat(first.statusCode() + first.body()).matches("200\\[1]|500.*");
         assertThat(send("/views/forward").body()).isEqualTo("[1]");
+    }
+
+    @Test
+    void aServerErrorAfterTheInterruptIsNoResult() throws Exception {
+        assertThat(send("/late?status=500").statusCode()).isEqualTo(500);
+        assertThat(send("/late?status=500").statusCode()).isEqualTo(409);
     }
 
     @Test
