@@ -227,12 +227,15 @@ both("a slow handler keeps its permit, and idle waits until its late response is
   check(await app.post(), 200, "true");
 });
 
-both("a handler that fails after its hold causes a warning", async (start) => {
-  const resume = gate();
-  const app = await start(() => resume.then(() => assert.fail("declined")), { holdMs: 300 });
-  await until(async () => /before the hold ended/.test((await app.post()).text));
-  resume.open();
-  await nextWarning(new RegExp(`${app.record().slice(-20)}: The handler failed, so the record stays pending.$`));
+both("a handler that fails after its hold stays pending, and causes a warning", async (start) => {
+  for (const [end, what] of [[() => assert.fail("declined"), "failed"], [(res) => res.sendStatus(500), "responded with 500"]]) {
+    const resume = gate();
+    const app = await start((_req, res) => resume.then(() => end(res)), { holdMs: 300 });
+    await until(async () => /before the hold ended/.test((await app.post()).text));
+    resume.open();
+    await nextWarning(new RegExp(`${app.record().slice(-20)}: The handler ${what}, so the record stays pending.$`));
+    assert.equal(await app.state(), "pending");
+  }
 });
 
 both("a refusal that is too large keeps its status and the outer headers only", async (start) => {

@@ -18,6 +18,9 @@ const TABLE = [
   [[400, 401, 403, 409, 499], {}, "complete complete pending"],
   [[400, 401, 403, 409, 499], { isThrown: true }, "complete complete pending"],
   [[200, 303, 399, 402], {}, "complete complete complete"],
+  [[408, 429, 500, 503], { isLate: true }, "pending pending pending"],
+  [[503], { isLate: true, hasNoEffect: true }, "pending pending pending"],
+  [[200, 402], { isLate: true }, "complete complete complete"],
   [[402], { isThrown: true }, "complete complete complete"],
 ];
 

@@ -5,13 +5,13 @@
  * Returns "complete", "abort" or "pending".
  * `hasNoEffect` stands for the no-effect error and for an excluded status. `status` is undefined if the outcome is unknown.
  */
-function fateOf({ status, hasNoEffect, isThrown, isRepeatable, isTakeover }) {
-  // The attempt before a takeover may have had its effect.
-  if (hasNoEffect) return isTakeover ? "pending" : "abort";
+function fateOf({ status, hasNoEffect, isThrown, isRepeatable, isTakeover, isLate }) {
+  // The attempt before a takeover may have had its effect. After the hold, a resolver may already be deciding.
+  if (hasNoEffect) return isLate || isTakeover ? "pending" : "abort";
   const isClientError = status >= 400 && status < 500;
   if (status === undefined || (isThrown && !isClientError)) return "pending";
-  // These statuses can be those of a provider, which may have charged.
-  if ((status === 408 || status === 429 || status >= 500) && (isThrown || isRepeatable)) return "pending";
+  // These statuses can be those of a provider, which may have charged. After the hold, they may only report the signal.
+  if ((status === 408 || status === 429 || status >= 500) && (isThrown || isRepeatable || isLate)) return "pending";
   // A stored "sold out" would hide the charge of the earlier attempt.
   if (isTakeover && isClientError && status !== 402) return "pending";
   return "complete";

@@ -136,7 +136,7 @@ class Layer {
     const response = await within(attempt.holdEnd - performance.now(), capturing);
     if (response !== TIMED_OUT) return this.#settle(attempt, response, warn);
     // JavaScript cannot stop the handler, so its late response is stored for the retry.
-    const settling = capturing.then((late) => this.#settle(attempt, late, warn)).catch((error) => this.#failure(error));
+    const settling = capturing.then((late) => this.#settle({ ...attempt, isLate: true }, late, warn)).catch((error) => this.#failure(error));
     this.#waitForLate(settling.then(({ warning }) => warn(warning)));
     cancel.abort();
     return { ...this.#failure(new Problem("holdEnded")), isRunning: true };
@@ -183,6 +183,7 @@ class Layer {
       isThrown: Boolean(failure),
       isRepeatable: attempt.repeatForMs !== undefined,
       isTakeover: attempt.isTakeover,
+      isLate: attempt.isLate,
     });
     if (fate === "complete") return this.#complete(attempt, response, status, warn);
     if (fate === "abort" && (await this.#settler.abort(attempt)) === undefined) warn("ABORT failed, and is repeated in the background.");
