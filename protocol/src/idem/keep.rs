@@ -81,6 +81,18 @@ pub fn repeat(begin: KeptBegin<'_>, repeat_ms: u64, abandoned: IdemState, now: U
     })
 }
 
+/// Whether a REPEAT must wait, because the server may have lost an attempt that has already taken `abandoned` over.
+///
+/// That worker may have begun just before the horizon. Beside it, a second one could miss its charge at a provider without keys.
+pub fn may_hide_takeover(abandoned: IdemState, hold_ms: u64, horizon: Option<UnixMs>, now: UnixMs) -> bool {
+    horizon.is_some_and(|horizon| {
+        let is_recent = abandoned
+            .origin()
+            .is_some_and(|origin| origin.begun_ms >= horizon.get());
+        !is_recent && now.get() < horizon.get() + hold_ms
+    })
+}
+
 /// The record with which `begin` replaces one with its fingerprint and `state`, if that is forgotten and its doubt has ended.
 ///
 /// The stored age counts as well as the command's. A redelivery that looks younger must not end a doubt.

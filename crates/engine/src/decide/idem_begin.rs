@@ -162,6 +162,10 @@ fn answer_pending<'c: 'k, 'k>(
             }
             Pending::Abandoned { since_ms } => {
                 if let Some(kept) = args.repeat(record.state, view.now()) {
+                    let hold_ms = args.options.hold_ms.expect("REPEAT needs HOLD");
+                    if keep::may_hide_takeover(record.state, hold_ms, horizon(view), view.now()) {
+                        return Ok(Decision::reply(word("pending")).counted(IdemMetric::Pending));
+                    }
                     return put_kept(call, args, (kept, Deadline::KEPT), view);
                 }
                 view.depend_on_hold_end(since_ms);

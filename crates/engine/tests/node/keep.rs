@@ -54,6 +54,25 @@ fn a_forgotten_record_is_held_until_one_hold_after_the_horizon() {
     assert_eq!(counts, [2, 1, 2]);
 }
 
+/// A restore brings an abandoned record back, and loses the attempt that had taken it over.
+#[test]
+fn repeat_waits_one_hold_after_the_horizon() {
+    check(
+        r#"
+        @1000
+        IDEM old BEGIN f a 5000 HOLD 10 KEEP => ["acquired"]
+        @1100
+        HORIZON SET 0 => OK
+        IDEM new BEGIN f a 5000 HOLD 10 KEEP => ["acquired"]
+        @1149
+        IDEM new BEGIN f b 5000 HOLD 50 KEEP REPEAT 5000 => ["acquired"]
+        IDEM old BEGIN f b 5000 HOLD 50 KEEP REPEAT 5000 => ["pending"]
+        @1150
+        IDEM old BEGIN f b 5000 HOLD 50 KEEP REPEAT 5000 => ["acquired"]
+        "#,
+    );
+}
+
 #[test]
 fn a_doubt_ends_only_if_neither_the_stored_age_nor_the_new_one_raises_it() {
     check(

@@ -18,7 +18,7 @@
 //! | `operations_end` | Each operation completes once the faults have stopped. |
 //! | `old_needs_resolver` | No abandoned operation runs unasked after `repeat_for`. |
 //! | `no_needless_refusal` | REPEAT takes a younger one over. |
-//! | `one_at_a_time` | Before the effect, no takeover overlaps another worker, unless that worker began before a loss. |
+//! | `one_at_a_time` | Before the effect, no takeover overlaps another worker, even after a loss. |
 //! | `merged_replays` | After the merge of a live result, a BEGIN without AGE gets that result. |
 //! | `result_stays` | A merge changes no result. |
 //! | `never_younger` | A merged operation is as old as its copy says, and as old as the record that it replaces. |

@@ -140,8 +140,8 @@ impl Operation {
         reached.takeovers_without_age += u64::from(!self.has_age());
         reached.takeovers_after_doubt += u64::from(self.was_in_doubt);
         repeat::undo_after_takeover(&self.key, shards);
-        // A loss can bring back an abandoned record whose successor still runs. REPEAT does not wait for that worker.
-        let is_rival = |worker: &Worker| worker.may_act(shards) && worker.begun_at > shards.last_loss_at;
+        // A loss can bring back an abandoned record whose successor still runs.
+        let is_rival = |worker: &Worker| worker.may_act(shards);
         require(
             "one_at_a_time",
             self.effects > 0 || !self.running.iter().any(is_rival),
