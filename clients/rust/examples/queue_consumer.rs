@@ -90,7 +90,7 @@ async fn handle(once: &IdempotentExecutor<RedisStore>, id: &str, order: &str) ->
     };
     let (label, disposition) = match once.run_once(id, &fingerprint[..], None, work).await {
         Ok(_) => (label, Disposition::Ack),
-        Err(NotCompleted::Pending) => ("pending", Disposition::Retry),
+        Err(NotCompleted::Pending { .. }) => ("pending", Disposition::Retry),
         Err(NotCompleted::Abandoned { .. }) => ("abandoned", Disposition::DeadLetter),
         Err(NotCompleted::Conflict) => ("conflict", Disposition::DeadLetter),
         Err(NotCompleted::Failed(error)) => match error {

@@ -42,7 +42,7 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
     let result = once.run_once(order, &fingerprint, created_at, work).await;
     match &result {
         Ok(receipt) => println!("{label} {receipt}"),
-        Err(NotCompleted::Pending) => println!("pending"),
+        Err(NotCompleted::Pending { .. }) => println!("pending"),
         Err(NotCompleted::Abandoned { forgotten: true, .. }) => println!("forgotten"),
         Err(NotCompleted::Abandoned { .. }) => println!("abandoned"),
         Err(NotCompleted::Conflict) => println!("conflict"),

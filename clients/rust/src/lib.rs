@@ -80,6 +80,7 @@ mod memory;
 mod outcome;
 mod owner;
 mod redis_store;
+mod repeatable;
 mod routing;
 mod search;
 mod settler;
@@ -119,6 +120,7 @@ pub mod internal {
     pub use crate::derive::{derive, derive_for_request};
     pub use crate::diagnosis::{diagnose, is_at_maxclients, tls_problem};
     pub use crate::owner::{OwnerKind, OwnerMarks};
+    pub use crate::repeatable::Repeatable;
     pub use crate::routing::redirect;
     pub use crate::search::{Search, is_working};
     pub use crate::settler::split_step_key;

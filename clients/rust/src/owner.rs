@@ -6,6 +6,7 @@ use crate::error::{Error, ErrorKind};
 
 const RANDOM_BYTES: usize = 16;
 pub(crate) const RING_MARK_BYTES: usize = 8;
+const REPEATABLE_MARK: &[u8] = b"repeatable-";
 
 /// Identifies one attempt: 128 random bits, as 32 hexadecimal digits.
 ///
@@ -60,6 +61,8 @@ pub struct OwnerMarks<'a> {
     pub ring: Option<&'a [u8]>,
     /// What has begun the attempt.
     pub kind: OwnerKind,
+    /// The whole work is safe to run again, so a repeatable retry may take the attempt over.
+    pub is_repeatable: bool,
 }
 
 /// What has begun an attempt.
@@ -99,7 +102,11 @@ impl<'a> OwnerMarks<'a> {
             .into_iter()
             .find(|kind| rest.starts_with(kind.mark()))
             .unwrap_or(OwnerKind::Plain);
-        OwnerMarks { ring, kind }
+        OwnerMarks {
+            ring,
+            kind,
+            is_repeatable: rest[kind.mark().len()..].starts_with(REPEATABLE_MARK),
+        }
     }
 
     /// The owner that has these marks, and then `token`.
@@ -108,6 +115,9 @@ impl<'a> OwnerMarks<'a> {
             .ring
             .map_or(Vec::new(), |ring| [b"enc-", ring, b"-"].concat());
         owner.extend(self.kind.mark());
+        if self.is_repeatable {
+            owner.extend(REPEATABLE_MARK);
+        }
         owner.extend(token.as_ref());
         owner
     }

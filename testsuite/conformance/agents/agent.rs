@@ -119,6 +119,9 @@ fn open(store: &Value, options: &Value) -> Result<Executor, Box<dyn Error>> {
             ("keep_unresolved", ..) => builder.keep_unresolved(value == true),
             ("abort_on_error", ..) => builder.abort_on_error(value == true),
             ("resumable", ..) => builder.resumable(value == true),
+            ("repeatable", ..) => builder.repeatable(value == true),
+            ("repeat_for_ms", Some(time), _) => builder.repeat_for(time),
+            ("repeat_unlimited", ..) => builder.repeat_for(Duration::MAX),
             ("key_file", _, Some(path)) => {
                 let encryption = Encryption::new(KeyFile::read(path)?);
                 builder.encryption(encryption.allow_plaintext(options["allow_plaintext"] == true))
@@ -277,6 +280,9 @@ fn value<E: Debug + Display>(result: Result<Value, NotCompleted<Value, E>>) -> V
     };
     let mut event = failure(error.kind(), error.retryable(), &error);
     match &error {
+        NotCompleted::Pending { retry_after } => {
+            event["retry_after_ms"] = json!(retry_after.map(|time| time.as_millis()));
+        }
         NotCompleted::Abandoned { forgotten, .. } => event["forgotten"] = (*forgotten).into(),
         NotCompleted::Failed(ExecuteError::Step { name, reason }) => {
             event["step"] = name.as_str().into();

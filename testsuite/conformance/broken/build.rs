@@ -15,6 +15,8 @@ fn main() -> io::Result<()> {
         bugs.lines()
             .filter(|line| !line.is_empty() && !line.starts_with('#')),
     );
+    // A file that has moved would otherwise stay in the copy.
+    fs::remove_dir_all(&out)?;
     copy(Path::new(""), Path::new(&out), &lines)
 }
 

@@ -1,5 +1,7 @@
 //! Serialization of results.
 
+mod renames;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
@@ -22,11 +24,13 @@ pub trait Codec: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// The bytes are not a valid `T`.
-    fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, CodecError>;
+    fn decode<T: Serialize + DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, CodecError>;
 }
 
 /// The default codec, using `serde_json`. Finite numbers round-trip exactly. NaN, infinities and `Some(())` become
 /// `null`, which an optional field reads as `None`.
+///
+/// A type may gain or lose fields. A renamed field needs `#[serde(alias = "OLD")]`, or older values cannot be decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Json;
 
@@ -44,18 +48,23 @@ impl Codec for Json {
         Ok(serde_json::to_vec(value)?)
     }
 
-    fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, CodecError> {
-        serde_json::from_slice(bytes).map_err(|error| {
-            let redacted = DecodeError {
-                problem: match error.classify() {
-                    Category::Data => "unexpected data",
-                    Category::Eof => "unexpected end",
-                    Category::Syntax | Category::Io => "invalid syntax",
-                },
-                line: error.line(),
-                column: error.column(),
-            };
-            redacted.into()
-        })
+    fn decode<T: Serialize + DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, CodecError> {
+        let redact = |error: serde_json::Error| DecodeError {
+            problem: match error.classify() {
+                Category::Data => "unexpected data",
+                Category::Eof => "unexpected end",
+                Category::Syntax | Category::Io => "invalid syntax",
+            },
+            line: error.line(),
+            column: error.column(),
+        };
+        let value: T = serde_json::from_slice(bytes).map_err(redact)?;
+        // An unchanged type writes the same bytes.
+        if self.encode(&value)? != bytes
+            && let (Ok(stored), Ok(written)) = (serde_json::from_slice(bytes), serde_json::to_value(&value))
+        {
+            renames::check::<T>(&stored, &written)?;
+        }
+        Ok(value)
     }
 }

@@ -12,6 +12,7 @@ use super::settings::{AbandonedOperation, Options, Resolver, Settings};
 use crate::codec::{Codec, Json};
 use crate::encryption::Encryption;
 use crate::error::Error;
+use crate::repeatable::Repeatable;
 use crate::settler::{Resolution, Settler, SettlerOptions};
 use crate::store::Store;
 use crate::validate;
@@ -49,6 +50,7 @@ impl<S: Store> IdempotentExecutor<S> {
                 renew_for: Duration::ZERO,
                 abort_on_error: false,
                 resumable: false,
+                repeatable: Repeatable::default(),
                 is_hold_default: true,
                 settler: SettlerOptions {
                     settle_for: DEFAULT_SETTLE_FOR,
@@ -122,9 +124,26 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     /// Promises that all effects of the work are in steps. A call then takes an abandoned operation over: the work runs
     /// again, and its finished steps replay. Default: off.
     ///
-    /// Such an executor refuses work that takes no [`Operation`](crate::Operation).
+    /// Only such an executor allows steps. It refuses work that takes no [`Operation`](crate::Operation).
     pub fn resumable(mut self, resumable: bool) -> Self {
         self.options.resumable = resumable;
+        self
+    }
+
+    /// Promises that the whole work is safe to run again: it gives the provider an idempotency key, and writes its row only once.
+    /// After a failure or a crash, a call then takes the operation over when its hold has ended. Default: off.
+    ///
+    /// An attempt from before this option is not taken over. It excludes `abort_on_error` and `resumable`.
+    pub fn repeatable(mut self, repeatable: bool) -> Self {
+        self.options.repeatable.is_on = repeatable;
+        self
+    }
+
+    /// Sets the age from which a [`repeatable`](Self::repeatable) operation needs a resolver like any other. Default: 23 hours.
+    ///
+    /// Providers forget their idempotency keys too, so keep it below their retention. Pass `Duration::MAX` for a harmless effect.
+    pub fn repeat_for(mut self, repeat_for: Duration) -> Self {
+        self.options.repeatable.repeat_for = Some(repeat_for);
         self
     }
 
@@ -160,7 +179,7 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     }
 
     /// Releases the key when the work fails, panics or is dropped within its hold, so that a retry can run
-    /// immediately. Default: off. An operation with a failed step stays pending.
+    /// immediately. Default: off.
     ///
     /// Enable this only if failed work has no effect. An error can occur after the card was charged.
     pub fn abort_on_error(mut self, abort_on_error: bool) -> Self {
@@ -222,6 +241,7 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
         }
         options.check_renewal(options.retention)?;
         options.check_resume_for()?;
+        options.check_repeatable()?;
         if options.resumable && (options.abort_on_error || self.resolver.is_some()) {
             return Err(Error::invalid(
                 "resumable excludes abort_on_error and resolve_abandoned; give a step its own resolver",

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 /// The options of one call. Converts from `None`, from a `SystemTime` for `created_at`, and from a `Duration` for `retention`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CallOptions {
-    /// When the operation was created: from 1970 to 60 s in the future. Needs
+    /// When the operation was created: from 2001 to 60 s in the future. Needs
     /// [`keep_unresolved`](crate::ExecutorBuilder::keep_unresolved).
     ///
     /// Without it, a retry runs again once its record has expired or was lost in a restore. With it, such a retry is

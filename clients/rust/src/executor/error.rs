@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use super::outcome::Outcome;
 use crate::codec::CodecError;
@@ -32,7 +32,8 @@ pub enum ExecuteError<T, E> {
     /// The work returned this error. The record stays pending, unless `abort_on_error` removed it.
     #[error("the work failed: {0}")]
     Work(#[source] E),
-    /// The work returned [`WorkError::no_effect`](crate::WorkError::no_effect), and the executor has sent ABORT.
+    /// The work returned [`WorkError::no_effect`](crate::WorkError::no_effect), and the executor has sent ABORT, unless the attempt
+    /// has taken another one over.
     #[error("the work had no effect: {0}")]
     NoEffect(#[source] E),
     /// The executor dropped the work when it lost its hold. The work may have taken effect. The record stays pending.
@@ -184,7 +185,10 @@ const FORGOTTEN: &str = "the server may have forgotten this operation, because i
 pub enum NotCompleted<T, E> {
     /// Another call is running the work, or a run failed and its hold has not ended. Retry later.
     #[error("the operation is pending; retry later")]
-    Pending,
+    Pending {
+        /// This executor's hold. A queue that waits so long does not use up its attempts while the other call has the key.
+        retry_after: Option<Duration>,
+    },
     /// An earlier call did not complete within its hold. Its work may have taken effect.
     #[error("{}", if *forgotten { FORGOTTEN } else { ABANDONED })]
     Abandoned {
@@ -210,14 +214,14 @@ impl<T, E> NotCompleted<T, E> {
     pub fn into_value(self) -> Option<T> {
         match self {
             NotCompleted::Failed(error) => error.into_value(),
-            NotCompleted::Pending | NotCompleted::Abandoned { .. } | NotCompleted::Conflict => None,
+            NotCompleted::Pending { .. } | NotCompleted::Abandoned { .. } | NotCompleted::Conflict => None,
         }
     }
 
     /// `pending`, `abandoned`, `conflict`, or [`ExecuteError::kind`].
     pub fn kind(&self) -> &'static str {
         match self {
-            NotCompleted::Pending => "pending",
+            NotCompleted::Pending { .. } => "pending",
             NotCompleted::Abandoned { .. } => "abandoned",
             NotCompleted::Conflict => "conflict",
             NotCompleted::Failed(error) => error.kind(),
@@ -227,16 +231,19 @@ impl<T, E> NotCompleted<T, E> {
     /// Whether a later call with the same arguments can succeed. An abandoned operation must be resolved first.
     pub fn retryable(&self) -> bool {
         match self {
-            NotCompleted::Pending | NotCompleted::Abandoned { .. } => true,
+            NotCompleted::Pending { .. } | NotCompleted::Abandoned { .. } => true,
             NotCompleted::Conflict => false,
             NotCompleted::Failed(error) => error.retryable(),
         }
     }
 
-    pub(super) fn unless_done(result: Result<Outcome<T>, ExecuteError<T, E>>) -> Result<T, Self> {
+    pub(super) fn unless_done(
+        result: Result<Outcome<T>, ExecuteError<T, E>>,
+        hold: Option<Duration>,
+    ) -> Result<T, Self> {
         match result {
             Ok(Outcome::Executed { value, .. } | Outcome::Replayed { value }) => Ok(value),
-            Ok(Outcome::Pending) => Err(NotCompleted::Pending),
+            Ok(Outcome::Pending) => Err(NotCompleted::Pending { retry_after: hold }),
             Ok(Outcome::Abandoned {
                 owner,
                 since,
@@ -253,7 +260,7 @@ impl<T, E> NotCompleted<T, E> {
 
     pub(super) fn without_value(self) -> NotCompleted<(), E> {
         match self {
-            NotCompleted::Pending => NotCompleted::Pending,
+            NotCompleted::Pending { retry_after } => NotCompleted::Pending { retry_after },
             NotCompleted::Abandoned {
                 owner,
                 since,
@@ -273,7 +280,7 @@ impl<T, E> NotCompleted<T, E> {
 impl<T, E: fmt::Debug> fmt::Debug for NotCompleted<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NotCompleted::Pending => f.write_str("Pending"),
+            NotCompleted::Pending { .. } => f.write_str("Pending"),
             NotCompleted::Abandoned { since, forgotten, .. } => f
                 .debug_struct("Abandoned")
                 .field("since", since)

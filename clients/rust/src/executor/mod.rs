@@ -3,7 +3,7 @@
 //! ```text
 //!             ┌─ completed ──────────────────────────────────────────────▶ Replayed
 //! BEGIN ──────┼─ pending ────────────────────────────────────────────────▶ Pending
-//!             ├─ abandoned ─▶ (resolve_abandoned) ───────────────────────▶ Abandoned, Replayed, or BEGIN again
+//!             ├─ abandoned ─▶ (repeatable, resolve_abandoned) ───────────▶ Abandoned, Replayed, or BEGIN again
 //!             ├─ conflict ───────────────────────────────────────────────▶ Conflict
 //!             ├─ error ──────────────────────────────────────────────────▶ ExecuteError::Store, no work
 //!             └─ acquired ─▶ work ─┬─ value ─▶ COMPLETE ─┬─ 1 or 0 ──────▶ Executed { stored }
@@ -91,7 +91,8 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         W: FnOnce() -> F,
         F: Future<Output = Result<T, E>>,
     {
-        NotCompleted::unless_done(self.execute_once(key, fingerprint, options, work).await)
+        let result = self.execute_once(key, fingerprint, options, work).await;
+        NotCompleted::unless_done(result, self.settings.options.hold)
     }
 
     /// Like [`run_once`](Self::run_once), but returns the [`Outcome`]. **`Ok` does not mean that the work ran.**
@@ -156,7 +157,8 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         T: Serialize + DeserializeOwned,
         F: Future<Output = Result<T, WorkError>>,
     {
-        NotCompleted::unless_done(self.execute_operation(key, fingerprint, options, work).await)
+        let result = self.execute_operation(key, fingerprint, options, work).await;
+        NotCompleted::unless_done(result, self.settings.options.hold)
     }
 
     /// Like [`run_operation`](Self::run_operation), but returns the [`Outcome`]. **`Ok` does not mean that the work ran.**
@@ -231,10 +233,12 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         if options.keeps() {
             claim.keep(age);
         }
+        if let Some(limit) = options.repeatable.limit() {
+            claim.repeat_for(limit);
+        }
         Ok(Plan {
             claim,
             renewal: Renewal::For(options.renew_for),
-            repeat_for: None,
             abort_on_error: options.abort_on_error,
             span: tracing::info_span!("idem_execute_once", outcome = tracing::field::Empty),
         })

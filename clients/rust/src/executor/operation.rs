@@ -21,6 +21,7 @@ use super::work_error::{StepError, WorkError};
 use crate::codec::{Codec, Json};
 use crate::derive::derive;
 use crate::error::{Error, ErrorKind};
+use crate::owner::OwnerKind;
 use crate::settler::{Age, Claim, Resolution, StepClaim};
 use crate::store::Store;
 
@@ -66,7 +67,7 @@ impl<S: Store, C: Codec> Operation<S, C> {
             age: grant.age,
             hold,
             step_resolver: None,
-            progress: Arc::new(Progress::new(grant.abort_veto)),
+            progress: Arc::default(),
         })
     }
 
@@ -134,7 +135,8 @@ impl<S: Store, C: Codec> Operation<S, C> {
     ///
     /// # Errors
     /// **Any error ends the attempt,** and so does a step that panics or is dropped. For a fallback, let the step *return* its
-    /// failure as a value. Steps need [`keep_unresolved`](crate::ExecutorBuilder::keep_unresolved).
+    /// failure as a value. Steps need [`resumable`](crate::ExecutorBuilder::resumable) and
+    /// [`keep_unresolved`](crate::ExecutorBuilder::keep_unresolved).
     pub async fn step<T, E, F>(
         &self,
         step: impl Into<Step<'_>>,
@@ -238,7 +240,7 @@ impl<S: Store, C: Codec> Operation<S, C> {
             }
             Err(ExecuteError::Work(error)) => return Err(StepError::Work(name.to_owned(), error)),
             Err(ExecuteError::NoEffect(error)) => return Err(StepError::NoEffect(name.to_owned(), error)),
-            result => match NotCompleted::unless_done(result) {
+            result => match NotCompleted::unless_done(result, self.claim.hold) {
                 Ok(value) => {
                     running.succeed();
                     return Ok(value);
@@ -254,6 +256,10 @@ impl<S: Store, C: Codec> Operation<S, C> {
             return Err(ExecuteError::HoldLost { cause: None });
         }
         step.check().map_err(ExecuteError::Invalid)?;
+        if self.claim.owner_kind != OwnerKind::Resumable {
+            let text = "a step needs a resumable executor, because a resolver could complete the operation without its remaining steps";
+            return Err(ExecuteError::Invalid(Error::invalid(text)));
+        }
         if !self.claim.keep {
             let text = "a step needs keep_unresolved, because an expired operation would repeat its steps";
             return Err(ExecuteError::Invalid(Error::invalid(text)));
@@ -272,11 +278,11 @@ impl<S: Store, C: Codec> Operation<S, C> {
             input: step.fingerprint,
             retention: self.step_retention,
             age,
+            repeat_for: step.repeatable.limit(),
         };
         Plan {
             claim: self.runner.settler.claim_step(&self.claim, &claim),
             renewal: Renewal::With(Arc::clone(&self.hold)),
-            repeat_for: step.repeat_limit(),
             // A failed repeatable step stays pending too. Otherwise it would run again after `repeat_for`.
             abort_on_error: false,
             span: tracing::info_span!("idem_step", outcome = tracing::field::Empty),

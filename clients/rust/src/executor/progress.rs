@@ -9,15 +9,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use super::error::{ExecuteError, NotCompleted, SharedError};
 use super::work_error::{StepError, WorkError};
 use crate::error::Error;
-use crate::settler::AbortVeto;
 
 type Reason = NotCompleted<(), SharedError>;
 
-pub(super) struct Progress {
-    state: Mutex<State>,
-    /// Set by the first failure. The step may have had its effect, so the operation must stay pending.
-    abort_veto: AbortVeto,
-}
+#[derive(Default)]
+pub(super) struct Progress(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -25,6 +21,15 @@ struct State {
     running: HashSet<String>,
     /// The first failure, with the name of its step.
     failure: Option<(String, Failure)>,
+    /// Stays set when the end of the work takes the failure, because another task can still have the operation.
+    has_failed: bool,
+}
+
+impl State {
+    fn record(&mut self, name: &str, failure: Failure) {
+        self.failure.get_or_insert((name.to_owned(), failure));
+        self.has_failed = true;
+    }
 }
 
 enum Failure {
@@ -40,20 +45,13 @@ pub(super) struct RunningStep<'a> {
 }
 
 impl Progress {
-    pub(super) fn new(abort_veto: AbortVeto) -> Progress {
-        Progress {
-            state: Mutex::default(),
-            abort_veto,
-        }
-    }
-
     pub(super) fn has_failed(&self) -> bool {
-        self.abort_veto.is_set()
+        self.state().has_failed
     }
 
     pub(super) fn start<'a>(&'a self, name: &'a str) -> Result<RunningStep<'a>, Error> {
         let mut state = self.state();
-        if self.has_failed() {
+        if state.has_failed {
             return Err(Error::invalid("an earlier step has ended the attempt"));
         }
         if !state.names.insert(name.to_owned()) {
@@ -67,12 +65,7 @@ impl Progress {
 
     /// Ends the attempt, unless an earlier failure has ended it.
     pub(super) fn fail(&self, name: &str, reason: Reason) {
-        self.record(&mut self.state(), name, Failure::Error(reason));
-    }
-
-    fn record(&self, state: &mut State, name: &str, failure: Failure) {
-        state.failure.get_or_insert((name.to_owned(), failure));
-        self.abort_veto.set();
+        self.state().record(name, Failure::Error(reason));
     }
 
     /// Combines the end of the work with the failures of its steps. Work that ignores one must not complete the operation.
@@ -90,7 +83,7 @@ impl Progress {
             }
             (None, _) => return result.map_err(WorkError::into_execute_error),
         };
-        self.abort_veto.set();
+        state.has_failed = true;
         Err(ExecuteError::Step {
             name,
             reason: Box::new(reason),
@@ -98,7 +91,7 @@ impl Progress {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -122,7 +115,7 @@ impl Drop for RunningStep<'_> {
     fn drop(&mut self) {
         let mut state = self.progress.state();
         if state.running.remove(self.name) {
-            self.progress.record(&mut state, self.name, Failure::Interrupted);
+            state.record(self.name, Failure::Interrupted);
         }
     }
 }

@@ -15,7 +15,7 @@ use super::hold::Hold;
 use super::outcome::Outcome;
 use super::settings::AbandonedOperation;
 use crate::codec::{Codec, CodecError};
-use crate::settler::{AbortVeto, Admission, Age, Attempt, Claim, RESOLUTIONS_MAX, Resolution, Settler};
+use crate::settler::{Admission, Age, Attempt, Claim, RESOLUTIONS_MAX, Resolution, Settler};
 use crate::store::Store;
 use crate::validate;
 
@@ -27,8 +27,6 @@ pub(super) struct Plan {
     pub(super) claim: Claim,
     pub(super) renewal: Renewal,
     pub(super) abort_on_error: bool,
-    /// An abandoned record is taken over while its operation is younger.
-    pub(super) repeat_for: Option<Duration>,
     /// Gets the field `outcome`.
     pub(super) span: Span,
 }
@@ -46,7 +44,6 @@ pub(super) struct Grant {
     pub(super) fence: Option<u64>,
     pub(super) age: Option<Age>,
     pub(super) hold: Option<Arc<Hold>>,
-    pub(super) abort_veto: AbortVeto,
 }
 
 #[derive(Clone, Debug)]
@@ -124,17 +121,14 @@ impl<S: Store, C: Codec> Runner<S, C> {
         }
     }
 
-    /// Sends BEGIN, and repeats an abandoned record or passes it to the resolver.
-    async fn begin<T: DeserializeOwned, E, D: Future<Output = Decision>>(
+    /// Sends BEGIN, and passes an abandoned record to the resolver.
+    async fn begin<T: Serialize + DeserializeOwned, E, D: Future<Output = Decision>>(
         &self,
         plan: &mut Plan,
         mut resolver: impl FnMut(AbandonedOperation) -> D,
     ) -> Result<Admission<S>, ExecuteError<T, E>> {
         let claim = &mut plan.claim;
         let mut admission = self.settler.begin(claim).await;
-        if let (Ok(Admission::Abandoned(_)), Some(repeat_for)) = (&admission, plan.repeat_for) {
-            admission = self.settler.repeat(claim, repeat_for).await;
-        }
         for _ in 0..RESOLUTIONS_MAX {
             let Ok(Admission::Abandoned(abandoned)) = &admission else {
                 break;
@@ -161,7 +155,7 @@ impl<S: Store, C: Codec> Runner<S, C> {
     }
 
     /// Checks an encoded value. Storing an undecodable one would make every repeat fail until the record expires.
-    fn storable<T: DeserializeOwned>(
+    fn storable<T: Serialize + DeserializeOwned>(
         &self,
         encoded: Result<Vec<u8>, CodecError>,
     ) -> Result<Bytes, CodecError> {
@@ -200,7 +194,6 @@ async fn run_work<S: Store, T, E, F: Future<Output = Result<T, ExecuteError<T, E
         fence: attempt.fence(),
         age: attempt.age(),
         hold: hold.clone(),
-        abort_veto: attempt.abort_veto.clone(),
     };
     // This future is dropped before the attempt, so the work has stopped when ABORT is sent.
     let work = AssertUnwindSafe(async { work(grant).await }).catch_unwind();
@@ -221,10 +214,7 @@ async fn run_work<S: Store, T, E, F: Future<Output = Result<T, ExecuteError<T, E
         Some(Err(panic)) => Err(panic),
         None => Ok(lost()),
     };
-    let aborts = match failure {
-        Ok(ExecuteError::NoEffect(_)) => true,
-        _ => may_abort && !attempt.abort_veto.is_set(),
-    };
+    let aborts = may_abort || matches!(failure, Ok(ExecuteError::NoEffect(_)));
     attempt.set_abort_on_drop(aborts);
     if aborts {
         drop(attempt.abort().await);

@@ -11,6 +11,7 @@ use serde::Serialize;
 use crate::codec::{Codec, CodecError};
 use crate::derive::derive;
 use crate::error::Error;
+use crate::repeatable::Repeatable;
 use crate::settler::{Resolution, SettlerOptions};
 use crate::validate;
 
@@ -87,6 +88,7 @@ pub(super) struct Options {
     pub(super) renew_for: Duration,
     pub(super) abort_on_error: bool,
     pub(super) resumable: bool,
+    pub(super) repeatable: Repeatable,
     pub(super) is_hold_default: bool,
     pub(super) settler: SettlerOptions,
 }
@@ -116,6 +118,24 @@ impl Options {
             }
             _ => Ok(()),
         }
+    }
+
+    pub(super) fn check_repeatable(&self) -> Result<(), Error> {
+        self.repeatable.check()?;
+        let conflict = match self {
+            _ if !self.repeatable.is_on => return Ok(()),
+            Options {
+                abort_on_error: true, ..
+            } => "excludes abort_on_error, because a freed key could run after repeat_for",
+            Options { resumable: true, .. } => "excludes resumable; make single steps repeatable instead",
+            Options {
+                keep_unresolved: false,
+                ..
+            } => "needs keep_unresolved, because an expired key could run after repeat_for",
+            Options { hold: None, .. } => "needs a hold",
+            _ => return Ok(()),
+        };
+        Err(Error::invalid(format!("repeatable {conflict}")))
     }
 
     /// The server refuses a hold that would outlast its record, so the last renewal must fit.

@@ -4,10 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::error::Error;
+use crate::repeatable::Repeatable;
 use crate::validate;
-
-/// Stripe keeps its idempotency keys for 24 hours.
-const DEFAULT_REPEAT_FOR: Duration = Duration::from_secs(23 * 60 * 60);
 
 /// The name and the options of a step; see [`Operation::step`](crate::Operation::step). A plain name converts into it.
 ///
@@ -22,8 +20,7 @@ const DEFAULT_REPEAT_FOR: Duration = Duration::from_secs(23 * 60 * 60);
 pub struct Step<'a> {
     pub(super) name: &'a str,
     pub(super) fingerprint: Option<&'a [u8]>,
-    is_repeatable: bool,
-    repeat_for: Option<Duration>,
+    pub(super) repeatable: Repeatable,
 }
 
 impl<'a> Step<'a> {
@@ -35,8 +32,7 @@ impl<'a> Step<'a> {
         Step {
             name,
             fingerprint: None,
-            is_repeatable: false,
-            repeat_for: None,
+            repeatable: Repeatable::default(),
         }
     }
 
@@ -51,7 +47,7 @@ impl<'a> Step<'a> {
     ///
     /// **Use it only if the provider deduplicates, or if the effect is harmless twice, even at the same time.**
     pub fn repeatable(mut self) -> Step<'a> {
-        self.is_repeatable = true;
+        self.repeatable.is_on = true;
         self
     }
 
@@ -59,7 +55,7 @@ impl<'a> Step<'a> {
     ///
     /// Providers forget their idempotency keys too, so keep it below their retention. Pass `Duration::MAX` for a harmless effect.
     pub fn repeat_for(mut self, repeat_for: Duration) -> Step<'a> {
-        self.repeat_for = Some(repeat_for);
+        self.repeatable.repeat_for = Some(repeat_for);
         self
     }
 
@@ -68,19 +64,7 @@ impl<'a> Step<'a> {
         if let Some(fingerprint) = self.fingerprint {
             validate::token("fingerprint", fingerprint)?;
         }
-        match self.repeat_for {
-            Some(_) if !self.is_repeatable => Err(Error::invalid("repeat_for needs a repeatable step")),
-            Some(limit) if limit < Duration::from_millis(1) => Err(Error::invalid(format!(
-                "repeat_for is {limit:?}, expected at least 1 ms"
-            ))),
-            _ => Ok(()),
-        }
-    }
-
-    /// The operation's age from which an abandoned run needs a resolver, if the step is repeatable.
-    pub(super) fn repeat_limit(&self) -> Option<Duration> {
-        self.is_repeatable
-            .then(|| self.repeat_for.unwrap_or(DEFAULT_REPEAT_FOR))
+        self.repeatable.check()
     }
 }
 
@@ -94,8 +78,7 @@ impl<'a, T: AsRef<str> + ?Sized> From<&'a T> for Step<'a> {
 impl fmt::Debug for Step<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Step")
-            .field("is_repeatable", &self.is_repeatable)
-            .field("repeat_for", &self.repeat_for)
+            .field("repeatable", &self.repeatable)
             .finish_non_exhaustive()
     }
 }

@@ -14,7 +14,6 @@ use super::age::Age;
 use super::command::{Action, Command, Record};
 use super::pauses::Pauses;
 use super::repeat::{BeginInFlight, Repeater};
-use super::veto::AbortVeto;
 use crate::encryption::Key;
 use crate::error::{Error, ErrorKind};
 use crate::outcome::{Begin, BeginOptions};
@@ -38,7 +37,6 @@ pub struct Attempt<S: Store> {
     /// A BEGIN with RETRYABLE has no reply. It may arrive after an ABORT, and create the record again.
     has_lost_begin: bool,
     on_drop: Option<Action>,
-    pub(crate) abort_veto: AbortVeto,
 }
 
 impl<S: Store> fmt::Debug for Attempt<S> {
@@ -55,6 +53,11 @@ impl<S: Store> Attempt<S> {
     /// It is counted from before BEGIN was sent, so it precedes the first `abandoned` reply.
     pub fn hold_until(&self) -> Option<Instant> {
         self.hold_until
+    }
+
+    /// Whether the attempt has taken an abandoned one over, which may have had its effect. [`abort`](Self::abort) then does nothing.
+    pub fn is_takeover(&self) -> bool {
+        self.record.is_repeat
     }
 
     /// Stores `result` (at most 4 MiB with the overhead of encryption).
@@ -143,7 +146,6 @@ impl<S: Store> Attempt<S> {
             encryption_key,
             has_lost_begin: false,
             on_drop: None,
-            abort_veto: AbortVeto::default(),
         })
     }
 
@@ -250,10 +252,8 @@ impl<S: Store> Attempt<S> {
 
 impl<S: Store> Drop for Attempt<S> {
     fn drop(&mut self) {
-        match self.on_drop.take() {
-            Some(Action::AbortFailedWork) if self.abort_veto.is_set() => {}
-            Some(action) => drop(self.spawn(action, None)),
-            None => {}
+        if let Some(action) = self.on_drop.take() {
+            drop(self.spawn(action, None));
         }
     }
 }

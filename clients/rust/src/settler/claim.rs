@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::age::Age;
 use crate::encryption::{Encryption, Key};
 use crate::fingerprint::{hex, sha256};
-use crate::owner::OwnerKind;
+use crate::owner::{OwnerKind, OwnerMarks};
 use crate::validate;
 
 /// The arguments of BEGIN without the owner, and the key for the result. [`Settler::claim`](super::Settler::claim) creates it.
@@ -25,8 +25,8 @@ pub struct Claim {
     pub(crate) keep: bool,
     /// Only with `keep`.
     pub(super) age: Option<Age>,
-    /// The argument of REPEAT. Only [`Settler::repeat`](super::Settler::repeat) sets it.
-    pub(super) repeat: Option<Duration>,
+    /// Only with `keep`.
+    pub(super) repeat: Option<Repeat>,
     /// How long the call asks again after `pending`.
     pub(super) wait: Duration,
     pub(crate) fence: bool,
@@ -36,6 +36,15 @@ pub struct Claim {
     pub(super) encryption_key: Option<Key>,
 }
 
+/// Which abandoned attempts a claim takes over, while their operation is younger than the duration.
+#[derive(Clone, Copy)]
+pub(super) enum Repeat {
+    /// A whole operation follows only an attempt that had the option too. Older code may have charged without the provider's key.
+    Marked(Duration),
+    /// A step has a name of its own, and its owners have no mark.
+    Any(Duration),
+}
+
 /// What the claim of a step does not inherit from its operation.
 pub(crate) struct StepClaim<'a> {
     pub(crate) name: &'a str,
@@ -43,6 +52,7 @@ pub(crate) struct StepClaim<'a> {
     pub(crate) input: Option<&'a [u8]>,
     pub(crate) retention: Duration,
     pub(crate) age: Age,
+    pub(crate) repeat_for: Option<Duration>,
 }
 
 /// The key of the operation and the name, if `key` has the form of a step's key.
@@ -62,6 +72,24 @@ impl Claim {
     /// not grant an operation that it may have forgotten. BEGIN fails if the claim has no hold.
     pub fn keep(&mut self, age: Option<Age>) {
         (self.keep, self.age) = (true, age);
+    }
+
+    /// Marks the attempt as safe to run again. The claim also takes an abandoned attempt with that mark over, while the operation
+    /// is younger than `limit`. BEGIN then fails without [`keep`](Self::keep).
+    pub fn repeat_for(&mut self, limit: Duration) {
+        self.repeat = Some(Repeat::Marked(limit));
+    }
+
+    pub(super) fn is_marked_repeatable(&self) -> bool {
+        matches!(self.repeat, Some(Repeat::Marked(_)))
+    }
+
+    /// The argument of REPEAT, if the claim may take the abandoned attempt of `owner` over.
+    pub(super) fn repeat_after(&self, owner: &[u8]) -> Option<Duration> {
+        match self.repeat? {
+            Repeat::Marked(limit) => OwnerMarks::of(owner).is_repeatable.then_some(limit),
+            Repeat::Any(limit) => Some(limit),
+        }
     }
 
     /// The claim of this operation's step.
@@ -88,6 +116,7 @@ impl Claim {
             retention: step.retention,
             keep: true,
             age: Some(step.age),
+            repeat: step.repeat_for.map(Repeat::Any),
             wait: self.hold.unwrap_or_default(),
             fence: false,
             owner_kind: OwnerKind::Plain,

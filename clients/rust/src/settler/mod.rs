@@ -12,7 +12,7 @@
 //! Invariants
 //! * Each attempt has a new owner token. A late ABORT therefore cannot remove the record of another attempt.
 //! * BEGIN never follows the work or an ABORT with the same token.
-//! * ABORT never follows COMPLETE.
+//! * ABORT never follows COMPLETE, nor a BEGIN with REPEAT.
 //! * A command enters the backlog before its caller returns or is dropped, so `idle` cannot miss it.
 //! * A call whose commands get replies spawns no task and does not enter the backlog.
 
@@ -24,7 +24,6 @@ mod command;
 mod pauses;
 mod repeat;
 mod report;
-mod veto;
 
 use std::fmt;
 use std::sync::Arc;
@@ -39,7 +38,6 @@ pub(crate) use claim::StepClaim;
 pub use claim::{Claim, split_step_key};
 pub(crate) use pauses::Pauses;
 pub(crate) use report::count_outcome;
-pub(crate) use veto::AbortVeto;
 
 use crate::encryption::{Encryption, is_encrypted};
 use crate::error::{Error, ErrorKind};
@@ -229,7 +227,7 @@ impl<S: Store> Settler<S> {
     pub async fn begin(&self, claim: &mut Claim) -> Result<Admission<S>, Error> {
         let (mut pauses, mut has_tried_both) = (Pauses::within(claim.wait), false);
         loop {
-            match self.settle_and_begin(claim).await? {
+            match self.begin_or_take_over(claim).await? {
                 Admission::Pending if pauses.sleep().await => {}
                 Admission::Conflict => match claim.other_fingerprint.as_mut().filter(|_| !has_tried_both) {
                     Some(other) => {
@@ -247,14 +245,17 @@ impl<S: Store> Settler<S> {
         }
     }
 
-    /// Like [`begin`](Self::begin), but takes an abandoned record over while its operation is younger than `repeat_for`.
-    /// The attempt never sends ABORT.
-    pub(crate) async fn repeat(&self, claim: &Claim, repeat_for: Duration) -> Result<Admission<S>, Error> {
-        let mut repeating = Claim {
-            repeat: Some(repeat_for),
-            ..claim.clone()
-        };
-        self.begin(&mut repeating).await
+    /// Sends BEGIN, and after `abandoned` a second one with REPEAT if the claim allows it.
+    ///
+    /// Each REPEAT follows its own `abandoned`. During a wait, an attempt without the mark could have replaced the marked one.
+    async fn begin_or_take_over(&self, claim: &Claim) -> Result<Admission<S>, Error> {
+        let admission = self.settle_and_begin(claim).await?;
+        match &admission {
+            Admission::Abandoned(abandoned) if let Some(limit) = claim.repeat_after(&abandoned.owner) => {
+                self.begin_once(claim, Some(limit)).await
+            }
+            _ => Ok(admission),
+        }
     }
 
     async fn decrypt(&self, claim: &Claim, stored: Vec<u8>) -> Result<Vec<u8>, Error> {
@@ -272,13 +273,13 @@ impl<S: Store> Settler<S> {
     async fn settle_and_begin(&self, claim: &Claim) -> Result<Admission<S>, Error> {
         // A lookup after BEGIN would miss a command that was settled just after the server replied `pending`.
         let unsettled = self.repeater.backlog.admit(&claim.key)?;
-        let admission = self.begin_once(claim).await?;
+        let admission = self.begin_once(claim, None).await?;
         if unsettled.is_empty() || matches!(admission, Admission::Acquired(_) | Admission::Completed(_)) {
             return Ok(admission);
         }
         let sends = unsettled.iter().map(|command| self.repeater.send_early(command));
         match (try_join_all(sends).await, admission) {
-            (Ok(_), _) => self.begin_once(claim).await,
+            (Ok(_), _) => self.begin_once(claim, None).await,
             // A resolver must not replace a result that this process is about to store.
             (Err(_), Admission::Abandoned(_)) => Ok(Admission::Pending),
             (Err(_), admission) => Ok(admission),
@@ -298,7 +299,7 @@ impl<S: Store> Settler<S> {
         abandoned: &Abandoned,
         resolution: Resolution<Bytes>,
     ) -> Result<Admission<S>, Error> {
-        let attempt = self.attempt(claim, &abandoned.owner)?;
+        let attempt = self.attempt(claim, &abandoned.owner, None)?;
         match resolution {
             Resolution::Unknown => return Ok(Admission::Abandoned(abandoned.clone())),
             Resolution::Completed(result) => {
@@ -314,12 +315,12 @@ impl<S: Store> Settler<S> {
     }
 
     /// Sends BEGIN until it is answered, or until `retry_for` has passed.
-    async fn begin_once(&self, claim: &Claim) -> Result<Admission<S>, Error> {
+    async fn begin_once(&self, claim: &Claim, repeat: Option<Duration>) -> Result<Admission<S>, Error> {
         let options = BeginOptions {
             hold: claim.hold,
             keep: claim.keep,
             age: None,
-            repeat: claim.repeat,
+            repeat,
             retryable: !self.retry_for.is_zero(),
             fence: claim.fence,
         };
@@ -327,11 +328,12 @@ impl<S: Store> Settler<S> {
         let marks = OwnerMarks {
             ring: ring.as_deref(),
             kind: claim.owner_kind,
+            is_repeatable: claim.is_marked_repeatable(),
         };
         let mut pauses = Pauses::within(self.retry_for);
         loop {
             let owner = marks.before(OwnerToken::random()?);
-            let mut attempt = self.attempt(claim, &owner)?;
+            let mut attempt = self.attempt(claim, &owner, repeat)?;
             match attempt.begin(options, claim.age, &mut pauses).await? {
                 // The hold has ended. Another caller may already have resolved the record and run the work.
                 Begin::Acquired { .. } if attempt.has_hold_ended() => {}
@@ -352,7 +354,7 @@ impl<S: Store> Settler<S> {
         }
     }
 
-    fn attempt(&self, claim: &Claim, owner: &[u8]) -> Result<Attempt<S>, Error> {
+    fn attempt(&self, claim: &Claim, owner: &[u8], repeat: Option<Duration>) -> Result<Attempt<S>, Error> {
         validate::attempt(&claim.key, &claim.fingerprint, owner)?;
         let record = Record {
             key: Arc::clone(&claim.key),
@@ -360,7 +362,7 @@ impl<S: Store> Settler<S> {
             owner: owner.to_vec(),
             retention: claim.retention,
             is_kept: claim.keep,
-            is_repeat: claim.repeat.is_some(),
+            is_repeat: repeat.is_some(),
         };
         Attempt::new(Arc::clone(&self.repeater), record, claim.encryption_key.clone())
     }

@@ -42,7 +42,7 @@ fn run_once() {
     );
     assert_eq!(start("order-17", "1300"), (Some(1), "conflict".to_owned()));
     assert_eq!(
-        start_at("order-1", "1200", "0"),
+        start_at("order-1", "1200", "1000000000"),
         (Some(1), "forgotten".to_owned())
     );
     assert_eq!(start("order-17", "much").0, Some(1));

@@ -181,7 +181,7 @@ impl Codec for Reversed {
         Ok(bytes)
     }
 
-    fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, CodecError> {
+    fn decode<T: serde::Serialize + DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, CodecError> {
         self.0.fetch_add(1, Ordering::SeqCst);
         idem_client::Json.decode(&bytes.iter().rev().copied().collect::<Vec<u8>>())
     }

@@ -1,11 +1,12 @@
 //! The examples of `docs/guides/rust.md`. `packaging/check/first-call` runs the first one.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::collections::HashMap;
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
 
-use idem_client::{IdempotentExecutor, MemoryStore, RedisStore, Resolution, WorkError, digest};
+use idem_client::{IdempotentExecutor, MemoryStore, RedisStore, WorkError, digest};
 
 type Fallible<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -16,7 +17,7 @@ struct Order {
     created_at: SystemTime,
 }
 
-#[derive(Debug, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 enum Payment {
     Charged(u64),
     Declined,
@@ -27,77 +28,92 @@ mod bank {
     #[error("the bank has failed")]
     pub(super) enum Error {
         Declined,
-        ConnectionRefused,
         Timeout,
     }
 
     pub(super) async fn charge(id: &str, _card: &str, _cents: u64) -> Result<u64, Error> {
-        Err(match id {
-            "declined" => Error::Declined,
-            "refused" => Error::ConnectionRefused,
-            _ => Error::Timeout,
-        })
+        match id {
+            "declined" => Err(Error::Declined),
+            "timeout" => Err(Error::Timeout),
+            _ => Ok(42),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Database {
+    rows: Mutex<HashMap<String, Payment>>,
+    is_full: AtomicBool,
+}
+
+impl Database {
+    async fn find_payment(&self, id: &str) -> std::io::Result<Option<Payment>> {
+        Ok(self.rows.lock().unwrap().get(id).cloned())
     }
 
-    pub(super) async fn find_payment(_id: &[u8]) -> Result<Option<super::Payment>, Error> {
-        Ok(Some(super::Payment::Charged(42)))
+    async fn insert_unless_present(&self, id: &str, payment: &Payment) -> std::io::Result<()> {
+        if self.is_full.load(SeqCst) {
+            return Err(std::io::ErrorKind::StorageFull.into());
+        }
+        self.rows
+            .lock()
+            .unwrap()
+            .entry(id.to_owned())
+            .or_insert(payment.clone());
+        Ok(())
     }
 }
 
 /// Returns the payment, or the kind of its error.
 #[rustfmt::skip]
-async fn pay(store: MemoryStore, order: Order) -> Fallible<String> {
+async fn pay(store: MemoryStore, db: &Database, order: Order) -> Fallible<String> {
     let once = IdempotentExecutor::builder(store, "shop:charge:")
-        .hold(Duration::from_secs(60))
+        .repeatable(true)
+        .hold(Duration::from_secs(30))
         .retention(Duration::from_secs(7 * 86_400))
-        .resolve_abandoned(|abandoned| async move {
-            match bank::find_payment(&abandoned.key).await {
-                Ok(Some(payment)) => Resolution::Completed(payment),
-                Ok(None) => Resolution::RunAgain,
-                Err(_) => Resolution::Unknown,
-            }
-        })
         .build()?;
 
-    let fingerprint = digest(&(&order.card, order.cents))?;
     let work = || async {
-        match bank::charge(&order.id, &order.card, order.cents).await {
-            Ok(id) => Ok(Payment::Charged(id)),
-            Err(bank::Error::Declined) => Ok(Payment::Declined),
-            Err(error @ bank::Error::ConnectionRefused) => Err(WorkError::no_effect(error)),
-            Err(error) => Err(WorkError::from(error)),
+        if let Some(payment) = db.find_payment(&order.id).await? {
+            return Ok(payment);
         }
+        let payment = match bank::charge(&order.id, &order.card, order.cents).await {
+            Ok(id) => Payment::Charged(id),
+            Err(bank::Error::Declined) => Payment::Declined,
+            Err(error) => return Err(WorkError::from(error)),
+        };
+        db.insert_unless_present(&order.id, &payment).await?;
+        Ok(payment)
     };
+    let fingerprint = digest(&(&order.card, order.cents))?;
     let payment = once.run_once(&order.id, &fingerprint, order.created_at, work).await;
     Ok(payment.map_or_else(|error| error.kind().to_owned(), |payment| format!("{payment:?}")))
 }
 
 #[tokio::test]
-async fn the_payment_meets_a_decline_an_outage_and_a_timeout() {
+async fn the_payment_meets_a_decline_a_timeout_and_a_failed_insert() {
     let now_ms = Arc::new(AtomicU64::new(1_750_000_000_000));
     let clock = Arc::clone(&now_ms);
     let store = MemoryStore::with_clock(move || clock.load(SeqCst));
-    let deliver = async |id: &str, created_at| {
+    let (db, created_at) = (Database::default(), SystemTime::now());
+    let deliver = async |id: &str| {
         let order = Order {
             id: id.into(),
             card: "visa".into(),
             cents: 500,
             created_at,
         };
-        pay(store.clone(), order).await.unwrap()
+        pay(store.clone(), &db, order).await.unwrap()
     };
-    let now = SystemTime::now();
-    for (id, first, second) in [
-        ("declined", "Declined", "Declined"),
-        ("refused", "no_effect", "no_effect"),
-        ("timeout", "work", "pending"),
-    ] {
-        assert_eq!(deliver(id, now).await, first);
-        assert_eq!(deliver(id, now).await, second);
+    assert_eq!(deliver("declined").await, "Declined");
+    db.is_full.store(true, SeqCst);
+    for id in ["timeout", "unwritten"] {
+        assert_eq!([deliver(id).await, deliver(id).await], ["work", "pending"]);
     }
-    now_ms.fetch_add(60_000, SeqCst);
-    assert_eq!(deliver("timeout", now).await, "Charged(42)");
-    assert_eq!(deliver("forgotten", UNIX_EPOCH).await, "Charged(42)");
+    db.is_full.store(false, SeqCst);
+    now_ms.fetch_add(30_000, SeqCst);
+    assert_eq!(deliver("unwritten").await, "Charged(42)");
+    assert_eq!(db.rows.lock().unwrap().len(), 2);
 }
 
 #[test]

@@ -133,7 +133,7 @@ fn outcomes_are_counted_without_leaking_keys_or_values() {
 async fn the_span_of_a_step_has_only_its_outcome() {
     let logs = CapturedLogs::default();
     let _guard = capture(&logs);
-    let once = IdempotentExecutor::builder(RecordingStore::new(), "secret:");
+    let once = IdempotentExecutor::builder(RecordingStore::new(), "secret:").resumable(true);
     let (once, refused) = (once.build().unwrap(), async || {
         Err::<u8, _>(WorkError::no_effect("secret"))
     });

@@ -1,30 +1,34 @@
 //! Steps with futures and tasks. The conformance suite has the rules that all languages share.
 
 use std::future::pending;
-use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
-use idem_client::{IdempotentExecutor, MemoryStore, Outcome, StepError, WorkError};
+use idem_client::{IdempotentExecutor, MemoryStore, Outcome, StepError, Store, WorkError};
 use tokio::sync::{Barrier, oneshot};
 use tokio::time::{sleep, timeout};
 
-use crate::executor::{OutOfStock, aborting, never_run, succeed};
+use crate::executor::{OutOfStock, never_run, succeed};
 use crate::recording::{Fault, RecordingStore};
 use crate::support::{Server, patient};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn executor() -> IdempotentExecutor<MemoryStore> {
-    IdempotentExecutor::builder(MemoryStore::new(), "p:")
+fn resumable<S: Store>(store: S) -> IdempotentExecutor<S> {
+    IdempotentExecutor::builder(store, "p:")
+        .resumable(true)
         .build()
         .unwrap()
 }
 
+fn executor() -> IdempotentExecutor<MemoryStore> {
+    resumable(MemoryStore::new())
+}
+
 async fn is_pending(once: &IdempotentExecutor<MemoryStore>) -> bool {
     matches!(
-        once.execute_once("k", None, None, never_run).await,
+        once.execute_operation("k", None, None, async |_| Ok(7)).await,
         Ok(Outcome::Pending)
     )
 }
@@ -45,7 +49,10 @@ async fn a_thousand_steps_run_side_by_side() {
     const STEPS: usize = 1000;
     let server = Server::find("a_thousand_steps_run_side_by_side");
     let builder = IdempotentExecutor::builder(patient(server.store()), server.key("p:"));
-    let (once, all) = (builder.hold(30 * SECOND).build().unwrap(), Barrier::new(STEPS));
+    let (once, all) = (
+        builder.resumable(true).hold(30 * SECOND).build().unwrap(),
+        Barrier::new(STEPS),
+    );
     let meet = async || Ok::<_, OutOfStock>(all.wait().await.is_leader());
     let call = once.run_operation("k", None, None, async |op| {
         let names = Vec::from_iter((0..STEPS).map(|item| format!("item-{item}")));
@@ -60,7 +67,7 @@ async fn a_thousand_steps_run_side_by_side() {
 #[tokio::test(start_paused = true)]
 async fn a_dropped_step_ends_the_attempt() {
     let store = RecordingStore::new();
-    let once = aborting(&store);
+    let once = resumable(store.clone());
     let hang = pending::<Result<u32, OutOfStock>>;
     let fallback = once.run_operation("fallback", None, None, async |op| {
         assert!(timeout(SECOND, op.step("bank-a", hang)).await.is_err());
@@ -85,29 +92,10 @@ async fn a_dropped_step_ends_the_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn abort_on_error_ignores_a_panic_or_a_dropped_call_after_a_failed_step() {
-    let store = RecordingStore::new();
-    let once = aborting(&store);
-    let panicking = once.run_operation("panics", None, None, async |op| {
-        Ok(op.step("s", never_run).await?)
-    });
-    assert!(AssertUnwindSafe(panicking).catch_unwind().await.is_err());
-
-    let hanging = once.run_operation("hangs", None, None, async |op| {
-        let failed = op.step("s", async || Err::<u32, _>(OutOfStock)).await;
-        assert!(matches!(failed, Err(StepError::Work(..))));
-        pending::<Result<u32, WorkError>>().await
-    });
-    assert!(timeout(SECOND, hanging).await.is_err());
-    once.idle().await;
-    assert_eq!(store.take_names(), ["begin"; 4]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn no_step_begins_while_a_failed_one_waits_for_its_abort() {
     let store = RecordingStore::new();
     store.fail_next("abort", Fault::Slow(2 * SECOND));
-    let once = aborting(&store);
+    let once = resumable(store.clone());
     let call = once.run_operation("k", None, None, async |op| {
         let unsent = op.step("a", async || Err::<u32, _>(WorkError::no_effect(OutOfStock)));
         let later = sleep(SECOND).then(|()| op.step("b", never_run));

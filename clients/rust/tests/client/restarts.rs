@@ -170,7 +170,7 @@ async fn run_client(id: usize, executors: [IdempotentExecutor<RedisStore>; 2], l
                     ledger.completed.add_one();
                     break;
                 }
-                Err(NotCompleted::Pending | NotCompleted::Failed(_)) => sleep(PAUSE).await,
+                Err(NotCompleted::Pending { .. } | NotCompleted::Failed(_)) => sleep(PAUSE).await,
                 Err(error) => panic!("{key}: {error}"),
             }
         }
