@@ -7,6 +7,8 @@
 //! | replies with a status of `--release-status` | that response | is freed |
 //! | replies 502, 503 or 504 | that response | stays pending |
 //! | replies with any other status | that response | is completed |
+//!
+//! With `--repeatable`, the layer also leaves any 5xx, 408 or 429 pending that does not free the key, and frees none after a takeover.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -74,22 +76,27 @@ impl Covered {
                     .unwrap_or_default()
             },
         )
-        .for_gateway()
+        .for_gateway(options.response_timeout)
         .key_prefix(&options.key_prefix)
         .key_header(options.key_header.clone())
         .replay_headers(options.replay_headers.iter().cloned().chain([LOCATION]))
         .profile(options.profile)
         .max_retention(RETENTION_CEILING)
         .retention(options.retention)
-        .keep_unresolved(options.keep_unresolved)
+        .repeatable(options.repeatable)
         .wait(options.wait)
-        .response_timeout(options.response_timeout)
         .max_request_bytes(options.max_request_bytes)
         .max_response_bytes(options.max_response_bytes)
         .max_detached(options.max_detached)
         .instrument(true);
         if let Some(hold) = options.hold {
             builder = builder.hold(hold);
+        }
+        if let Some(keep_unresolved) = options.keep_unresolved {
+            builder = builder.keep_unresolved(keep_unresolved);
+        }
+        if let Some(repeat_for) = options.repeat_for {
+            builder = builder.repeat_for(repeat_for);
         }
         if let Some(CreatedAt::Uuidv7) = options.created_at {
             builder = builder.created_at(|_, key| uuidv7_time(key));
@@ -167,7 +174,6 @@ impl Covered {
         let Some(unfinished) = response.extensions().get::<Unfinished>() else {
             return Ok(self.redirects.apply(response.map(boxed)).await);
         };
-        tracing::warn!(reason = ?unfinished, "the backend did not finish a covered request; its key stays pending");
         Err(match unfinished {
             Unfinished::TimedOut => Problem::UpstreamTimeout,
             Unfinished::BrokenBody => Problem::UpstreamFailed,

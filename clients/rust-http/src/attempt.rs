@@ -3,12 +3,12 @@
 //! ```text
 //! BEGIN ─┬─ conflict ──▶ 409 or 422
 //!        ├─ pending ───▶ 409 with Retry-After
-//!        ├─ abandoned ─▶ 409, or the resolver decides: replay, BEGIN again, or 409
+//!        ├─ abandoned ─▶ a repeatable route takes it over; or the resolver decides: replay, BEGIN again, or 409
 //!        ├─ completed ─▶ replay
 //!        ├─ error ─────▶ 503, or 500 if the stored response cannot be decrypted
-//!        └─ acquired ──▶ handler ─┬─ timeout, unstorable response ────────▶ 500; the record stays pending
+//!        └─ acquired ──▶ handler ─┬─ end of the hold, unstorable response ▶ 500; the record stays pending
 //!                                 ├─ error or panic ──────────────────────▶ passed on; the record stays pending
-//!                                 ├─ response with an `Effect` ───────────▶ the response; ABORT for `Effect::None`
+//!                                 ├─ response that is not final ──────────▶ the response; `fate` decides about ABORT
 //!                                 └─ response ─▶ COMPLETE ─┬─ 1 ──────────▶ the response
 //!                                                          ├─ 0 ──────────▶ 500
 //!                                                          └─ no reply ───▶ 503
@@ -16,8 +16,8 @@
 //!
 //! Invariants
 //! * The handler is never retried. The [`Settler`](idem_client::Settler) settles commands whose reply is lost.
-//! * A response is stored before it is sent, unless `store_status` or an `Effect` excludes it. Once the handler has
-//!   started, only these send ABORT. After a failure, the handler may already have taken effect.
+//! * A final response is stored before it is sent. Once the handler has started, only `store_status` and `Effect::None`
+//!   send ABORT. After a failure, the handler may already have taken effect.
 //! * The handler is cancelled before a resolver can see its operation as abandoned.
 //! * A client disconnect does not cancel the attempt. Otherwise its record would stay pending until the deadline.
 
@@ -27,22 +27,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response, response};
+use http::{Request, Response};
 use http_body::Body;
-use idem_client::{Admission, Age, Attempt, Claim, Error, ErrorKind, RESOLUTIONS_MAX, Resolution, Store};
-use idem_http_format::envelope::{StoredResponse, first_response};
+use idem_client::{Admission, Age, Attempt, Claim, ErrorKind, RESOLUTIONS_MAX, Resolution, Store};
+use idem_http_format::envelope::StoredResponse;
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
-use crate::body::capture;
 use crate::extensions::{Effect, Reused};
+use crate::fate::{self, Fate, Turn};
 use crate::layer_body::LayerBody;
+use crate::log::Log;
 use crate::observe::Outcome;
 use crate::operation::OperationKey;
 use crate::policy::{Policy, Settings};
 use crate::principal::Principal;
 use crate::problem::Problem;
 use crate::resolver::{AbandonedRequest, Resolver};
+use crate::storable::Storable;
 
 /// A valid request with its buffered body.
 pub(crate) struct Accepted {
@@ -76,12 +78,25 @@ impl<B> Finished<B> {
     fn problem(outcome: Outcome, problem: Problem, settings: &Settings) -> Finished<B> {
         Finished::buffered(outcome, problem.response(settings))
     }
+
+    fn unstored(outcome: Outcome, mut response: Response<B>, settings: &Settings) -> Finished<B> {
+        // The effect is about this operation. An outer layer with another operation must not act on it.
+        response.extensions_mut().remove::<Effect>();
+        if let Some(marker) = &settings.replay_header {
+            response.headers_mut().remove(marker);
+        }
+        Finished {
+            outcome,
+            response: response.map(LayerBody::untouched),
+        }
+    }
 }
 
-/// The handler's response.
+/// The handler's response, by its [`Fate`].
 enum Handled<B> {
-    Captured(response::Parts, Bytes),
-    Excluded(Effect, Response<B>),
+    Final(Storable),
+    NoEffect(Response<B>),
+    Unknown(&'static str, Response<B>),
 }
 
 /// Runs one attempt.
@@ -106,8 +121,9 @@ where
         age,
         mut request,
     } = accepted;
-    match admit(&policy, &operation, &caller, age, &mut request).await {
-        Ok(Admission::Acquired(attempt)) => run_handler(settings, attempt, inner, request).await,
+    let log = Log::new(&policy.log_rate, operation.storage_key(), request.extensions());
+    match admit(&policy, &log, &operation, &caller, age, &mut request).await {
+        Ok(Admission::Acquired(attempt)) => run_handler(settings, &log, attempt, inner, request).await,
         Ok(Admission::Pending) => problem(Outcome::Pending, Problem::Pending),
         Ok(Admission::Abandoned(abandoned)) if abandoned.is_forgotten() => {
             problem(Outcome::Abandoned, Problem::Forgotten)
@@ -115,7 +131,7 @@ where
         Ok(Admission::Abandoned(_)) => problem(Outcome::Abandoned, Problem::Abandoned),
         Ok(Admission::Conflict) => {
             let mut response = Problem::Reused.response(settings);
-            response.extensions_mut().insert(Reused(operation));
+            response.extensions_mut().insert(Reused(operation.clone()));
             Ok(Finished::buffered(Outcome::Conflict, response))
         }
         Ok(Admission::Completed(stored)) => match StoredResponse::decode(stored) {
@@ -132,6 +148,7 @@ where
 /// Sends BEGIN. If the operation is abandoned, applies the decision of the resolver. Adds the operation to `request`.
 async fn admit<S: Store>(
     policy: &Policy<S>,
+    log: &Log<'_>,
     key: &OperationKey,
     caller: &Caller,
     age: Option<Age>,
@@ -139,7 +156,7 @@ async fn admit<S: Store>(
 ) -> Result<Admission<S>, (Outcome, Problem)> {
     let settings = &policy.settings;
     let refused = |command, error| {
-        log_store_error(settings, command, &error);
+        log.store_failed(command, &error);
         match error.kind() {
             ErrorKind::KeyDestroyed => (Outcome::Failed, Problem::KeyDestroyed),
             ErrorKind::Undecryptable => (Outcome::Failed, Problem::Undecryptable),
@@ -157,8 +174,11 @@ async fn admit<S: Store>(
     );
     let mut claim = claim.await.map_err(|error| refused("BEGIN", error))?;
     claim.owner_kind = settings.owner_kind;
-    if settings.keep_unresolved {
+    if settings.keeps() {
         claim.keep(age);
+    }
+    if let Some(limit) = settings.repeatable.limit() {
+        claim.repeat_for(limit);
     }
     let begun = policy.settler.begin(&mut claim).await;
     let mut admission = begun.map_err(|error| refused("BEGIN", error))?;
@@ -195,7 +215,7 @@ async fn decide(
     found: AbandonedRequest,
 ) -> Result<Resolution<Bytes>, Problem> {
     let resolving = resolver(found, settings.max_response_bytes);
-    match timeout(settings.response_timeout, resolving).await {
+    match timeout(settings.patience(), resolving).await {
         Ok(Ok(Resolution::Completed((parts, body)))) => {
             let stored = StoredResponse::new(&parts, body, &settings.replay_headers);
             Ok(Resolution::Completed(
@@ -210,6 +230,7 @@ async fn decide(
 
 async fn run_handler<S, Inner, RequestBody, B>(
     settings: &Settings,
+    log: &Log<'_>,
     attempt: Attempt<S>,
     mut inner: Inner,
     request: Request<Bytes>,
@@ -219,7 +240,11 @@ where
     Inner: Service<Request<LayerBody<RequestBody>>, Response = Response<B>>,
     B: Body,
 {
-    let failed = |problem| Ok(Finished::problem(Outcome::Failed, problem, settings));
+    let turn = match (settings.repeatable.is_on, attempt.is_takeover()) {
+        (false, _) => Turn::Only,
+        (true, false) => Turn::First,
+        (true, true) => Turn::Takeover,
+    };
     let (limit, too_slow) = time_limit(settings, &attempt);
     let mut has_started = false;
     // The timeout cancels the handler. Otherwise a stuck handler would hold its permit forever.
@@ -227,110 +252,81 @@ where
         poll_fn(|context| inner.poll_ready(context)).await?;
         has_started = true;
         let response = inner.call(request.map(LayerBody::buffered)).await?;
-        if let Some(effect) = response.extensions().get::<Effect>() {
-            return Ok(Ok(Handled::Excluded(*effect, response)));
-        }
-        let captured = capture(response, settings.max_response_bytes).await;
-        Ok(captured.map(|(parts, body)| Handled::Captured(parts, body)))
+        Ok(
+            match fate::of(response.status(), effect(settings, &response), turn) {
+                Fate::Complete => Storable::capture(settings, response).await.map(Handled::Final),
+                Fate::Abort => Ok(Handled::NoEffect(response)),
+                Fate::Pending(reason) => Ok(Handled::Unknown(reason, response)),
+            },
+        )
     });
-    let failure = match handled.await {
-        Ok(Ok(Ok(Handled::Captured(parts, body)))) => {
-            return Ok(store_response(settings, attempt, parts, body).await);
+    let failure = match handled.await.unwrap_or(Ok(Err(too_slow))) {
+        Ok(Ok(Handled::Final(storable))) => return Ok(store(settings, log, attempt, storable).await),
+        Ok(Ok(Handled::NoEffect(response))) => {
+            release(log, attempt).await;
+            return Ok(Finished::unstored(Outcome::NotStored, response, settings));
         }
-        Ok(Ok(Ok(Handled::Excluded(effect, response)))) => {
-            return Ok(exclude(settings, attempt, effect, response).await);
+        Ok(Ok(Handled::Unknown(reason, response))) => {
+            log.left_pending(reason);
+            return Ok(Finished::unstored(Outcome::Failed, response, settings));
         }
-        Ok(Ok(Err(error))) => failed(Problem::Unstorable(error)),
-        Ok(Err(error)) => Err(error),
-        Err(_) => failed(too_slow),
+        Ok(Err(problem)) => Ok(problem),
+        Err(error) => Err(error),
     };
-    if !has_started {
-        release(settings, attempt).await;
+    if has_started || turn == Turn::Takeover {
+        log.left_pending(
+            failure
+                .as_ref()
+                .map_or("the handler failed", |problem| problem.detail()),
+        );
+    } else {
+        release(log, attempt).await;
     }
-    failure
+    failure.map(|problem| Finished::problem(Outcome::Failed, problem, settings))
 }
 
 /// The time that the handler may take, and the problem that reports an overrun.
 fn time_limit<S: Store>(settings: &Settings, attempt: &Attempt<S>) -> (Duration, Problem) {
-    // Unless it is kept, a record that is held for its whole retention expires without being abandoned.
-    let can_be_abandoned = settings.keep_unresolved || settings.effective_hold() < settings.retention;
-    match attempt
-        .hold_until()
-        .map(|end| end.saturating_duration_since(Instant::now()))
-    {
-        Some(left) if can_be_abandoned && left < settings.response_timeout => (left, Problem::HoldEnded),
-        _ => (settings.response_timeout, Problem::Timeout),
+    let hold_until = attempt.hold_until().expect("each claim of the layer has a hold");
+    let left = hold_until.saturating_duration_since(Instant::now());
+    match settings.response_timeout {
+        Some(timeout) if timeout <= left => (timeout, Problem::Timeout),
+        _ => (left, Problem::HoldEnded),
     }
+}
+
+/// What the handler or `store_status` says about the request's effect.
+fn effect<B>(settings: &Settings, response: &Response<B>) -> Option<Effect> {
+    response.extensions().get::<Effect>().copied().or_else(|| {
+        // The handler has run, so a panic must not free the key.
+        let is_stored = catch_unwind(AssertUnwindSafe(|| (settings.store_status)(response.status())));
+        (!is_stored.unwrap_or(true)).then_some(Effect::None)
+    })
 }
 
 /// Sends ABORT. The settler repeats an unanswered ABORT, so a failure does not change the response.
-async fn release<S: Store>(settings: &Settings, attempt: Attempt<S>) {
+async fn release<S: Store>(log: &Log<'_>, attempt: Attempt<S>) {
     if let Err(error) = attempt.abort().await {
-        log_store_error(settings, "ABORT", &error);
+        log.store_failed("ABORT", &error);
     }
 }
 
-/// Returns a response without storing it.
-async fn exclude<S: Store, B>(
+/// Sends COMPLETE.
+async fn store<S: Store, B>(
     settings: &Settings,
+    log: &Log<'_>,
     attempt: Attempt<S>,
-    effect: Effect,
-    mut response: Response<B>,
+    storable: Storable,
 ) -> Finished<B> {
-    let outcome = match effect {
-        Effect::None => {
-            release(settings, attempt).await;
-            Outcome::NotStored
+    match attempt.complete(storable.envelope).await {
+        Ok(true) => Finished::buffered(Outcome::Executed, storable.first_response),
+        Ok(false) => {
+            log.warn(Problem::CompletionRefused.detail());
+            Finished::problem(Outcome::Failed, Problem::CompletionRefused, settings)
         }
-        Effect::Unknown => Outcome::Failed,
-    };
-    // The effect is about this operation. An outer layer with another operation must not act on it.
-    response.extensions_mut().remove::<Effect>();
-    if let Some(marker) = &settings.replay_header {
-        response.headers_mut().remove(marker);
-    }
-    Finished {
-        outcome,
-        response: response.map(LayerBody::untouched),
-    }
-}
-
-/// Sends COMPLETE with the handler's response, or ABORT if `store_status` excludes its status.
-async fn store_response<S: Store, B>(
-    settings: &Settings,
-    attempt: Attempt<S>,
-    parts: response::Parts,
-    body: Bytes,
-) -> Finished<B> {
-    let problem = |outcome, problem| Finished::problem(outcome, problem, settings);
-    let marker = settings.replay_header.as_ref();
-    // The handler has run, so only a stored response is safe after a panic.
-    if !catch_unwind(AssertUnwindSafe(|| (settings.store_status)(parts.status))).unwrap_or(true) {
-        release(settings, attempt).await;
-        return Finished::buffered(Outcome::NotStored, first_response(parts, body, marker));
-    }
-    let (envelope, body) = match StoredResponse::new(&parts, body, &settings.replay_headers) {
-        Ok(stored) => stored.into_envelope(),
-        Err(error) => return problem(Outcome::Failed, Problem::Envelope(error)),
-    };
-    match attempt.complete(envelope).await {
-        Ok(true) => Finished::buffered(Outcome::Executed, first_response(parts, body, marker)),
-        Ok(false) => problem(Outcome::Failed, Problem::CompletionRefused),
         Err(error) => {
-            log_store_error(settings, "COMPLETE", &error);
-            problem(Outcome::Unavailable, Problem::CompletionUnknown)
+            log.store_failed("COMPLETE", &error);
+            Finished::problem(Outcome::Unavailable, Problem::CompletionUnknown, settings)
         }
-    }
-}
-
-/// The message names the store's address. [`Error`] forbids keys and values in it.
-fn log_store_error(settings: &Settings, command: &'static str, error: &Error) {
-    if settings.instrumented {
-        tracing::warn!(
-            command,
-            kind = ?error.kind(),
-            may_have_run = error.may_have_run(),
-            "a command to the idempotency store failed: {error}"
-        );
     }
 }

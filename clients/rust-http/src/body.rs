@@ -9,7 +9,7 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, response};
 use http_body::Body;
 use http_body_util::BodyExt;
@@ -32,6 +32,10 @@ pub(crate) enum RequestError {
     TooLarge,
     Length,
     Broken,
+    /// The request has a length, and outer code has left an empty body.
+    Consumed,
+    /// The request has chunks, and outer code has left an empty body. It may have been empty from the start.
+    MaybeConsumed,
 }
 
 /// The reason why a response cannot be stored.
@@ -111,6 +115,10 @@ fn expects_continue(headers: &HeaderMap) -> bool {
 /// may have used either. Only digits are valid: Rust parses `+5`, but HTTP does not allow it.
 fn known_length<B: Body>(headers: &HeaderMap, body: &B) -> Result<Option<u64>, RequestError> {
     let exact = body.size_hint().exact();
+    // All requests whose body was taken would otherwise have one fingerprint, and get each other's responses.
+    if exact == Some(0) && headers.contains_key(TRANSFER_ENCODING) {
+        return Err(RequestError::MaybeConsumed);
+    }
     let mut known = exact;
     for header in headers.get_all(CONTENT_LENGTH) {
         let length = header
@@ -119,6 +127,9 @@ fn known_length<B: Body>(headers: &HeaderMap, body: &B) -> Result<Option<u64>, R
             .filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()))
             .and_then(|text| text.parse::<u64>().ok())
             .ok_or(RequestError::Length)?;
+        if exact == Some(0) && length > 0 {
+            return Err(RequestError::Consumed);
+        }
         if known.is_some_and(|known| known != length) {
             return Err(RequestError::Length);
         }

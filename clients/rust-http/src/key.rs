@@ -4,7 +4,7 @@
 //! an attacker can still test guesses.
 
 use http::{HeaderMap, HeaderName};
-use idem_http_format::hash::FieldHash;
+use idem_http_format::hash;
 
 use crate::principal::Principal;
 
@@ -69,9 +69,12 @@ fn unquote(rest: &[u8]) -> Result<Vec<u8>, KeyError> {
 /// Use it to look up a request with `IDEM key INSPECT`. `prefix` is [`STORAGE_PREFIX`](crate::STORAGE_PREFIX) by default, and
 /// `key` is the unquoted `Idempotency-Key`.
 pub fn storage_key(prefix: &str, namespace: &str, principal: &Principal, scope: &str, key: &str) -> String {
-    let hash = principal.append_to(FieldHash::default().field(namespace.as_bytes()));
-    let digest = hash.field(scope.as_bytes()).field(key.as_bytes()).hex();
-    format!("{prefix}{{{digest}}}")
+    let principal = [
+        principal.authentication_type(),
+        principal.issuer(),
+        principal.subject(),
+    ];
+    hash::storage_key(prefix, namespace, principal, scope, key)
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ use idem_http_format::limits::FIELD_BYTES_MAX;
 use tokio::sync::Semaphore;
 use tower_layer::Layer;
 
+use crate::log::LogRate;
 use crate::policy::{ConfigError, Policy, PrincipalFn, Profile, ScopeFn, Settings};
 use crate::principal::Principal;
 use crate::resolver::{self, AbandonedRequest};
@@ -71,14 +72,14 @@ impl<S> IdempotencyLayer<S> {
     /// Waits until this layer and its clones have no attempts in flight and no unsettled operations.
     ///
     /// The HTTP server's graceful shutdown does not wait for attempts whose clients disconnected. If the runtime drops
-    /// them, their keys stay pending. Call this after the server has stopped, and allow `response_timeout` plus 20 seconds.
+    /// them, their keys stay pending. Call this after the server has stopped, and allow the hold plus 20 seconds.
     /// While the store is down, the wait can last as long as the retention. Meanwhile, new requests can get 503.
     ///
     /// ```
     /// # async fn example<S: idem_client::Store>(once: idem_http::IdempotencyLayer<S>) {
     /// # use std::time::Duration;
     /// // The HTTP server has stopped.
-    /// if tokio::time::timeout(Duration::from_secs(50), once.idle()).await.is_err() {
+    /// if tokio::time::timeout(Duration::from_secs(140), once.idle()).await.is_err() {
     ///     eprintln!("some operations are not settled; their keys may stay pending");
     /// }
     /// # }
@@ -137,9 +138,11 @@ impl<S: Store> Builder<S> {
         self
     }
 
-    /// Marks the records as those of idem-gateway, so that idemctl knows their derived key.
+    /// Marks the records as those of idem-gateway, so that idemctl knows their derived key. The backend gets `response_timeout`, in
+    /// whole milliseconds. Giving up on a backend does not stop it, so the gateway need not wait for the end of the hold.
     #[doc(hidden)]
-    pub fn for_gateway(mut self) -> Self {
+    pub fn for_gateway(mut self, response_timeout: Duration) -> Self {
+        self.settings.response_timeout = Some(response_timeout);
         self.settings.owner_kind = OwnerKind::Gateway;
         self
     }
@@ -160,9 +163,10 @@ impl<S: Store> Builder<S> {
     }
 
     /// Sets the time from BEGIN until a pending operation is abandoned: 1 ms to the retention in whole milliseconds.
-    /// Default: twice the response timeout plus 60 seconds, at most the retention.
+    /// Default: 120 seconds, at most the retention.
     ///
-    /// The layer cancels a handler that still runs when its operation becomes abandoned.
+    /// It is the handler's only time limit: the layer drops a handler that still runs at its end. The wait for the inner service to
+    /// become ready counts too.
     pub fn hold(mut self, hold: Duration) -> Self {
         self.settings.hold = Some(hold);
         self
@@ -171,7 +175,25 @@ impl<S: Store> Builder<S> {
     /// Keeps the record of a failed attempt until it is resolved, and counts the retention from the stored response. Without
     /// this, a retry runs again after the retention. Default: off, because any caller who can make a handler fail could fill the store.
     pub fn keep_unresolved(mut self, keep_unresolved: bool) -> Self {
-        self.settings.keep_unresolved = keep_unresolved;
+        self.settings.keep_unresolved = Some(keep_unresolved);
+        self
+    }
+
+    /// Promises that the handler is safe to run again: it gives the provider a [derived](crate::OperationKey::derive) key, and writes
+    /// its row only once. After a failure or a crash, a retry then takes the request over when its hold has ended. Default: off.
+    ///
+    /// It turns on [`keep_unresolved`](Self::keep_unresolved). A 5xx, 408 or 429 is sent but not stored. After a takeover, the earlier
+    /// attempt may have charged, so nothing frees the key, and the only 4xx that is stored is 402.
+    pub fn repeatable(mut self, repeatable: bool) -> Self {
+        self.settings.repeatable.is_on = repeatable;
+        self
+    }
+
+    /// Sets the age from which a [`repeatable`](Self::repeatable) request needs a resolver like any other. Default: 23 hours.
+    ///
+    /// Providers forget their idempotency keys too, so keep it below their retention. Pass `Duration::MAX` for a harmless effect.
+    pub fn repeat_for(mut self, repeat_for: Duration) -> Self {
+        self.settings.repeatable.repeat_for = Some(repeat_for);
         self
     }
 
@@ -181,7 +203,7 @@ impl<S: Store> Builder<S> {
     /// A request without a record then counts as abandoned if the store may have forgotten it: it is older than nine tenths of the
     /// retention, or than the store's horizon. **The time must be the same in every retry, and not after the first request.**
     ///
-    /// `None`, a time before 1970, or a time more than 60 s in the future gives 400. A panic gives 500.
+    /// `None`, a time before 2001, or a time more than 60 s in the future gives 400. A panic gives 500.
     pub fn created_at<F>(mut self, created_at: F) -> Self
     where
         F: Fn(&Parts, &str) -> Option<SystemTime> + Send + Sync + 'static,
@@ -196,7 +218,7 @@ impl<S: Store> Builder<S> {
     ///   `store_status` does not apply.
     /// * [`Resolution::RunAgain`]: the layer sends ABORT and begins again. **ABORT does not stop the old worker.** Choose
     ///   this only if that worker can no longer act, or if the provider deduplicates by operation key.
-    /// * [`Resolution::Unknown`], or no decision within the response timeout: 409.
+    /// * [`Resolution::Unknown`], or no decision within 30 seconds: 409.
     ///
     /// Concurrent retries each call `resolve`, and one decision takes effect. After `RunAgain`, a request calls it a second time
     /// if the store may have forgotten a later attempt. An unstorable response gives
@@ -219,17 +241,10 @@ impl<S: Store> Builder<S> {
 
     /// Limits the response body: 1 byte to 1 MiB. Default: 64 KiB. During COMPLETE, an attempt can use about four times
     /// this much memory, because the store client copies the response.
+    ///
+    /// A larger 3xx or 4xx is replaced by a problem document with its status. Any other larger response gives 500.
     pub fn max_response_bytes(mut self, bytes: usize) -> Self {
         self.settings.max_response_bytes = bytes;
-        self
-    }
-
-    /// Limits the time for the inner service to become ready and produce the whole response. Default: 30 seconds. On
-    /// timeout, the layer cancels the handler and the key stays pending, unless the handler had not started.
-    ///
-    /// The same limit applies separately to the resolver, and to the time that a client waits for COMPLETE.
-    pub fn response_timeout(mut self, timeout: Duration) -> Self {
-        self.settings.response_timeout = timeout;
         self
     }
 
@@ -277,8 +292,8 @@ impl<S: Store> Builder<S> {
         self
     }
 
-    /// With `false`, a request without the key's header passes through untouched, and can run twice. Default: `true`,
-    /// so such a request gets 400.
+    /// With `false`, a request without the key's header can run twice. Its handler gets an
+    /// [`OperationKey`](crate::OperationKey) with random ids. Default: `true`, so such a request gets 400.
     pub fn key_required(mut self, is_required: bool) -> Self {
         self.settings.key_required = is_required;
         self
@@ -333,8 +348,8 @@ impl<S: Store> Builder<S> {
         self
     }
 
-    /// Enables the span `idempotent_request`, the counter `idem_http_outcomes_total`, the metrics of the
-    /// [`Settler`](idem_client::Settler), and warnings about store errors. They contain no request data. Default: off.
+    /// Enables the span `idempotent_request`, the counter `idem_http_outcomes_total` and the metrics of the
+    /// [`Settler`](idem_client::Settler). They contain no request data. Default: off.
     pub fn instrument(mut self, on: bool) -> Self {
         self.settings.instrumented = on;
         self
@@ -351,7 +366,7 @@ impl<S: Store> Builder<S> {
         }
         settings.check()?;
         let settling = SettlerOptions {
-            settle_for: settings.response_timeout,
+            settle_for: settings.patience(),
             retry_for: settings.retry_for,
             wait: settings.wait,
             instrumented: settings.instrumented,
@@ -362,6 +377,7 @@ impl<S: Store> Builder<S> {
             namespace: self.namespace,
             principal: self.principal,
             scope: self.scope,
+            log_rate: LogRate::default(),
             permits: Arc::new(Semaphore::new(settings.max_detached)),
             settings,
         };

@@ -2,23 +2,25 @@
 //!
 //! ```
 //! # #[cfg(feature = "axum")] mod example {
-//! use axum::{Router, routing::{get, post}};
+//! # async fn create_order() {}
+//! use axum::{Router, http::{header::LOCATION, request::Parts}, routing::post};
 //! use idem_client::Store;
 //! use idem_http::{ConfigError, IdempotencyLayer, Principal};
+//! use std::time::Duration;
 //!
 //! fn routes<S: Store>(store: S) -> Result<Router, ConfigError> {
-//!     let once = IdempotencyLayer::new(
-//!         store,
-//!         "payments-production",                                    // namespace
-//!         |request| request.extensions.get::<Principal>().cloned(), // principal
-//!         |_| "single-tenant".to_owned(),                           // scope
-//!     )?;
-//!     Ok(Router::new()
-//!         .route("/payments", post(async || "paid").route_layer(once))
-//!         .route("/health", get(async || "ok"))) // not affected by the layer
+//!     let principal = |request: &Parts| request.extensions.get::<Principal>().cloned();
+//!     let once = IdempotencyLayer::builder(store, "shop", principal, |_| "default".to_owned()) // namespace, principal, scope
+//!         .repeatable(true)
+//!         .hold(Duration::from_secs(30))
+//!         .replay_headers([LOCATION])
+//!         .build()?;
+//!     Ok(Router::new().route("/orders", post(create_order).route_layer(once)))
 //! }
 //! # }
 //! ```
+//!
+//! [`Builder::repeatable`] says what `create_order` must do.
 //!
 //! # Vocabulary
 //! * A *marked route* has the layer. Other routes are not affected.
@@ -44,17 +46,19 @@
 //!
 //! # Invariants
 //! * The handler runs only after BEGIN replied `acquired`, and only once.
-//! * The layer sends the response only after COMPLETE is acknowledged, unless [`Builder::store_status`] or an
-//!   [`Effect`] excludes it.
-//! * A failed handler leaves the record pending, until [`Builder::resolve_abandoned`] or an operator resolves it.
+//! * The layer sends the response only after COMPLETE is acknowledged, unless [`Builder::store_status`],
+//!   [`Builder::repeatable`] or an [`Effect`] excludes it.
+//! * A failed handler leaves the record pending, and the layer logs its key. After the hold, a retry of a repeatable route runs.
+//!   Otherwise [`Builder::resolve_abandoned`] or an operator decides.
 //! * A lost reply leaves no record pending: the layer repeats COMPLETE, and undoes an unanswered BEGIN with ABORT.
 //! * An attempt continues when its client disconnects. [`IdempotencyLayer::idle`] waits for it at shutdown.
 //!
 //! # Deliberately absent
-//! Spooling to disk, streamed responses, handler retries, lease renewal, and a default principal.
+//! Spooling to disk, streamed responses, lease renewal, and a default principal.
 //!
 //! # Features
-//! With `axum` (on by default), the fingerprint includes the path prefix that a nested axum router strips.
+//! With `axum` (on by default), the fingerprint includes the path prefix that a nested axum router strips, and the log
+//! has the route.
 //!
 //! The layer needs a tokio runtime with timers enabled.
 #![forbid(unsafe_code)]
@@ -63,10 +67,12 @@ mod attempt;
 mod body;
 mod codings;
 mod extensions;
+mod fate;
 mod fingerprint;
 mod key;
 mod layer;
 mod layer_body;
+mod log;
 mod observe;
 mod operation;
 mod policy;
@@ -74,6 +80,7 @@ mod principal;
 mod problem;
 mod resolver;
 mod service;
+mod storable;
 pub mod testing;
 mod uuid;
 

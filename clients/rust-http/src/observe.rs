@@ -20,7 +20,7 @@ pub(crate) enum Outcome {
     Refused,
     /// 503: too many attempts are in flight, or the store failed.
     Unavailable,
-    /// 500 after BEGIN, `Effect::Unknown`, or an attempt that was dropped.
+    /// 500 after BEGIN, a response that leaves its record pending, or an attempt that was dropped.
     Failed,
 }
 

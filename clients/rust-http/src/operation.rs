@@ -6,12 +6,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use idem_client::Error;
 use idem_client::internal::derive_for_request;
+use idem_client::{Error, OwnerToken};
 
 /// Identifies the operation to downstream systems. The layer adds it to the extensions of the handler's request.
 ///
-/// All attempts of one request have the same value. A different caller, key or request gives a different value.
+/// All attempts of one request have the same value. A different caller, key or request gives a different value. So does
+/// each request without an [optional](crate::Builder::key_required) key.
 ///
 /// ```
 /// # async fn charge(_: String) {}
@@ -44,6 +45,12 @@ impl OperationKey {
         }
     }
 
+    /// The operation of a request without a key. No other request derives its ids.
+    pub(crate) fn random() -> Result<OperationKey, Error> {
+        let token = String::from_utf8_lossy(OwnerToken::random()?.as_bytes()).into_owned();
+        Ok(OperationKey::new(String::new(), token))
+    }
+
     /// The same operation, whose record has this fingerprint.
     pub(crate) fn stored_with(&self, fingerprint: &[u8]) -> OperationKey {
         OperationKey {
@@ -52,7 +59,7 @@ impl OperationKey {
         }
     }
 
-    /// The key of the record in the store. Log it to find the record later.
+    /// The key of the record in the store. Log it to find the record later. It is empty for a request without a key.
     pub fn storage_key(&self) -> &str {
         &self.parts.storage_key
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
-use idem_client::internal::OwnerKind;
+use idem_client::internal::{OwnerKind, Repeatable};
 use idem_client::{Encryption, RETENTION_CEILING, RETENTION_MAX, Settler};
 use idem_http_format::hash::STORAGE_PREFIX;
 use idem_http_format::headers::{can_mark_replay, can_store, is_private};
@@ -16,6 +16,7 @@ use idem_http_format::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 use tokio::sync::Semaphore;
 
 use crate::key::IDEMPOTENCY_KEY;
+use crate::log::LogRate;
 use crate::principal::Principal;
 use crate::resolver::Resolver;
 
@@ -25,6 +26,11 @@ const PERMITS_MAX: usize = if Semaphore::MAX_PERMITS < u32::MAX as usize {
 } else {
     u32::MAX as usize
 };
+
+const DEFAULT_HOLD: Duration = Duration::from_secs(120);
+
+/// How long a client waits for COMPLETE, and separately for a resolver.
+const DEFAULT_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The status for a key that is reused with a different request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,17 +68,20 @@ pub enum ConfigError {
     #[error("hold is {0:?}, expected 1 ms to the retention in whole milliseconds")]
     Hold(Duration),
     /// `created_at` is set, but `keep_unresolved` is off.
-    #[error("created_at needs keep_unresolved")]
+    #[error("created_at needs keep_unresolved or repeatable")]
     CreatedAt,
+    /// `repeatable` is on, but `keep_unresolved` was turned off.
+    #[error("repeatable needs keep_unresolved, because an expired key could run after repeat_for")]
+    Repeatable,
+    /// `repeat_for` is below 1 ms, or `repeatable` is off.
+    #[error("repeat_for needs repeatable, and must be at least 1 ms")]
+    RepeatFor,
     /// The request body limit is out of range.
     #[error("max_request_bytes is {0}, expected 1 to {BODY_BYTES_MAX}")]
     MaxRequestBytes(usize),
     /// The response body limit is out of range.
     #[error("max_response_bytes is {0}, expected 1 to {BODY_BYTES_MAX}")]
     MaxResponseBytes(usize),
-    /// The response timeout is zero.
-    #[error("response_timeout must be greater than zero")]
-    ResponseTimeout,
     /// The limit of attempts in flight is out of range.
     #[error("max_detached is {0}, expected 1 to {PERMITS_MAX}")]
     MaxDetached(usize),
@@ -99,12 +108,15 @@ pub(crate) struct Settings {
     pub(crate) retention: Duration,
     pub(crate) max_retention: Duration,
     pub(crate) hold: Option<Duration>,
-    pub(crate) keep_unresolved: bool,
+    /// `None` follows `repeatable`.
+    pub(crate) keep_unresolved: Option<bool>,
+    pub(crate) repeatable: Repeatable,
     pub(crate) created_at: Option<CreatedAtFn>,
     pub(crate) resolver: Option<Resolver>,
     pub(crate) max_request_bytes: usize,
     pub(crate) max_response_bytes: usize,
-    pub(crate) response_timeout: Duration,
+    /// Only the gateway has one.
+    pub(crate) response_timeout: Option<Duration>,
     pub(crate) max_detached: usize,
     pub(crate) retry_after_seconds: u32,
     pub(crate) profile: Profile,
@@ -129,12 +141,13 @@ impl Default for Settings {
             retention: Duration::from_secs(24 * 60 * 60),
             max_retention: RETENTION_MAX,
             hold: None,
-            keep_unresolved: false,
+            keep_unresolved: None,
+            repeatable: Repeatable::default(),
             created_at: None,
             resolver: None,
             max_request_bytes: 64 * 1024,
             max_response_bytes: 64 * 1024,
-            response_timeout: Duration::from_secs(30),
+            response_timeout: None,
             max_detached: 1024,
             retry_after_seconds: 1,
             profile: Profile::Standard,
@@ -154,12 +167,21 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// The default covers the handler and the repeats of COMPLETE, which may each take the response timeout.
+    /// The gateway's default covers the backend and the repeats of COMPLETE, which may each take its timeout.
     pub(crate) fn effective_hold(&self) -> Duration {
-        self.hold.unwrap_or_else(|| {
-            let hold_ms = u64::try_from(2 * self.response_timeout.as_millis() + 60_000);
-            Duration::from_millis(hold_ms.unwrap_or(u64::MAX)).min(self.retention)
-        })
+        let default = self
+            .response_timeout
+            .map_or(DEFAULT_HOLD, |timeout| 2 * timeout + Duration::from_secs(60));
+        self.hold.unwrap_or(default.min(self.retention))
+    }
+
+    pub(crate) fn patience(&self) -> Duration {
+        self.response_timeout.unwrap_or(DEFAULT_PATIENCE)
+    }
+
+    /// Whether BEGIN has KEEP.
+    pub(crate) fn keeps(&self) -> bool {
+        self.keep_unresolved.unwrap_or(self.repeatable.is_on)
     }
 
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
@@ -179,7 +201,11 @@ impl Settings {
         if let Some(hold) = self.hold.filter(|hold| !is_valid(*hold, self.retention)) {
             return Err(ConfigError::Hold(hold));
         }
-        if self.created_at.is_some() && !self.keep_unresolved {
+        self.repeatable.check().map_err(|_| ConfigError::RepeatFor)?;
+        if self.repeatable.is_on && !self.keeps() {
+            return Err(ConfigError::Repeatable);
+        }
+        if self.created_at.is_some() && !self.keeps() {
             return Err(ConfigError::CreatedAt);
         }
         if !(1..=BODY_BYTES_MAX).contains(&self.max_request_bytes) {
@@ -187,9 +213,6 @@ impl Settings {
         }
         if !(1..=BODY_BYTES_MAX).contains(&self.max_response_bytes) {
             return Err(ConfigError::MaxResponseBytes(self.max_response_bytes));
-        }
-        if self.response_timeout.is_zero() {
-            return Err(ConfigError::ResponseTimeout);
         }
         if !(1..=PERMITS_MAX).contains(&self.max_detached) {
             return Err(ConfigError::MaxDetached(self.max_detached));
@@ -218,6 +241,7 @@ pub(crate) struct Policy<S> {
     pub(crate) principal: PrincipalFn,
     pub(crate) scope: ScopeFn,
     pub(crate) settings: Settings,
+    pub(crate) log_rate: LogRate,
     /// Each attempt in flight holds one permit.
     pub(crate) permits: Arc<Semaphore>,
 }

@@ -34,6 +34,7 @@ pub(crate) enum Problem {
     FieldTooLong(Field),
     RepeatedContentType,
     Body(RequestError),
+    Randomness,
     TooManyInFlight,
     /// BEGIN failed, or its reply was lost.
     StoreUnavailable,
@@ -49,11 +50,14 @@ pub(crate) enum Problem {
     Envelope(EnvelopeError),
     /// The handler ran, but its response cannot be stored.
     Unstorable(ResponseError),
+    /// Replaces a 3xx or 4xx that is too large to store.
+    Shortened(StatusCode),
+    /// Only the gateway has a timeout.
     Timeout,
     HoldEnded,
     /// The runtime is shutting down.
     Interrupted,
-    /// COMPLETE was rejected, or got no reply within the response timeout.
+    /// COMPLETE was rejected, or got no reply in time.
     CompletionUnknown,
     /// The reply to COMPLETE was 0.
     CompletionRefused,
@@ -131,6 +135,8 @@ impl Problem {
             }
             Problem::Body(RequestError::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
             Problem::Body(RequestError::Length | RequestError::Broken) => StatusCode::BAD_REQUEST,
+            Problem::Body(RequestError::MaybeConsumed) => StatusCode::LENGTH_REQUIRED,
+            Problem::Shortened(status) => status,
             Problem::TooManyInFlight
             | Problem::StoreUnavailable
             | Problem::CompletionUnknown
@@ -144,6 +150,8 @@ impl Problem {
             | Problem::InvalidPrincipal
             | Problem::InvalidScope
             | Problem::CallerPanicked
+            | Problem::Body(RequestError::Consumed)
+            | Problem::Randomness
             | Problem::KeyDestroyed
             | Problem::Undecryptable
             | Problem::Envelope(_)
@@ -175,7 +183,7 @@ impl Problem {
         }
     }
 
-    fn detail(self) -> &'static str {
+    pub(crate) fn detail(self) -> &'static str {
         match self {
             Problem::Method => "This resource accepts only POST, PUT, PATCH and DELETE.",
             Problem::NestedLayer => "The service is misconfigured: this route has two idempotency layers.",
@@ -192,7 +200,7 @@ impl Problem {
                 "The Idempotency-Key must be 1 to 255 printable ASCII characters without spaces, optionally quoted."
             }
             Problem::Key(KeyError::CreationTime) => {
-                "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 1970 to 60 seconds in the future."
+                "This service needs the creation time of the request, usually as an Idempotency-Key that is a UUIDv7. The time must be from 2001 to 60 seconds in the future."
             }
             Problem::FieldTooLong(Field::Path) => "The path is longer than 8192 bytes.",
             Problem::FieldTooLong(Field::Query) => "The query is longer than 8192 bytes.",
@@ -205,6 +213,14 @@ impl Problem {
                 "The Content-Length is invalid or does not match the body. The handler did not run."
             }
             Problem::Body(RequestError::Broken) => "The request body ended early. The handler did not run.",
+            Problem::Body(RequestError::Consumed) => {
+                "The service is misconfigured: an outer layer has read the body, and must put it back. The handler did not run."
+            }
+            Problem::Body(RequestError::MaybeConsumed) => {
+                "Send an empty body with Content-Length: 0. If it was not empty, an outer layer of the service has read it, and must put it back."
+            }
+            Problem::Randomness => "The service cannot get random bytes. The handler did not run.",
+            Problem::Shortened(_) => "The response is too large to store, so only its status is kept.",
             Problem::TooManyInFlight => "Too many requests are in flight. The handler did not run.",
             Problem::StoreUnavailable => "The idempotency store is unavailable. The handler did not run.",
             Problem::KeyUnavailable => "The encryption key is unavailable. The handler did not run.",

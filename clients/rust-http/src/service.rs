@@ -82,13 +82,20 @@ where
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<RequestBody>) -> Self::Future {
+    fn call(&mut self, mut request: Request<RequestBody>) -> Self::Future {
         // Cloning is correct here: both futures call `poll_ready` on the clone.
         let (settings, mut inner) = (&self.policy.settings, self.inner.clone());
         if settings.key_required || request.headers().contains_key(&settings.key_header) {
             Box::pin(handle(Arc::clone(&self.policy), inner, request))
         } else {
+            let policy = Arc::clone(&self.policy);
             Box::pin(async move {
+                let Ok(operation) = OperationKey::random() else {
+                    return Ok(Problem::Randomness
+                        .response(&policy.settings)
+                        .map(LayerBody::buffered));
+                };
+                request.extensions_mut().insert(operation);
                 poll_fn(|context| inner.poll_ready(context)).await?;
                 let response = inner.call(request.map(LayerBody::untouched)).await?;
                 Ok(response.map(LayerBody::untouched))

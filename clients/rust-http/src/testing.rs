@@ -7,9 +7,11 @@
 //! # #[cfg(feature = "axum")]
 //! # #[tokio::main] async fn main() {
 //! # use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+//! # static SUSPENDED: AtomicUsize = AtomicUsize::new(0);
+//! # async fn suspend(_: &str) { SUSPENDED.store(1, Relaxed) }
 //! # static CHARGES: AtomicUsize = AtomicUsize::new(0);
 //! # let once = idem_http::IdempotencyLayer::new(idem_client::MemoryStore::new(), "shop",
-//! #     |request| request.headers.get("authorization").filter(|user| *user == "Bearer ada").map(|_| idem_http::Principal::new("", "", "ada")),
+//! #     |request| request.headers.get("authorization").filter(|user| *user == "Bearer ada" && SUSPENDED.load(Relaxed) == 0).map(|_| idem_http::Principal::new("", "", "ada")),
 //! #     |_| "shop".into()).unwrap();
 //! # let pay = async || { CHARGES.fetch_add(1, Relaxed); "paid" };
 //! # let app = axum::Router::new().route("/payments", axum::routing::post(pay).route_layer(once));
@@ -18,7 +20,7 @@
 //! let request = http::Request::post("/payments").header("authorization", "Bearer ada").body("{}").unwrap();
 //! Retry::of(request)
 //!     .ignore("request_id")
-//!     .refused_with("authorization", "Bearer suspended")
+//!     .revoke(|| suspend("ada"))
 //!     .assert_idempotent(app, async || CHARGES.load(Relaxed))
 //!     .await;
 //! # }
@@ -27,6 +29,7 @@
 
 use std::fmt::Debug;
 use std::future::poll_fn;
+use std::pin::Pin;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Response};
@@ -39,14 +42,19 @@ use tower_service::Service;
 use crate::key::IDEMPOTENCY_KEY;
 
 /// Sends one request twice with a new key.
-#[derive(Debug)]
 #[must_use = "call `assert_idempotent`"]
 pub struct Retry {
     request: Request<Bytes>,
     ignored: Vec<String>,
-    refused: Option<(HeaderName, HeaderValue)>,
+    revocation: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     key_header: HeaderName,
     replay_header: HeaderName,
+}
+
+impl Debug for Retry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Retry").finish_non_exhaustive()
+    }
 }
 
 impl Retry {
@@ -55,7 +63,7 @@ impl Retry {
         Retry {
             request: request.map(Into::into),
             ignored: Vec::new(),
-            refused: None,
+            revocation: None,
             key_header: HeaderName::from_static(IDEMPOTENCY_KEY),
             replay_header: HeaderName::from_static("idempotent-replayed"),
         }
@@ -67,13 +75,13 @@ impl Retry {
         self
     }
 
-    /// Sends the request a third time with this header, which must make the application refuse the caller.
-    ///
-    /// # Panics
-    /// The name or the value is not valid in a header.
-    pub fn refused_with(mut self, name: &str, value: &str) -> Retry {
-        let name = name.parse().expect("the name is a valid header name");
-        self.refused = Some((name, value.parse().expect("the value is a valid header value")));
+    /// Sets a callback that withdraws the caller's permission. The same request is then sent a third time, and must be refused.
+    /// Another user would prove nothing, because each user has separate keys.
+    pub fn revoke<F>(mut self, revoke: impl FnOnce() -> F + Send + 'static) -> Retry
+    where
+        F: Future<Output = ()> + Send,
+    {
+        self.revocation = Some(Box::pin(async move { revoke().await }));
         self
     }
 
@@ -87,8 +95,8 @@ impl Retry {
     /// Calls the whole application, such as an axum `Router`. `count_effects` counts its charges or rows.
     ///
     /// # Panics
-    /// The two requests do not cause exactly one effect, the second response is not an equal replay, or the caller of
-    /// [`refused_with`](Self::refused_with) gets a status other than 401, 403 or 404.
+    /// The two requests do not cause exactly one effect, the second response is not an equal replay, or the request after
+    /// [`revoke`](Self::revoke) gets a status other than 401, 403 or 404.
     pub async fn assert_idempotent<S, B>(mut self, mut app: S, mut count_effects: impl AsyncFnMut() -> usize)
     where
         S: Service<Request<Full<Bytes>>, Response = Response<B>, Error: Debug>,
@@ -97,6 +105,7 @@ impl Retry {
         let key = OwnerToken::random().expect("the system has random bytes");
         let key = HeaderValue::from_bytes(key.as_bytes()).expect("digits are a valid header value");
         self.request.headers_mut().insert(&self.key_header, key);
+        let revocation = self.revocation.take();
         let is_replay = |response: &Response<Bytes>| response.headers().contains_key(&self.replay_header);
 
         let effects = count_effects().await + 1;
@@ -120,10 +129,9 @@ impl Retry {
             "the replay differs: an outer layer depends on the handler, so move it inside; first {first:?}, then {second:?}"
         );
 
-        if let Some((name, value)) = &self.refused {
-            let mut request = self.request.clone();
-            request.headers_mut().insert(name, value.clone());
-            let third = send(&mut app, request).await;
+        if let Some(revocation) = revocation {
+            revocation.await;
+            let third = send(&mut app, self.request.clone()).await;
             assert!(
                 matches!(third.status().as_u16(), 401 | 403 | 404) && !is_replay(&third),
                 "the caller was not refused: authorization must be outside the layer; the response is {third:?}"

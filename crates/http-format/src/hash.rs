@@ -46,6 +46,15 @@ impl FieldHash {
     }
 }
 
+/// The key of a request's record: the prefix and `{<64 hexadecimal digits>}`. The braces are a Redis Cluster hash tag.
+///
+/// `principal` is the authentication type, the issuer and the subject. `key` is the unquoted `Idempotency-Key`.
+pub fn storage_key(prefix: &str, namespace: &str, principal: [&str; 3], scope: &str, key: &str) -> String {
+    let fields = [namespace].into_iter().chain(principal).chain([scope, key]);
+    let hash = fields.fold(FieldHash::default(), |hash, field| hash.field(field.as_bytes()));
+    format!("{prefix}{{{}}}", hash.hex())
+}
+
 /// The derived key that a handler got from version 0.2.0. idemctl needs it for the records that this version has left.
 pub fn derive_in_version_0_2(storage_key: &[u8], fingerprint: &[u8], purpose: &str) -> String {
     let hash = FieldHash::default().field(storage_key).field(fingerprint);

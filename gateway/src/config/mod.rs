@@ -99,8 +99,23 @@ fn check(options: &Options) -> Result<(), &'static str> {
     if options.allow_plaintext && options.encryption_key_file.is_none() {
         return Err("--allow-plaintext needs --encryption-key-file");
     }
-    if options.created_at.is_some() && !options.keep_unresolved {
+    let keeps = options.keep_unresolved.unwrap_or(options.repeatable);
+    if options.created_at.is_some() && !keeps {
         return Err("--created-at needs --keep-unresolved");
+    }
+    if options.repeatable && !keeps {
+        return Err(
+            "--repeatable excludes --keep-unresolved no, because an expired key could run after --repeat-for-ms",
+        );
+    }
+    if options.repeatable && matches!(options.principal, PrincipalSource::Credential(_)) {
+        return Err(
+            "--repeatable excludes --principal credential=NAME, because a retry with a refreshed token gets another \
+             Idempotency-Operation, and charges again; use --principal auth-url=URL",
+        );
+    }
+    if options.repeat_for.is_some() && !options.repeatable {
+        return Err("--repeat-for-ms needs --repeatable");
     }
     if options.store.len() > 1 && options.cluster_name.is_none() && !options.store_shards {
         return Err("several --store addresses need --cluster-name or --store-shards");

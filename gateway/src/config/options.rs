@@ -74,10 +74,17 @@ pub(crate) struct Options {
     /// Ask this URL about the outcome of an abandoned operation
     #[arg(long, value_name = "URL", value_parser = values::url)]
     pub(crate) resolve_url: Option<Uri>,
-    /// Keep an abandoned operation until it is resolved. Otherwise a retry runs again after retention-ms. Any caller who can make the backend fail can then fill the store
+    /// Keep an abandoned operation until it is resolved. Otherwise a retry runs again after retention-ms. Any caller who can make the backend fail can then fill the store [default: as repeatable]
+    #[arg(long, value_name = "yes|no", action = ArgAction::Set, num_args = 0..=1,
+          default_missing_value = "yes", value_parser = values::switch)]
+    pub(crate) keep_unresolved: Option<bool>,
+    /// After a failure and its hold, send a retry to the backend again. Each covered route must deduplicate by Idempotency-Operation
     #[arg(long, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
           default_missing_value = "yes", value_parser = values::switch)]
-    pub(crate) keep_unresolved: bool,
+    pub(crate) repeatable: bool,
+    /// Repeat only operations younger than this. Keep it below the time for which your provider knows a key [default: 82800000]
+    #[arg(long = "repeat-for-ms", value_name = "MS", value_parser = milliseconds(1))]
+    pub(crate) repeat_for: Option<Duration>,
     /// With uuidv7, read each operation's creation time from its key, and reply 400 to any other key. A retry that the store may have forgotten is then abandoned, and does not run again. Needs --keep-unresolved
     #[arg(long, value_name = "SOURCE", value_parser = values::created_at)]
     pub(crate) created_at: Option<CreatedAt>,

@@ -73,6 +73,15 @@ fn an_invalid_option_is_named() {
         ("--response-timeout-ms 0", "--response-timeout-ms"),
         ("--created-at uuidv7", "--created-at needs --keep-unresolved"),
         ("--created-at uuidv4 --keep-unresolved", "expected uuidv7"),
+        ("--repeat-for-ms 1000", "--repeat-for-ms needs --repeatable"),
+        (
+            "--repeatable --keep-unresolved no",
+            "--repeatable excludes --keep-unresolved no",
+        ),
+        (
+            "--principal credential=Authorization --repeatable",
+            "--repeatable excludes --principal credential",
+        ),
         ("--allow-plaintext yes", "needs --encryption-key-file"),
         (
             "--encryption-key-file missing.json",
@@ -250,21 +259,18 @@ fn only_an_unfinished_covered_request_fails_the_shutdown() {
 
 #[test]
 #[ignore = "needs curl"]
-fn the_lines_in_the_readme_show_a_replay() {
+fn the_first_lines_of_the_guide_show_a_replay() {
     require::program("curl");
     let (backend, store, (_port, address)) = (Scripted::start(), store(), reserve_port());
-    let (_, block) = include_str!("../../../README.md")
-        .split_once("cargo build -p idem-gateway\n")
-        .unwrap();
-    let script = block
-        .split("```")
-        .next()
-        .unwrap()
-        .replace("target/debug/idem-gateway", env!("CARGO_BIN_EXE_idem-gateway"))
+    let blocks = include_str!("../../../docs/guides/gateway.md").split("```sh\n");
+    let blocks = Vec::from_iter(blocks.map(|rest| rest.split("\n```").next().unwrap()));
+    let (start, request) = (blocks[1], blocks[2]);
+    let script = format!("{start} &\n{request}\n{request}\n")
+        .replace("idem-gateway", env!("CARGO_BIN_EXE_idem-gateway"))
         .replace("127.0.0.1:8080", &address.to_string())
         .replace("127.0.0.1:3000", &backend.address.to_string())
         .replace("127.0.0.1:7379", &store.address.to_string())
-        .replace("--retry 3", "--retry 6 --noproxy '*'");
+        .replace("curl", "curl -s --retry 6 --retry-connrefused --noproxy '*'");
     let shell = std::thread::spawn(move || {
         Command::new("sh")
             .args(["-c", &(script + "kill $!")])

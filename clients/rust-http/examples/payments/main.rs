@@ -11,7 +11,7 @@
 //! With `--ledger FILE`, `POST /payments` charges a simulated provider, and the service resolves abandoned payments.
 //!
 //! SIGTERM and SIGINT (Ctrl-C) start a graceful shutdown. The service finishes open requests, and then waits for
-//! detached attempts and unsettled operations. Each step may take the response timeout plus 20 seconds.
+//! detached attempts and unsettled operations. Each step may take the hold plus 20 seconds.
 //!
 //! The demo login trusts any token. Copy only its position: outside the layer, so that it also runs on replays.
 
@@ -69,17 +69,13 @@ struct Flags {
     /// How long responses are kept, 1 ms to 7 days.
     #[arg(long, value_name = "MS", default_value_t = 24 * 60 * 60 * 1000)]
     retention_ms: u64,
-    /// The time limit for a handler.
-    #[arg(long, value_name = "MS", default_value_t = 30_000)]
-    response_timeout_ms: u64,
     /// Maximum number of attempts in flight.
     #[arg(long, value_name = "N", default_value_t = 1024)]
     max_detached: usize,
     /// Separates this deployment's keys from those of other deployments.
     #[arg(long, value_name = "NAME", default_value = "payments-example")]
     namespace: String,
-    /// The time after which an unfinished request is abandoned, 1 ms to the retention [default: twice the response timeout
-    /// plus 60 s].
+    /// The time limit for a handler, after which its request is abandoned: 1 ms to the retention [default: 120 s].
     #[arg(long, value_name = "MS")]
     hold_ms: Option<u64>,
     /// The file in which the simulated provider records charges. Give all workers the same file. Without it, abandoned
@@ -135,7 +131,6 @@ fn layer(flags: &Flags, provider: Option<Provider>) -> Result<IdempotencyLayer<R
         .max_request_bytes(flags.max_request)
         .max_response_bytes(flags.max_response)
         .retention(Duration::from_millis(flags.retention_ms))
-        .response_timeout(Duration::from_millis(flags.response_timeout_ms))
         .max_detached(flags.max_detached)
         .challenge(HeaderValue::from_static("Bearer"));
     if let Some(hold_ms) = flags.hold_ms {
@@ -148,7 +143,7 @@ fn layer(flags: &Flags, provider: Option<Provider>) -> Result<IdempotencyLayer<R
 }
 
 async fn serve(flags: Flags) -> Result<(), Box<dyn Error>> {
-    let response_timeout = Duration::from_millis(flags.response_timeout_ms);
+    let hold = Duration::from_millis(flags.hold_ms.unwrap_or(120_000));
     let provider = flags
         .ledger
         .as_ref()
@@ -176,9 +171,9 @@ async fn serve(flags: Flags) -> Result<(), Box<dyn Error>> {
     }
     let _ = stop.send(());
     // A stalled client must not block the shutdown.
-    let served = timeout(response_timeout.saturating_add(SHUTDOWN_GRACE), server).await;
+    let served = timeout(hold.saturating_add(SHUTDOWN_GRACE), server).await;
     // axum does not wait for attempts whose clients disconnected, or for commands that the layer still repeats.
-    let idle = timeout(response_timeout.saturating_add(SHUTDOWN_GRACE), once.idle()).await;
+    let idle = timeout(hold.saturating_add(SHUTDOWN_GRACE), once.idle()).await;
     match (served, idle) {
         (Ok(result), Ok(())) => Ok(result?),
         (Err(_), Ok(())) => {

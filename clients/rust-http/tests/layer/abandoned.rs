@@ -38,17 +38,10 @@ pub(crate) async fn abandoned() -> MemoryStore {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_default_hold_follows_the_timeout_and_the_retention() {
-    for (timeout, retention_s, hold_ms) in [
-        (30 * SECOND, 1000, 120_000),
-        (Duration::from_micros(1700), 1000, 60_002),
-        (30 * SECOND, 5, 5000),
-        (Duration::MAX, 1000, 1_000_000),
-    ] {
+async fn the_default_hold_is_at_most_the_retention() {
+    for (retention_s, hold_ms) in [(1000, 120_000), (5, 5000)] {
         let store = store();
-        let layer = builder(store.clone())
-            .response_timeout(timeout)
-            .retention(retention_s * SECOND);
+        let layer = builder(store.clone()).retention(retention_s * SECOND);
         // The unstorable response leaves the record pending.
         let (service, _) = numbered_service(layer.max_response_bytes(1));
         assert_eq!(send(&service, post("/", "k", "")).await.status, 500);
@@ -156,9 +149,7 @@ async fn a_resolver_without_a_result_changes_nothing() {
         ("oversized", Some(500)),
         ("panic", None),
     ] {
-        let layer = builder(store.clone())
-            .response_timeout(SECOND)
-            .max_response_bytes(1);
+        let layer = builder(store.clone()).max_response_bytes(1);
         let (service, runs) = numbered_service(layer.resolve_abandoned(move |_| async move {
             match behavior {
                 "unknown" => Resolution::Unknown,

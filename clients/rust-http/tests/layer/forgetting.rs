@@ -15,22 +15,17 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 #[tokio::test(start_paused = true)]
 async fn only_a_kept_request_outlives_its_retention() {
-    for (keep_unresolved, handler_time, status) in [(false, 5 * SECOND, 201), (true, SECOND, 409)] {
+    for (keep_unresolved, status) in [(false, 201), (true, 409)] {
         let (store, started) = (store(), Instant::now());
         let layer = || {
-            let layer = builder(store.clone())
+            builder(store.clone())
                 .retention(SECOND)
-                .response_timeout(5 * SECOND);
-            if keep_unresolved {
-                layer.keep_unresolved(true)
-            } else {
-                layer
-            }
+                .keep_unresolved(keep_unresolved)
         };
         let hanging = marked(layer(), |_| pending::<FullResponse>());
         assert_eq!(send(&hanging, post("/", "k", "")).await.status, 500);
-        // The hold equals the retention. A kept record then becomes abandoned, so its handler must have stopped.
-        assert_eq!(started.elapsed(), handler_time);
+        // The hold equals the retention.
+        assert_eq!(started.elapsed(), SECOND);
         sleep(DAY).await;
         let (service, _) = numbered_service(layer());
         assert_eq!(send(&service, post("/", "k", "")).await.status, status);
@@ -97,7 +92,7 @@ async fn a_request_asks_its_resolver_at_most_twice() {
     let counter = questions.clone();
     let layer = builder(Forgetful)
         .keep_unresolved(true)
-        .created_at(|_, _| Some(UNIX_EPOCH));
+        .created_at(|_, _| Some(SystemTime::now() - DAY));
     let (service, runs) = numbered_service(layer.resolve_abandoned(move |_| {
         counter.started();
         ready(Resolution::<FullResponse>::RunAgain)
@@ -112,7 +107,7 @@ async fn a_request_without_a_valid_time_sends_nothing() {
     let layer = builder(store.clone()).keep_unresolved(true);
     let (service, runs) = numbered_service(layer.created_at(|_, key| match key {
         "none" => None,
-        "early" => Some(UNIX_EPOCH - SECOND),
+        "early" => Some(UNIX_EPOCH + 31 * 365 * DAY),
         "late" => Some(SystemTime::now() + 90 * SECOND),
         _ => panic!("deliberate panic"),
     }));
@@ -132,4 +127,23 @@ async fn a_request_without_a_valid_time_sends_nothing() {
 fn created_at_needs_keep_unresolved() {
     let built = builder(MemoryStore::new()).created_at(|_, _| None).build();
     assert_eq!(built.err(), Some(ConfigError::CreatedAt));
+}
+
+#[test]
+fn repeatable_implies_keep_unresolved() {
+    let repeatable = || builder(MemoryStore::new()).repeatable(true);
+    for (builder, error) in [
+        (repeatable().created_at(|_, _| None), None),
+        (repeatable().keep_unresolved(false), Some(ConfigError::Repeatable)),
+        (
+            repeatable().repeat_for(Duration::ZERO),
+            Some(ConfigError::RepeatFor),
+        ),
+        (
+            repeatable().repeatable(false).repeat_for(DAY),
+            Some(ConfigError::RepeatFor),
+        ),
+    ] {
+        assert_eq!(builder.build().err(), error);
+    }
 }

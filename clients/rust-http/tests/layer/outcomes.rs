@@ -86,11 +86,7 @@ async fn a_pending_request_gets_409_with_retry_after() {
 async fn the_ietf_profile_changes_only_the_conflict_status() {
     for (profile, expected) in [(Profile::Standard, 409), (Profile::Ietf, 422)] {
         let store = TestStore::new();
-        let (service, runs) = numbered_service(
-            builder(store.clone())
-                .profile(profile)
-                .response_timeout(Duration::from_secs(1)),
-        );
+        let (service, runs) = numbered_service(builder(store.clone()).profile(profile));
         send(&service, post("/", "k", "a")).await;
         let conflict = send(&service, post("/", "k", "b")).await;
         assert_eq!((conflict.status, runs.count()), (expected, 1));
@@ -203,8 +199,7 @@ async fn a_failed_complete_never_aborts_or_reruns() {
         (Fault::Zero, 500, 409, false),
     ] {
         let store = TestStore::new();
-        let (service, runs) =
-            numbered_service(builder(store.clone()).response_timeout(Duration::from_secs(1)));
+        let (service, runs) = numbered_service(builder(store.clone()));
         store.fail_complete(fault);
         let response = send(&service, post("/", "k", "")).await;
         assert_eq!(

@@ -98,14 +98,14 @@ async fn a_stalled_upload_holds_no_inner_permit() {
     assert_eq!(runs.count(), 2);
 }
 
-#[tokio::test]
-async fn the_response_timeout_includes_waiting_for_readiness() {
+#[tokio::test(start_paused = true)]
+async fn the_hold_includes_waiting_for_readiness() {
     let store = TestStore::new();
-    let limits = builder(store.clone()).response_timeout(Duration::from_millis(50));
+    let limits = builder(store.clone()).hold(Duration::from_millis(50));
     let (service, _, runs) = limited(limits, 0);
     let response = send(&service, post("/", "k", "")).await;
     assert_eq!((response.status, runs.count()), (500, 0));
-    assert!(response.detail().contains("timeout"), "{}", response.detail());
+    assert!(response.detail().contains("hold ended"), "{}", response.detail());
     assert_eq!(store.commands(), ["BEGIN", "ABORT"], "the handler never ran");
 }
 

@@ -77,12 +77,13 @@ async fn check(response: Response<ScriptedBody>, limit: usize, expected: Result<
     let (store, runs) = (TestStore::new(), Runs::default());
     let counter = runs.clone();
     let (parts, body) = response.into_parts();
+    // A short hold could end before BEGIN on a busy machine, so the gateway's timeout takes its place.
     // Use a short timeout only when testing it, so that a busy machine does not fail the other tests.
     let timeout_ms = if expected == Err("timeout") { 50 } else { 20_000 };
     let service = marked(
         builder(store.clone())
             .max_response_bytes(limit)
-            .response_timeout(Duration::from_millis(timeout_ms)),
+            .for_gateway(Duration::from_millis(timeout_ms)),
         move |_| {
             counter.started();
             let response = Response::from_parts(parts.clone(), body.clone());
@@ -232,7 +233,7 @@ async fn a_slow_handler_is_cancelled_and_not_rerun() {
     let (gate, runs) = (Gate::new(), Runs::default());
     let (held, counter) = (gate.clone(), runs.clone());
     let layer = builder(TestStore::new())
-        .response_timeout(Duration::from_millis(50))
+        .for_gateway(Duration::from_millis(50))
         .max_detached(1);
     let service = marked(layer, move |_| {
         let held = held.clone();
@@ -258,7 +259,7 @@ fn an_endless_body_times_out() {
 
         let store = TestStore::new();
         let layer = builder(store.clone())
-            .response_timeout(Duration::from_secs(2))
+            .for_gateway(Duration::from_secs(2))
             .max_detached(2);
         let service = marked(layer, |request| async move {
             let endless = request.uri().path() == "/endless";

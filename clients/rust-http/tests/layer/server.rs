@@ -169,7 +169,7 @@ async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
     let runs = crate::support::Runs::default();
     let (counter, killing) = (runs.clone(), Arc::clone(&server));
     let service = marked(
-        builder(store.clone()).response_timeout(Duration::from_secs(2)),
+        builder(store.clone()).for_gateway(Duration::from_secs(2)),
         move |_| {
             let response = numbered(&counter);
             if counter.count() == 1 {

@@ -31,10 +31,10 @@ async fn complete_is_repeated_while_the_client_waits() {
 async fn idle_waits_until_a_command_is_settled() {
     for (begin, waited, is_replay) in [
         (Fault::ReplyLost, Duration::ZERO, false),
-        (Fault::None, SECOND, true),
+        (Fault::None, 30 * SECOND, true),
     ] {
         let store = TestStore::new();
-        let layer = builder(store.clone()).response_timeout(SECOND).build().unwrap();
+        let layer = builder(store.clone()).build().unwrap();
         let route = axum::routing::post(async || "done").route_layer(layer.clone());
         store.fail_begin(begin);
         store.fail_complete(Fault::Unreachable);

@@ -106,10 +106,10 @@ async fn requests_get_503_while_idle_waits() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn idle_returns_after_failed_attempts() {
     let store = TestStore::new();
-    let ready = builder(store.clone()).response_timeout(std::time::Duration::from_millis(20));
+    let ready = builder(store.clone()).hold(std::time::Duration::from_millis(20));
     let layer = ready.build().unwrap();
     let service = tower_layer::Layer::layer(
         &layer,

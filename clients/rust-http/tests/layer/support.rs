@@ -188,9 +188,9 @@ impl Store for TestStore {
     }
 }
 
-/// Fails the test instead of letting it hang.
+/// Fails the test instead of letting it hang. The layer itself waits up to 30 s for COMPLETE or a resolver.
 pub(crate) async fn with_timeout<T>(event: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(20), event)
+    tokio::time::timeout(Duration::from_secs(40), event)
         .await
         .expect("timed out")
 }

@@ -1,7 +1,7 @@
 //! The test helper finds the mistakes that the layer cannot see.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use axum::extract::Request;
 use axum::http::StatusCode;
@@ -24,8 +24,12 @@ fn once() -> IdempotencyLayer<MemoryStore> {
     IdempotencyLayer::new(MemoryStore::new(), "shop", principal, |_| "shop".to_owned()).unwrap()
 }
 
-async fn authorize(request: Request, next: Next) -> Response {
-    if request.headers().contains_key("x-suspended") {
+async fn authorize(
+    Extension(is_suspended): Extension<Arc<AtomicBool>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if is_suspended.load(Relaxed) {
         return StatusCode::FORBIDDEN.into_response();
     }
     next.run(request).await
@@ -46,10 +50,13 @@ async fn finding(ignored: &'static str, stack: impl FnOnce(MethodRouter) -> Meth
         charges.fetch_add(1, Relaxed);
         (Extension(HideRisk), Json(json!({"risk": 7})))
     };
-    let app = Router::new().route("/", stack(post(pay)));
+    let is_suspended = Arc::new(AtomicBool::new(false));
+    let app = Router::new()
+        .route("/", stack(post(pay)))
+        .layer(Extension(Arc::clone(&is_suspended)));
     let retry = Retry::of(Request::post("/").body("").unwrap())
         .ignore(ignored)
-        .refused_with("x-suspended", "yes");
+        .revoke(async move || is_suspended.store(true, Relaxed));
     panic_of(retry.assert_idempotent(app, async move || counted.load(Relaxed))).await
 }
 

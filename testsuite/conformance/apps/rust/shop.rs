@@ -1,10 +1,12 @@
 //! The shop of ../README.md on axum.
 
 use std::error::Error;
+use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, CONTENT_LANGUAGE, CONTENT_TYPE, LOCATION, SET_COOKIE};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, map_response};
 use axum::response::{IntoResponse, Response};
@@ -13,7 +15,7 @@ use axum::{Extension, Json, Router};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use idem_client::RedisStore;
-use idem_http::{AbandonedRequest, Effect, IdempotencyLayer, OperationKey, Principal, Resolution};
+use idem_http::{AbandonedRequest, Builder, Effect, IdempotencyLayer, OperationKey, Principal, Resolution};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tower_http::catch_panic::CatchPanicLayer;
@@ -41,7 +43,7 @@ struct Answer {
 
 enum ShopError {
     Status(StatusCode),
-    Declined,
+    Declined(String),
     ProviderDown,
     Internal(BoxError),
 }
@@ -57,7 +59,10 @@ impl IntoResponse for ShopError {
         let render = |status: StatusCode, code: &str| (status, Json(json!({"code": code})));
         match self {
             ShopError::Status(status) => render(status, "refused").into_response(),
-            ShopError::Declined => render(StatusCode::PAYMENT_REQUIRED, "card_declined").into_response(),
+            ShopError::Declined(charge) => {
+                let document = json!({"code": "card_declined", "charge": charge});
+                (StatusCode::PAYMENT_REQUIRED, Json(document)).into_response()
+            }
             ShopError::ProviderDown => (
                 Extension(Effect::None),
                 render(StatusCode::SERVICE_UNAVAILABLE, "provider_down"),
@@ -88,7 +93,7 @@ async fn call_provider(headers: &HeaderMap, path: &str, document: Value) -> Resu
         Err(error) if error.is_connect() => return Err(ShopError::ProviderDown),
         response => response?,
     };
-    let bytes: Bytes = axum::body::to_bytes(Body::new(response.into_body()), 4096).await?;
+    let bytes: Bytes = axum::body::to_bytes(Body::new(response.into_body()), 1 << 20).await?;
     Ok(serde_json::from_slice(&bytes)?)
 }
 
@@ -118,7 +123,7 @@ async fn pay(
             let receipt = Json(json!({"charge": charge, "cents": cents}));
             Ok((StatusCode::CREATED, headers, Extension(OrderId(charge)), receipt).into_response())
         }
-        "decline" => Err(ShopError::Declined),
+        "decline" => Err(ShopError::Declined(charge)),
         "fail" => Err(ShopError::Status(status()?)),
         "respond" => Ok((status()?, Json(json!({"charge": charge}))).into_response()),
         _ => panic!("the provider has answered {answer}"),
@@ -167,6 +172,20 @@ async fn authenticate(mut request: Request, next: Next) -> Result<Response, Shop
     Ok(response)
 }
 
+async fn peek(request: Request, next: Next) -> Result<Response, ShopError> {
+    let Some(mode) = request.headers().get("x-peek").cloned() else {
+        return Ok(next.run(request).await);
+    };
+    let (parts, body) = request.into_parts();
+    let bytes = axum::body::to_bytes(body, 1 << 20).await?;
+    let body = if mode == "keep" {
+        Body::from(bytes)
+    } else {
+        Body::empty()
+    };
+    Ok(next.run(Request::from_parts(parts, body)).await)
+}
+
 async fn log(response: Response) -> Response {
     let order = response.extensions().get::<OrderId>().map(|order| &order.0);
     eprintln!(
@@ -177,30 +196,40 @@ async fn log(response: Response) -> Response {
     response
 }
 
+fn options(store: RedisStore, route: &str) -> Builder<RedisStore> {
+    let principal = |request: &Parts| {
+        let User(name) = request.extensions.get()?;
+        Some(Principal::new("Bearer", "", name))
+    };
+    let once = IdempotencyLayer::builder(store, "shop", principal, |_| "shop".to_owned())
+        .key_prefix("payments:")
+        .replay_headers([LOCATION])
+        .store_status(|status| status != StatusCode::LOCKED)
+        .resolve_abandoned(resolve);
+    match route {
+        "/orders" => once.repeatable(true),
+        "/tips" => once.key_required(false),
+        "/transfers" => once.hold(Duration::from_secs(3)),
+        _ => once,
+    }
+}
+
 /// The application. It uses idemd if `IDEMD_URL` is set.
 pub fn router() -> Result<Router, BoxError> {
-    let mut payments = post(pay).route_layer(map_response(set_language));
-    if let Ok(url) = std::env::var("IDEMD_URL") {
-        let once = IdempotencyLayer::builder(
-            RedisStore::open(url.as_str())?,
-            "shop",
-            |request| {
-                request
-                    .extensions
-                    .get()
-                    .map(|User(name)| Principal::new("Bearer", "", name))
-            },
-            |_| "shop".to_owned(),
-        );
-        let once = once
-            .key_prefix("payments:")
-            .replay_headers([LOCATION])
-            .store_status(|status| status != StatusCode::LOCKED)
-            .resolve_abandoned(resolve);
-        payments = payments.route_layer(once.build()?);
+    let store = std::env::var("IDEMD_URL")
+        .ok()
+        .map(|url| RedisStore::open(url.as_str()))
+        .transpose()?;
+    let mut router = Router::new();
+    for route in ["/payments", "/orders", "/tips", "/transfers"] {
+        let mut handler = post(pay).route_layer(map_response(set_language));
+        if let Some(store) = &store {
+            handler = handler.route_layer(options(store.clone(), route).build()?);
+        }
+        router = router.route(route, handler);
     }
-    Ok(Router::new()
-        .route("/payments", payments)
+    Ok(router
+        .route_layer(from_fn(peek))
         .route_layer(from_fn(authenticate))
         .layer(CatchPanicLayer::custom(|_| {
             ShopError::from("a panic").into_response()
@@ -217,5 +246,6 @@ pub async fn serve(router: Router) -> Result<(), BoxError> {
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     serve(router()?).await
 }

@@ -1,0 +1,72 @@
+//! Decides what a handler's response means for its record. Only a final answer is stored.
+
+use http::StatusCode;
+
+use crate::extensions::Effect;
+
+/// How an attempt has got its record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Turn {
+    /// The route is not repeatable.
+    Only,
+    /// No earlier attempt on this repeatable route has had an effect.
+    First,
+    /// The attempt has taken an abandoned one over, which may have charged.
+    Takeover,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Complete,
+    Abort,
+    /// The reason goes into the log.
+    Pending(&'static str),
+}
+
+/// A status that `store_status` excludes counts as [`Effect::None`].
+pub(crate) fn of(status: StatusCode, effect: Option<Effect>, turn: Turn) -> Fate {
+    match (effect, turn, status.as_u16()) {
+        (Some(Effect::None), Turn::Takeover, _) => Fate::Pending("an earlier attempt may have taken effect"),
+        (Some(Effect::None), ..) => Fate::Abort,
+        (Some(Effect::Unknown), ..) => Fate::Pending("the handler's effect is unknown"),
+        (None, Turn::First | Turn::Takeover, 408 | 429 | 500..) => {
+            Fate::Pending("a retry may cure the failure")
+        }
+        // A decline is the provider's answer for this very charge. A stored "sold out" would hide the earlier attempt's charge.
+        (None, Turn::Takeover, 400..=401 | 403..) => {
+            Fate::Pending("an earlier attempt may have taken effect")
+        }
+        (None, ..) => Fate::Complete,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn letter(status: u16, effect: Option<Effect>, turn: Turn) -> char {
+        match of(StatusCode::from_u16(status).unwrap(), effect, turn) {
+            Fate::Complete => 'C',
+            Fate::Abort => 'A',
+            Fate::Pending(_) => 'P',
+        }
+    }
+
+    #[test]
+    fn each_status_has_its_fate() {
+        for status in 200..=999 {
+            let fates = |effect| {
+                String::from_iter(
+                    [Turn::Only, Turn::First, Turn::Takeover].map(|turn| letter(status, effect, turn)),
+                )
+            };
+            let expected = match status {
+                200..400 | 402 => "CCC",
+                408 | 429 | 500.. => "CPP",
+                _ => "CCP",
+            };
+            let effects = [None, Some(Effect::None), Some(Effect::Unknown)];
+            assert_eq!(effects.map(fates), [expected, "AAP", "PPP"], "{status}");
+        }
+    }
+}
