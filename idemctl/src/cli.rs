@@ -38,6 +38,8 @@ pub(crate) enum Command {
     Status(cmd::status::Args),
     /// Print one operation.
     Inspect(cmd::inspect::Args),
+    /// Compute the stored key of an HTTP request.
+    Key(cmd::key::Args),
     /// List unfinished operations, the most urgent first.
     Pending(cmd::pending::Args),
     /// Complete, abort or keep abandoned operations.

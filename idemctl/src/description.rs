@@ -284,6 +284,9 @@ fn meaning_of(operation: &Operation) -> &'static str {
         State::Abandoned if operation.is_resumable() => {
             "its worker has died or hangs, and the next retry resumes it"
         }
+        State::Abandoned if operation.marks().is_repeatable => {
+            "its work has failed and may have taken effect; a retry within repeat_for finishes it, so complete it only if all its effects exist"
+        }
         State::Abandoned => "its worker has died or hangs, and its work may have taken effect",
         _ => "a worker has begun it and has not completed it",
     }

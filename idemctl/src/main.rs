@@ -94,6 +94,7 @@ async fn run(cli: Cli) -> Result<Exit> {
     {
         Command::Status(args) => cmd::status::run(args, out).await,
         Command::Inspect(args) => cmd::inspect::run(args, out).await,
+        Command::Key(args) => cmd::key::run(&args, out),
         Command::Pending(args) => cmd::pending::run(args, out).await,
         Command::Resolve(args) => cmd::resolve::run(args, out).await,
         Command::Replace(args) => cmd::replace::run(args, out).await,

@@ -3,6 +3,7 @@
 pub(crate) mod failover;
 pub(crate) mod horizon;
 pub(crate) mod inspect;
+pub(crate) mod key;
 pub(crate) mod nodes;
 pub(crate) mod pending;
 pub(crate) mod replace;

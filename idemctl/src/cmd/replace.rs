@@ -193,6 +193,7 @@ fn own_owner(args: &Args, encryption: Option<&Encryption>) -> Vec<u8> {
     let marks = OwnerMarks {
         ring: ring.as_deref(),
         kind: args.http_status.map_or(OwnerKind::Plain, |_| OwnerKind::Http),
+        is_repeatable: false,
     };
     marks.before(OWN_TOKEN)
 }

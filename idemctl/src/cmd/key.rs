@@ -1,0 +1,66 @@
+//! `idemctl key`: the stored key of an HTTP request. A customer gives support only the `Idempotency-Key`, and the server has only a hash.
+
+use idem_http_format::hash::{STORAGE_PREFIX, storage_key};
+use serde_json::json;
+
+use crate::exit::{Error, Exit, Result};
+use crate::output::{Output, escaped};
+
+const HELP: &str = "\
+Each value must equal the adapter's, or the result is a key without a record. Behind the gateway, the type is `gateway`. With \
+--principal credential=NAME it is `credential`, and the principal is the SHA-256 of that header's value, in hexadecimal.
+
+Example:
+  idemctl inspect 10.0.0.1:6379 \"$(idemctl key 1001 --principal ada --auth-type Bearer --namespace shop --scope default)\"";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// The request's header, without quotes.
+    #[arg(value_name = "IDEMPOTENCY-KEY")]
+    key: String,
+    /// The subject of the principal, such as a user's id.
+    #[arg(long, value_name = "SUBJECT")]
+    principal: String,
+    /// The authentication type of the principal. Spring has none.
+    #[arg(long, value_name = "TYPE", default_value = "", hide_default_value = true)]
+    auth_type: String,
+    /// The issuer of the principal.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    issuer: String,
+    /// The adapter's namespace, or the `name` of Spring's annotation.
+    #[arg(long)]
+    namespace: String,
+    /// The tenant.
+    #[arg(long, required_unless_present = "no_scope")]
+    scope: Option<String>,
+    /// The request went to a Spring controller without a scope.
+    #[arg(long, conflicts_with_all = ["scope", "auth_type"])]
+    no_scope: bool,
+    /// The adapter's key prefix.
+    #[arg(long, default_value = STORAGE_PREFIX)]
+    prefix: String,
+}
+
+pub(crate) fn run(args: &Args, out: Output) -> Result<Exit> {
+    let Args {
+        key,
+        principal,
+        auth_type,
+        issuer,
+        namespace,
+        prefix,
+        ..
+    } = args;
+    let stored = match &args.scope {
+        Some(scope) => storage_key(prefix, namespace, [auth_type, issuer, principal], scope, key),
+        None => {
+            let user =
+                idem_client::digest(&[issuer, principal]).map_err(Error::context("hashing the principal"))?;
+            format!("{prefix}{namespace}:{user}:{key}")
+        }
+    };
+    let key = escaped(stored);
+    out.print(&json!({"key": key}), &key)?;
+    Ok(Exit::Fine)
+}
