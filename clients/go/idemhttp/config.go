@@ -38,7 +38,7 @@ type Config struct {
 
 	// Repeatable promises that each effect of the handler is harmless twice: it looks for its row, charges with the id from [Derive],
 	// and inserts the row. A 408, 429 or 5xx is then not stored, and a retry after the Hold runs the handler again.
-	// In that repeat, nothing frees the key, and of the 4xx responses only a 402 is stored. The option turns KeepUnresolved on.
+	// In that takeover, nothing frees the key, and only a 2xx or a 402 is stored. The option turns KeepUnresolved on.
 	//
 	// For routes without this promise, create another middleware with the same store.
 	Repeatable bool

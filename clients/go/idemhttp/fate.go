@@ -36,8 +36,8 @@ func (e ending) fate() fate {
 	// A handler for net/http cannot throw, and usually reports its cancelled call to the provider with a 500.
 	case mayHeal && (e.isThrown || e.isRepeatable || e.isLate):
 		return fatePending
-	// A stored "sold out" would hide the earlier charge.
-	case e.isTakeover && isClientError && e.status != http.StatusPaymentRequired:
+	// A stored "sold out" or a redirect to a login would hide the earlier charge.
+	case e.isTakeover && e.status >= 300 && e.status != http.StatusPaymentRequired:
 		return fatePending
 	}
 	return fateComplete

@@ -10,7 +10,7 @@ func TestFate(t *testing.T) {
 		{isThrown: true}:                       "pppcccpcpp",
 		{isLate: true}:                         "pcccccpcpp",
 		{isRepeatable: true}:                   "pcccccpcpp",
-		{isRepeatable: true, isTakeover: true}: "pccpcppppp",
+		{isRepeatable: true, isTakeover: true}: "pcppcppppp",
 		{isRepeatable: true, isTakeover: true, isThrown: true}:    "ppppcppppp",
 		{isRepeatable: true, hasNoEffect: true, isThrown: true}:   "aaaaaaaaaa",
 		{isRepeatable: true, hasNoEffect: true, isTakeover: true}: "pppppppppp",

@@ -171,7 +171,7 @@ def test_the_table_of_results(shop, handler, status, record):
         ("was_raised", [400, 402, 403], Fate.PENDING),
         ("is_repeatable", [201, 303, 400, 402, 403], Fate.PENDING),
         ("is_repeatable was_raised", [400, 402, 403], Fate.PENDING),
-        ("is_repeatable is_takeover", [201, 303, 402], Fate.PENDING),
+        ("is_repeatable is_takeover", [201, 402], Fate.PENDING),
         ("is_repeatable is_takeover was_raised", [402], Fate.PENDING),
         ("had_no_effect", [], Fate.ABORT),
         ("had_no_effect is_repeatable was_raised", [], Fate.ABORT),

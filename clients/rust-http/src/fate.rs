@@ -32,8 +32,9 @@ pub(crate) fn of(status: StatusCode, effect: Option<Effect>, turn: Turn) -> Fate
         (None, Turn::First | Turn::Takeover, 408 | 429 | 500..) => {
             Fate::Pending("a retry may cure the failure")
         }
-        // A decline is the provider's answer for this very charge. A stored "sold out" would hide the earlier attempt's charge.
-        (None, Turn::Takeover, 400..=401 | 403..) => {
+        // A decline is the provider's answer for this very charge. A stored "sold out" or a redirect to a login would
+        // hide the earlier attempt's charge.
+        (None, Turn::Takeover, 300..=401 | 403..) => {
             Fate::Pending("an earlier attempt may have taken effect")
         }
         (None, ..) => Fate::Complete,
@@ -61,7 +62,7 @@ mod tests {
                 )
             };
             let expected = match status {
-                200..400 | 402 => "CCC",
+                200..300 | 402 => "CCC",
                 408 | 429 | 500.. => "CPP",
                 _ => "CCP",
             };

@@ -183,7 +183,7 @@ impl<S: Store> Builder<S> {
     /// its row only once. After a failure or a crash, a retry then takes the request over when its hold has ended. Default: off.
     ///
     /// It turns on [`keep_unresolved`](Self::keep_unresolved). A 5xx, 408 or 429 is sent but not stored. After a takeover, the earlier
-    /// attempt may have charged, so nothing frees the key, and the only 4xx that is stored is 402.
+    /// attempt may have charged, so nothing frees the key, and only a 2xx or a 402 is stored.
     pub fn repeatable(mut self, repeatable: bool) -> Self {
         self.settings.repeatable.is_on = repeatable;
         self

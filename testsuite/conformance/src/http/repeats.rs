@@ -96,9 +96,15 @@ fn nothing_frees_the_key_after_a_takeover(shop: &mut Shop) {
     assert_heals(shop);
 }
 
-/// A stored "sold out" would hide the charge of the earlier attempt.
+/// A stored "sold out" or a redirect to a login would hide the charge of the earlier attempt.
 fn only_a_decline_is_final_after_a_takeover(shop: &mut Shop) {
-    for (answer, status) in [("respond", 409), ("fail", 409), ("respond", 403), ("fail", 400)] {
+    for (answer, status) in [
+        ("respond", 409),
+        ("fail", 409),
+        ("respond", 403),
+        ("respond", 302),
+        ("fail", 400),
+    ] {
         abandon_order(shop, answer, status);
         shop.first(&shop.request(ORDERS), status);
         assert_heals(shop);

@@ -21,7 +21,7 @@ def fate_of(
     # These statuses can be the provider's, so they do not show that the operation is over.
     if (status in (408, 429) or status >= 500) and (was_raised or is_repeatable):
         return Fate.PENDING
-    # A stored "sold out" would hide the charge of the earlier attempt.
-    if is_takeover and 400 <= status < 500 and status != 402:
+    # A stored "sold out" or a redirect to a login would hide the charge of the earlier attempt.
+    if is_takeover and status >= 300 and status != 402:
         return Fate.PENDING
     return Fate.COMPLETE

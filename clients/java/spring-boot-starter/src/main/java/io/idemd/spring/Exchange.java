@@ -177,7 +177,7 @@ final class Exchange {
     /** The core has already ended the attempt. */
     void noteNoEffect() {
         if (attempt.isTakeover()) {
-            leavePending("the repeat had no effect, but the attempt before it may have had one");
+            leavePending("the takeover had no effect, but the attempt before it may have had one");
         } else {
             outcome = "not_stored";
         }

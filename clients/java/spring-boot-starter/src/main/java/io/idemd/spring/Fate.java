@@ -1,6 +1,6 @@
 package io.idemd.spring;
 
-/** What a controller's response does to its record. All HTTP adapters follow the same table. */
+/** The effect of a controller's response on its record. */
 enum Fate {
     COMPLETE,
     PENDING,
@@ -30,7 +30,7 @@ enum Fate {
         if (isTransient && (isThrown || run != Run.ORDINARY)) {
             return PENDING;
         }
-        // A stored "sold out" would hide the charge of the earlier attempt.
-        return run == Run.TAKEOVER && isClientError && status != 402 ? PENDING : COMPLETE;
+        // A stored "sold out" or a redirect to a login would hide the charge of the earlier attempt.
+        return run == Run.TAKEOVER && status >= 300 && status != 402 ? PENDING : COMPLETE;
     }
 }

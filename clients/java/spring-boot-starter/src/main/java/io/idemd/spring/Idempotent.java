@@ -101,8 +101,8 @@ public @interface Idempotent {
      * Lets a retry run the method again after the hold of a failed attempt, if that attempt was repeatable too. This
      * attribute needs {@link #keepUnresolved}.
      *
-     * <p>A repeatable controller does not store a 408, 429 or 5xx. In a repeat, nothing frees the key, and the only 4xx
-     * that is stored is 402, because the earlier attempt may have taken effect.
+     * <p>A repeatable controller does not store a 408, 429 or 5xx. In a takeover, nothing frees the key, and only a 2xx
+     * or a 402 is stored, because the earlier attempt may have taken effect.
      *
      * @return true only if each effect is safe to repeat, such as a charge with the key from {@link Idempotency#derive}
      */
