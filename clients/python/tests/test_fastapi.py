@@ -225,8 +225,26 @@ def test_an_async_endpoint_is_cancelled_when_its_hold_ends(framework, finishes, 
         assert caplog.text.count(Problem.HOLD_ENDED.detail) == 1
 
 
-@pytest.mark.parametrize("framework", [FastAPI, Starlette])
-def test_a_def_endpoint_keeps_its_session_after_the_hold_and_its_response_is_stored(framework):
+@pytest.mark.parametrize(("framework", "busy_seconds"), [(FastAPI, 0.3), (FastAPI, 0.6), (Starlette, 0.6)])
+def test_a_def_endpoint_does_not_start_late_in_its_hold(framework, busy_seconds):
+    """All threads are busy. At a provider without keys, a late start would charge beside the takeover."""
+    runs = []
+
+    async def main():
+        threads = to_thread.current_default_thread_limiter()
+        threads.total_tokens = 1
+        async with threads:
+            first = asyncio.create_task(request(app))
+            while not threads.statistics().tasks_waiting:
+                await asyncio.sleep(0.001)
+            await asyncio.sleep(busy_seconds)
+        return await first
+
+    app = with_a_short_hold(framework, lambda request=None: runs.append(1))
+    assert (asyncio.run(main()).status in (500, 503), runs) == (True, [])
+
+
+def test_a_def_endpoint_keeps_its_session_after_the_hold_and_its_response_is_stored():
     began, proceed, events = threading.Event(), threading.Event(), []
 
     async def session():
@@ -248,7 +266,7 @@ def test_a_def_endpoint_keeps_its_session_after_the_hold_and_its_response_is_sto
         asyncio.get_running_loop().call_later(0.6, proceed.set)
         return await first
 
-    app = with_a_short_hold(framework, pay, session)
+    app = with_a_short_hold(FastAPI, pay, session)
     assert (asyncio.run(main()).status, events[0]) == (201, "inserted")
     assert call(app).headers["idempotent-replayed"] == "true"
 

@@ -249,7 +249,11 @@ where
     let mut has_started = false;
     // The timeout cancels the handler. Otherwise a stuck handler would hold its permit forever.
     let handled = timeout(limit, async {
-        poll_fn(|context| inner.poll_ready(context)).await?;
+        // After a late start, the provider could still work on this attempt's call during the takeover.
+        let Ok(readiness) = timeout(limit / 2, poll_fn(|context| inner.poll_ready(context))).await else {
+            return Ok(Err(Problem::TooManyInFlight));
+        };
+        readiness?;
         has_started = true;
         let response = inner.call(request.map(LayerBody::buffered)).await?;
         Ok(
@@ -295,7 +299,7 @@ fn time_limit<S: Store>(settings: &Settings, attempt: &Attempt<S>) -> (Duration,
     }
 }
 
-/// What the handler or `store_status` says about the request's effect.
+/// The request's effect, according to the handler or `store_status`.
 fn effect<B>(settings: &Settings, response: &Response<B>) -> Option<Effect> {
     response.extensions().get::<Effect>().copied().or_else(|| {
         // The handler has run, so a panic must not free the key.

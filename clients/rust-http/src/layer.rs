@@ -165,8 +165,8 @@ impl<S: Store> Builder<S> {
     /// Sets the time from BEGIN until a pending operation is abandoned: 1 ms to the retention in whole milliseconds.
     /// Default: 120 seconds, at most the retention.
     ///
-    /// It is the handler's only time limit: the layer drops a handler that still runs at its end. The wait for the inner service to
-    /// become ready counts too.
+    /// It is the handler's only time limit: the layer drops a handler that still runs at its end. If the inner service is not ready
+    /// within the first half, the request gets 503.
     pub fn hold(mut self, hold: Duration) -> Self {
         self.settings.hold = Some(hold);
         self

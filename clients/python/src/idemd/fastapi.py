@@ -127,12 +127,14 @@ def _cover(endpoint: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(endpoint)
     async def covered_endpoint(**arguments: Any) -> Any:
         call = _call.get()
-        if call is None or call.acquired:
+        if call is None:
             return await call_handler(endpoint, **arguments)
+        if call.acquired:
+            return await call.run_endpoint(endpoint, arguments)
         if answer := await call.enter():
             return answer
         try:
-            return await call_handler(endpoint, **arguments)
+            return await call.run_endpoint(endpoint, arguments)
         except Exception as error:
             if (cause := call.handler_raised(error)) is error:
                 raise

@@ -99,13 +99,17 @@ async fn a_stalled_upload_holds_no_inner_permit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_hold_includes_waiting_for_readiness() {
+async fn a_handler_does_not_start_in_the_second_half_of_its_hold() {
     let store = TestStore::new();
     let limits = builder(store.clone()).hold(Duration::from_millis(50));
     let (service, _, runs) = limited(limits, 0);
+    let started = tokio::time::Instant::now();
     let response = send(&service, post("/", "k", "")).await;
-    assert_eq!((response.status, runs.count()), (500, 0));
-    assert!(response.detail().contains("hold ended"), "{}", response.detail());
+    assert_eq!(
+        (response.status, runs.count(), started.elapsed().as_millis()),
+        (503, 0, 25)
+    );
+    assert!(response.detail().contains("did not run"), "{}", response.detail());
     assert_eq!(store.commands(), ["BEGIN", "ABORT"], "the handler never ran");
 }
 

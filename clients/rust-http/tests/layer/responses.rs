@@ -77,7 +77,7 @@ async fn check(response: Response<ScriptedBody>, limit: usize, expected: Result<
     let (store, runs) = (TestStore::new(), Runs::default());
     let counter = runs.clone();
     let (parts, body) = response.into_parts();
-    // A short hold could end before BEGIN on a busy machine, so the gateway's timeout takes its place.
+    // A short hold could end before BEGIN on a busy machine, so these tests use the gateway's timeout.
     // Use a short timeout only when testing it, so that a busy machine does not fail the other tests.
     let timeout_ms = if expected == Err("timeout") { 50 } else { 20_000 };
     let service = marked(

@@ -55,7 +55,7 @@ class BasePolicy:
         created_at: Gets `(request, key)`, and returns the request's creation time, as from a UUIDv7 key. `None` or an
             invalid time gives 400. Needs `keep_unresolved`.
         hold: 120 s by default, and at most the retention. An async handler is cancelled at its end. Python cannot stop
-            blocking code, so the adapter waits for it, and still stores its response.
+            blocking code, so its late response is still stored, except under the middleware for Starlette.
         resolve_abandoned: Gets `(request, abandoned)`. Returns `Completed(response)`, `RunAgain()`, or `None` for 409.
         max_request_bytes: 1 byte to 1 MiB.
         max_response_bytes: 1 byte to 1 MiB. A streamed response is buffered up to this limit.

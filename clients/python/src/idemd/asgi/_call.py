@@ -9,7 +9,6 @@ from typing import Any
 
 from starlette import responses
 from starlette.concurrency import run_in_threadpool
-from starlette.endpoints import HTTPEndpoint
 from starlette.requests import HTTPConnection, Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
@@ -44,7 +43,7 @@ class Call:
         self._capture = Capture(policy.max_response_bytes, policy._hold_ms / 1000)
         self._hold_timer: asyncio.TimerHandle | None = None
         self._body: bytes | None = None
-        self._body_delivered = self._cancelled = self._hold_ended = False
+        self._body_delivered = self._cancelled = self._hold_ended = self._is_in_thread = False
         self._hidden: dict[str, Any] = {}
 
     async def serve(self, app: ASGIApp) -> None:
@@ -81,6 +80,21 @@ class Call:
         self._ask_for_plain_bytes()
         return None
 
+    async def run_endpoint(self, endpoint: Callable[..., Any], arguments: dict[str, Any]) -> Any:
+        """A `def` endpoint can wait long for a thread. After a late start, it would still run beside its takeover."""
+
+        def start() -> Any:
+            if self.exchange.hold_left() < self._policy._hold_ms / 1000 / 2:
+                self.exchange.had_no_effect = True
+                return self._answer(self._policy._problem_response(Problem.TOO_MANY_IN_FLIGHT))
+            self._is_in_thread = True
+            value = endpoint(**arguments)
+            self._is_in_thread = not inspect.isawaitable(value)
+            return value
+
+        is_async = inspect.iscoroutinefunction(endpoint)
+        return await call_handler(partial(endpoint, **arguments) if is_async else start)
+
     def handler_raised(self, error: Exception) -> BaseException:
         """Like `Exchange.handler_raised`. An error of a stream or a background task follows the handler's effect."""
         if self._capture.has_started:
@@ -103,7 +117,7 @@ class Call:
     def _end_hold(self) -> None:
         """A cancellation would not stop a thread. It would only close the thread's session, and lose its response."""
         self._hold_ended = True
-        if not _runs_in_thread(self._scope):
+        if not self._is_in_thread:
             self._task.cancel()
 
     async def _wait(self) -> None:
@@ -174,14 +188,6 @@ class Call:
             await self._capture.send(message)
         elif not self._cancelled:
             await self._client_send(message)
-
-
-def _runs_in_thread(scope: Scope) -> bool:
-    """Starlette and FastAPI run an endpoint in a thread if it is defined with a plain `def`."""
-    endpoint: Any = scope.get("endpoint")
-    if isinstance(endpoint, type) and issubclass(endpoint, HTTPEndpoint):
-        endpoint = getattr(endpoint, scope["method"].lower(), None)
-    return inspect.isroutine(endpoint) and not inspect.iscoroutinefunction(inspect.unwrap(endpoint))
 
 
 async def call_handler(handler: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
