@@ -2,10 +2,12 @@
 import type { Abandoned, BeginOptions, EncryptionOptions, RepeatOptions, Settling, Store } from "./index.js";
 
 type Awaitable<T> = T | PromiseLike<T>;
+/** An integer counts as its digits. */
+type Id = string | number | bigint;
 type Next = (error?: any) => void;
 
 /** The authenticated caller. A string is the subject. Each field has at most 8192 bytes and is empty by default. */
-export type Principal = string | { subject: string; issuer?: string; authenticationType?: string };
+export type Principal = Id | { subject: Id; issuer?: string; authenticationType?: string };
 
 export interface Operation {
   /** The key of the record, for `IDEM key INSPECT`. */
@@ -49,7 +51,7 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions, Repe
   /** Returns the authenticated caller. A missing or empty subject gives 401. */
   principal: (req: Req, res: Res) => Awaitable<Principal | null | undefined>;
   /** Returns the tenant: 1 to 8192 bytes. Another length gives 500. */
-  scope: (req: Req, res: Res) => Awaitable<string>;
+  scope: (req: Req, res: Res) => Awaitable<Id>;
   /** Starts each storage key: 1 to 128 printable ASCII characters without space, `{`, `}` or `#`. Default: `idem:http:v1:`. */
   keyPrefix?: string;
   /** The request header with the key. Default: `Idempotency-Key`. */
@@ -122,10 +124,10 @@ export function idempotency<Req = any, Res = any>(
   options: Options<Req, Res>,
 ): Idempotent<Req, Res, Req & { idempotency: OptionalOperation }>;
 
-/** Gives the fingerprint the raw body instead of `req.body` when a parser runs first: `express.json({ verify: keepBody })`. */
+/** Gives the fingerprint the raw body when a parser runs first: `express.json({ verify: keepBody })`. */
 export function keepBody(req: object, res: unknown, body: Uint8Array): void;
 
 /** Computes the key of a request's record. `key` is the unquoted `Idempotency-Key`. */
-export function storageKey(parts: { namespace: string; principal: Principal; scope: string; key: string; keyPrefix?: string }): string;
+export function storageKey(parts: { namespace: string; principal: Principal; scope: Id; key: string; keyPrefix?: string }): string;
 
 export {};

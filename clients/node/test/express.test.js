@@ -111,30 +111,20 @@ both("requests are checked before BEGIN, in the order method, login, key, body",
   check(await app.post({ key: "k".repeat(255), body: "[12]" }), 201, "[12]");
 });
 
-both("the body that an earlier parser has kept is compared, with or without a length", async (start, express) => {
-  const parsers = [
-    [express.json(), "application/json", '{"cents":5}'],
-    [express.urlencoded({ extended: true }), "application/x-www-form-urlencoded", "cents=5"],
-    [express.text(), "text/plain", "5"],
-    [express.raw(), "application/octet-stream", "5"],
-  ];
-  for (const [parser, type, body] of parsers) {
-    const app = await start(echo, { before: [parser], inside: [] });
-    const headers = { "content-type": type, "transfer-encoding": "chunked" };
-    check(await app.post({ body, headers }), 201);
-    check(await app.post({ body, headers: { "content-type": type } }), 201);
-    check(await app.post({ body: body.replace("5", "50000"), headers }), 409, /reused/);
-    assert.equal(app.runs, 1);
+both("a parsed or consumed body is refused, because outer code may have changed req.body", async (start, express) => {
+  const consume = (req, _res, next) => buffer(req).then(() => next());
+  for (const before of [[express.json()], [express.urlencoded({ extended: true }), consume]]) {
+    const app = await start(mustNotRun, { before, inside: [] });
+    for (const headers of [{}, { "transfer-encoding": "chunked" }]) check(await app.post({ body: "[5]", headers }), 500, /error handler: .*keepBody/);
+    assert.deepEqual(app.proxy.actions, []);
   }
-  const app = await start(echo, { before: [express.json()], inside: [] });
-  for (const body of ["", "{}"]) check(await app.post({ body, key: body.length }), 201);
 });
 
-both("a body that a parser has skipped, and a check has consumed, is refused", async (start, express) => {
-  const consume = (req, _res, next) => buffer(req).then(() => next());
-  const app = await start(mustNotRun, { before: [express.urlencoded({ extended: true }), consume], inside: [] });
-  for (const headers of [{}, { "transfer-encoding": "chunked" }]) check(await app.post({ body: "[5]", headers }), 500, /error handler: .*keepBody/);
-  assert.deepEqual(app.proxy.actions, []);
+both("an integer id counts as its digits", async (start) => {
+  const ids = [0, 0, "0", "0", 0n, 0n];
+  const app = await start(echo, { principal: () => ids.shift(), scope: () => ids.shift() });
+  while (ids.length > 0) check(await app.post({ body: "[1]" }), 201);
+  assert.equal(app.runs, 1);
 });
 
 both("keepBody gives the fingerprint the raw body", async (start, express) => {

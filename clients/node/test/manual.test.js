@@ -65,7 +65,7 @@ chargesOnce("the NestJS example passes its test, and has the header in OpenAPI",
   const output = await run(`${outputText}
     import { NestFactory } from "@nestjs/core";
     import { SwaggerModule } from "@nestjs/swagger";
-    const nest = await NestFactory.create({ module: class {}, controllers: [OrdersController] }, { logger: false });
+    const nest = await NestFactory.create({ module: class {}, controllers: [OrdersController] }, { logger: false, rawBody: true });
     const app = (await nest.init()).getHttpServer();
     ${routeTest}
     console.log(JSON.stringify(SwaggerModule.createDocument(nest, {}).paths["/orders"].post.parameters));

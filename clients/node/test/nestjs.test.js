@@ -48,7 +48,7 @@ async function start(t, handler, { params = [], decorators = [], interceptors = 
   for (const decorate of [Post("pay"), UseInterceptors(...interceptors(app.interceptor)), ...decorators]) decorate(Payments.prototype, "pay", descriptor);
   Controller({ version: "1" })(Payments);
 
-  const application = await NestFactory.create({ module: class {}, controllers: [Payments] }, { logger: false, ...nest });
+  const application = await NestFactory.create({ module: class {}, controllers: [Payments] }, { logger: false, rawBody: true, ...nest });
   application.setGlobalPrefix("api").enableVersioning({ type: VersioningType.URI });
   application.useGlobalInterceptors(...globals(app.interceptor)).useGlobalFilters(filter);
   for (const middleware of before) application.use(middleware);
@@ -183,12 +183,12 @@ test("an Observable runs to its end after a disconnect, and only once", async (t
   assert.match(summary(await app.post()), /^201 \[1\]$|^409 .*in-progress/);
 });
 
-test("the fingerprint has the parsed body, or with rawBody its bytes", async (t) => {
-  for (const [rawBody, reformatted] of [[false, 201], [true, 409]]) {
-    const app = await start(t, (body) => body, { params: [Body()], nest: { rawBody } });
-    await assertReplays(app, "201 {}", { body: "{ }" });
-    assert.deepEqual([(await app.post({ body: "{}" })).status, (await app.post({ body: '{"a":1}' })).status], [reformatted, 409]);
-  }
+test("the fingerprint has the raw body, and needs the option rawBody", async (t) => {
+  const app = await start(t, (body) => body, { params: [Body()] });
+  await assertReplays(app, "201 {}", { body: "{ }" });
+  assert.equal((await app.post({ body: "{}" })).status, 409);
+  const parsed = await start(t, (body) => body, { params: [Body()], nest: { rawBody: false } });
+  assert.equal((await parsed.post({ body: "{}" })).status, 500);
 });
 
 test("an upload is compared if FileInterceptor comes later, and refused otherwise", async (t) => {

@@ -1,10 +1,9 @@
 // Reads the raw body for the fingerprint, and leaves it in `req` for the application's parser.
-// After an earlier parser, the fingerprint covers what that parser has kept, if that is the whole body.
+// `req.body` cannot stand for it, because middleware may have removed a field or added the time.
 "use strict";
 
 const { setImmediate: nextTurn } = require("node:timers/promises");
 const { InvalidError } = require("../errors.js");
-const { toPlain } = require("../json.js");
 const { surviveDisconnect } = require("./capture.js");
 const { Problem } = require("./problem.js");
 
@@ -12,7 +11,6 @@ const { Problem } = require("./problem.js");
 const DRAIN_BYTES_MAX = 16 * 1024 * 1024;
 const DRAIN_MS_MAX = 2000;
 const PADDING = Buffer.alloc(1);
-const EMPTY_OBJECT = Buffer.from("{}");
 
 const bodies = new WeakMap();
 
@@ -21,18 +19,9 @@ function keepBody(req, _res, body) {
   bodies.set(req, body);
 }
 
-/** For NestJS, whose own parsers run first, and skip no JSON and no URL-encoded form. Its option `rawBody` keeps the bytes. */
-function keepParsedBody(req) {
-  if (bodies.has(req)) return;
-  const body = req.rawBody instanceof Uint8Array ? req.rawBody : req.is(["json", "urlencoded"]) && parsedBody(req);
-  if (body) bodies.set(req, body);
-}
-
-/** Returns the bytes for `req.body`, or undefined if that may lack a part of the request, such as the files of a multipart form. */
-function parsedBody(req) {
-  if (!req.readableEnded || !req.readableDidRead || req.body === undefined) return undefined;
-  if (req.body instanceof Uint8Array || typeof req.body === "string") return Buffer.from(req.body);
-  return req.is(["json", "+json", "urlencoded"]) ? Buffer.from(JSON.stringify(toPlain(req.body))) : undefined;
+/** The parsers of NestJS run first, and keep the bytes with its option `rawBody`. */
+function keepRawBody(req) {
+  if (!bodies.has(req) && req.rawBody instanceof Uint8Array) bodies.set(req, req.rawBody);
 }
 
 async function readBody(req, res, limit) {
@@ -47,15 +36,12 @@ async function readBody(req, res, limit) {
  */
 async function peek(req, res, limit) {
   if (req.readableEnded && !req.readableDidRead) return Buffer.alloc(0);
-  const parsed = parsedBody(req);
-  // The parsers of Express 4 also set `{}` for a body that they skip, and that other middleware may have consumed.
-  const mayBeSkipped = parsed?.equals(EMPTY_OBJECT) && Number(req.headers["content-length"]) !== EMPTY_OBJECT.length;
-  if (parsed !== undefined && !mayBeSkipped) return parsed;
   // Hashing the rest of a consumed body would give different requests the same fingerprint.
   if (req.readableDidRead || req.readableEncoding || req.readableFlowing) {
     throw new InvalidError(
       "idemd: earlier middleware has read the request body, so the request has no fingerprint. " +
-        "Run that parser later, as in idempotent(parser, handler) or @UseInterceptors(idempotent, FileInterceptor(…)), or let it call keepBody.",
+        "In Express, use express.json({ verify: keepBody }), or run the parser later, as in idempotent(parser, handler). " +
+        "In NestJS, pass { rawBody: true } to NestFactory.create, and list a FileInterceptor after this one.",
     );
   }
   if (req.destroyed) throw new Problem("requestBroken");
@@ -114,4 +100,4 @@ function discardUnread(req) {
   if (bodies.has(req) && req.readableFlowing === null) req.resume();
 }
 
-module.exports = { discardUnread, keepBody, keepParsedBody, readBody };
+module.exports = { discardUnread, keepBody, keepRawBody, readBody };

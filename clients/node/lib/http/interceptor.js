@@ -9,13 +9,17 @@ const { STATUS_CODES } = require("node:http");
 const { HttpException, createParamDecorator } = require("@nestjs/common");
 const { Observable, catchError, lastValueFrom, throwError } = require("rxjs");
 const { InvalidError, NoEffect } = require("../errors.js");
-const { keepParsedBody } = require("./body.js");
+const { keepRawBody } = require("./body.js");
 const { capture, discardOutput, divert, withRealResponse } = require("./capture.js");
 const { asError, withoutMark } = require("./handlers.js");
 const { Layer } = require("./layer.js");
 const { isExpress } = require("./request.js");
 
-const Idempotency = createParamDecorator((_data, context) => context.switchToHttp().getRequest().idempotency);
+const Idempotency = createParamDecorator((_data, context) => {
+  const { idempotency } = context.switchToHttp().getRequest();
+  if (!idempotency) throw new InvalidError("idemd: @Idempotency() needs an IdempotencyInterceptor in @UseInterceptors");
+  return idempotency;
+});
 
 class IdempotencyInterceptor {
   #layer;
@@ -46,7 +50,7 @@ class IdempotencyInterceptor {
     }
     if (this.#layer.letsPass(req)) return next.handle().pipe(catchError((error) => throwError(() => withoutMark(error))));
     return new Observable((subscriber) => {
-      keepParsedBody(req);
+      keepRawBody(req);
       const call = new Call(http, next, subscriber);
       withRealResponse(res, () => {
         this.#layer.serve(req, res, (limit) => call.run(limit)).then((status) => call.end(status), (error) => call.fail(error));

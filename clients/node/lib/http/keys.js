@@ -16,13 +16,16 @@ function hashFields(...fields) {
   return hash.digest("hex");
 }
 
+/** Users need not call `String()`, which would give every caller with a missing id the name "undefined". */
+const idText = (id) => (Number.isSafeInteger(id) || typeof id === "bigint" ? String(id) : id);
+
 function principalFields(principal) {
-  if (typeof principal !== "object") return ["", "", principal];
-  return [principal.authenticationType ?? "", principal.issuer ?? "", principal.subject];
+  if (typeof principal !== "object") return ["", "", idText(principal)];
+  return [principal.authenticationType ?? "", principal.issuer ?? "", idText(principal.subject)];
 }
 
 function storageKey({ namespace, principal, scope, key, keyPrefix = KEY_PREFIX }) {
-  return `${keyPrefix}{${hashFields(namespace, ...principalFields(principal), scope, key)}}`;
+  return `${keyPrefix}{${hashFields(namespace, ...principalFields(principal), idText(scope), key)}}`;
 }
 
 /** `overrides` has the name and the value of each method override. */
@@ -30,4 +33,4 @@ function fingerprint({ method, path, query, contentType, body, namespace, princi
   return hashFields(method, path, query, contentType, body, namespace, ...principalFields(principal), scope, ...overrides);
 }
 
-module.exports = { KEY_PREFIX, fingerprint, principalFields, storageKey };
+module.exports = { KEY_PREFIX, fingerprint, idText, principalFields, storageKey };

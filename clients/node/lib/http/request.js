@@ -31,12 +31,12 @@ async function accept(req, res, settings) {
 
 async function identify(req, res, settings) {
   const ask = (name) => callInTime(name, WAIT_MS, () => settings[name](req, res));
-  const principal = (await ask("principal")) || "";
+  const principal = keys.idText(await ask("principal")) || "";
   const fields = keys.principalFields(principal);
   if (!fields.at(-1)) throw new Problem("unauthenticated");
-  const scope = (await ask("scope")) ?? "";
+  const scope = keys.idText(await ask("scope")) ?? "";
   // Converting other values could give every caller the name "[object Object]".
-  if (![...fields, scope].every(isText)) throw new InvalidError("the principal and the scope must be well-formed strings; convert ids with String()");
+  if (![...fields, scope].every(isText)) throw new InvalidError("the principal and the scope must be well-formed strings or integers; convert another id with its own method, as in id?.toString()");
   if (fields.some((field) => Buffer.byteLength(field) > FIELD_BYTES_MAX)) throw new Problem("principal");
   if (scope === "" || Buffer.byteLength(scope) > FIELD_BYTES_MAX) throw new Problem("scope");
   return { namespace: settings.namespace, principal, scope };

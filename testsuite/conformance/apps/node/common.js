@@ -1,8 +1,9 @@
-// What the shops in Express and in NestJS share: the provider's client, the check of the body, and the adapter's options.
+// The shops in Express and in NestJS share the provider's client, the check of the body, and the adapter's options.
 "use strict";
 
 const { text } = require("node:stream/consumers");
 const express = require("express");
+const { keepBody } = require(process.env.IDEMD_PACKAGE + "/express.js");
 
 class ProviderUnreachable extends Error {
   status = 503;
@@ -19,7 +20,7 @@ async function askProvider(req, path, body) {
 }
 
 async function peek(req, res, next) {
-  if (req.get("X-Peek") === "keep") return express.json()(req, res, next);
+  if (req.get("X-Peek") === "keep") return express.json({ verify: keepBody })(req, res, next);
   if (req.get("X-Peek") === "consume") await text(req);
   next();
 }

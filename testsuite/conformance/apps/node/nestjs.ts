@@ -144,7 +144,7 @@ function logRequest(_req: Request, res: Response, next: NextFunction) {
 
 async function bootstrap() {
   // The other levels would go to stdout.
-  const app = await NestFactory.create(ShopModule, { logger: new ConsoleLogger({ logLevels: ["error"] }) });
+  const app = await NestFactory.create(ShopModule, { rawBody: true, logger: new ConsoleLogger({ logLevels: ["error"] }) });
   app.use(logRequest, peek);
   const server = await app.listen(0, "127.0.0.1");
   console.log(`ready ${server.address().port}`);

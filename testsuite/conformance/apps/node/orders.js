@@ -2,7 +2,7 @@
 "use strict";
 
 const express = require("express");
-const { idempotency } = require("idemd/express");
+const { idempotency, keepBody } = require("idemd/express");
 const { Pool } = require("pg");
 
 const { DATABASE_URL, IDEMD_URL, PROVIDER_URL } = process.env;
@@ -54,7 +54,7 @@ const idempotent = idempotency(IDEMD_URL, {
 });
 
 const app = express();
-app.use(express.json());
+app.use(express.json({ verify: keepBody }));
 app.post("/orders", idempotent(createOrder));
 
 const server = app.listen(0, "127.0.0.1", () => console.log(`ready ${server.address().port}`));
