@@ -171,6 +171,8 @@ func (s *settings) check() *Error {
 		return invalid("WithAllowPlaintext needs WithKeyRing")
 	case s.resumable && (s.abortOnError || s.resolver != nil):
 		return invalid("WithResumable excludes WithAbortOnError and WithResolver; give the steps their own resolvers")
+	case s.resumable && !s.keepUnresolved:
+		return invalid("WithResumable needs WithKeepUnresolved(true), which is the default")
 	case s.repeatable && s.resumable:
 		return invalid("Repeatable excludes WithResumable; make the steps repeatable instead")
 	case s.repeatable && s.abortOnError:

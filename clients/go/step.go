@@ -42,7 +42,7 @@ func derive(fullKey, name string) (string, error) {
 
 // Step returns the value of work, which runs in this attempt or ran in an earlier attempt of the same operation.
 //
-// ctx must derive from the context of the work of [RunOperation] or [ExecuteOperation], which needs [WithResumable] and [WithKeepUnresolved].
+// ctx must derive from the context of the work of [RunOperation] or [ExecuteOperation], which needs [WithResumable].
 // The name has 1 to 64 characters of A-Za-z0-9_.:-, and an attempt may use it once. A renamed step runs again,
 // so a loop must name its steps by the item's id, not by a counter.
 // Steps may run concurrently, but the operation's work must wait for them.
@@ -135,8 +135,6 @@ func (s *scope) enterStep(name string, cancel context.CancelCauseFunc) *Error {
 		return s.failLocked(name, fail(ErrInvalid, errName))
 	case !s.root.resumable: // A resolver of the whole operation could skip its remaining steps.
 		return s.failLocked(name, invalid("a step needs a resumable operation; call RunOperation with WithResumable"))
-	case !s.root.keepUnresolved:
-		return s.failLocked(name, invalid("a step needs WithKeepUnresolved(true), which is the default"))
 	case isUsed:
 		return s.failLocked(name, invalid("this attempt has already used the name; give each effect its own name"))
 	}

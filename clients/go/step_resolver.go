@@ -13,8 +13,8 @@ import (
 // [Attempt.Step] names the step. With [Completed], the value must have the type T of that step.
 func ResolveSteps(ctx context.Context, resolver Resolver[any]) error {
 	s := scopeOf(ctx)
-	if s == nil || !s.root.wantsFence {
-		return invalid("ResolveSteps needs the context that RunOperation or ExecuteOperation has passed to the work")
+	if s == nil || !s.root.resumable {
+		return invalid("ResolveSteps needs the context that RunOperation or ExecuteOperation has passed to the work, and WithResumable")
 	}
 	if resolver == nil {
 		return invalid("the resolver is nil")

@@ -133,6 +133,7 @@ class Executor {
     if (call.resumable && (call.abortOnError || call.resolveAbandoned)) {
       throw new InvalidError("resumable excludes abortOnError and resolveAbandoned; give the steps their own resolvers");
     }
+    if (call.resumable && !keepUnresolved) throw new InvalidError("resumable needs keepUnresolved, because an operation that expires could repeat its steps");
     if (call.createdAt !== undefined && !keepUnresolved) throw new InvalidError("createdAt needs keepUnresolved");
     const ageMs = call.createdAt === undefined ? undefined : ageSince(call.createdAt);
     const fingerprint = validate.fingerprint(call.fingerprint);

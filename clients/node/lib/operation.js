@@ -103,7 +103,6 @@ class Operation {
     if (this.#names.has(name)) throw new InvalidError("this attempt has already used the name; give each effect its own name, and leave retries to the next attempt");
     this.#names.add(name);
     validate.type("work", work, "function");
-    if (!this.#attempt.isKept) throw new InvalidError("steps need keepUnresolved, because an operation that expires could repeat them");
     const { fingerprint, repeatForMs, resolveAbandoned } = checkStepOptions(options);
     const hold = this.#hold;
     const run = () => WorkFailed.wrap(() => work({ signal: hold.signal }));

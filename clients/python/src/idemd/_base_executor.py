@@ -157,6 +157,7 @@ class BaseExecutor:
             raise InvalidError(
                 "resumable excludes abort_on_error and resolve_abandoned; give the steps their resolvers"
             )
+        validate.needs_keep("resumable", self._keep_unresolved)
         if not has_operation:
             raise InvalidError("resumable work must have its effects in steps; use run_operation, or operation=True")
         return run_again

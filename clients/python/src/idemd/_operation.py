@@ -157,7 +157,6 @@ class BaseOperation:
         # A resolver or an operator would complete the abandoned operation, and its remaining steps would never run.
         if parent.kind is not Kind.RESUMABLE:
             raise InvalidError("a step needs resumable=True; put all effects of the work into steps, and set it")
-        validate.needs_keep("a step", parent.keep)
         key = b"%s#%s" % (parent.key, validate.name(step.name))
         validate.work(step.work, may_be_async=self._may_be_async)
         validate.arguments(step.work, takes_operation=False)

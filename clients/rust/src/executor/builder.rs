@@ -97,7 +97,7 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     /// has no effect without a hold.
     ///
     /// If it is off, an abandoned operation expires one retention after its BEGIN, and **a retry then runs it again.** The executor
-    /// then refuses [`created_at`](crate::CallOptions::created_at) and steps.
+    /// then refuses [`created_at`](crate::CallOptions::created_at) and `resumable`.
     pub fn keep_unresolved(mut self, keep_unresolved: bool) -> Self {
         self.options.keep_unresolved = keep_unresolved;
         self
@@ -245,6 +245,11 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
         if options.resumable && (options.abort_on_error || self.resolver.is_some()) {
             return Err(Error::invalid(
                 "resumable excludes abort_on_error and resolve_abandoned; give a step its own resolver",
+            ));
+        }
+        if options.resumable && !options.keep_unresolved {
+            return Err(Error::invalid(
+                "resumable needs keep_unresolved, because an expired operation would repeat its steps",
             ));
         }
         let resolver = self.resolver.map(|resolver| resolver.encoded(self.codec.clone()));

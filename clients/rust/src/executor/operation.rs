@@ -135,8 +135,7 @@ impl<S: Store, C: Codec> Operation<S, C> {
     ///
     /// # Errors
     /// **Any error ends the attempt,** and so does a step that panics or is dropped. For a fallback, let the step *return* its
-    /// failure as a value. Steps need [`resumable`](crate::ExecutorBuilder::resumable) and
-    /// [`keep_unresolved`](crate::ExecutorBuilder::keep_unresolved).
+    /// failure as a value. Steps need [`resumable`](crate::ExecutorBuilder::resumable).
     pub async fn step<T, E, F>(
         &self,
         step: impl Into<Step<'_>>,
@@ -258,10 +257,6 @@ impl<S: Store, C: Codec> Operation<S, C> {
         step.check().map_err(ExecuteError::Invalid)?;
         if self.claim.owner_kind != OwnerKind::Resumable {
             let text = "a step needs a resumable executor, because a resolver could complete the operation without its remaining steps";
-            return Err(ExecuteError::Invalid(Error::invalid(text)));
-        }
-        if !self.claim.keep {
-            let text = "a step needs keep_unresolved, because an expired operation would repeat its steps";
             return Err(ExecuteError::Invalid(Error::invalid(text)));
         }
         let Some(age) = self.age else {

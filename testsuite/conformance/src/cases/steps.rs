@@ -351,17 +351,19 @@ fn bad_names_are_refused(scene: &mut Scene) {
 }
 
 fn bad_options_are_refused(scene: &mut Scene) {
-    for (options, step, name) in [
-        (json!({"keep_unresolved": false}), json!({}), "keep_unresolved"),
-        (json!({}), json!({"repeat_for_ms": 60_000}), "repeatable"),
-        (
-            json!({}),
-            json!({"repeatable": true, "repeat_for_ms": 0}),
-            "repeat_for",
-        ),
-        (json!({}), json!({"fingerprint": "x".repeat(129)}), "fingerprint"),
+    let expiring = scene.try_open(json!({"resumable": true, "keep_unresolved": false}));
+    assert_invalid(
+        &expiring
+            .err()
+            .expect("an expired operation would repeat its steps"),
+        "keep_unresolved",
+    );
+    for (step, name) in [
+        (json!({"repeat_for_ms": 60_000}), "repeatable"),
+        (json!({"repeatable": true, "repeat_for_ms": 0}), "repeat_for"),
+        (json!({"fingerprint": "x".repeat(129)}), "fingerprint"),
     ] {
-        let mut call = scene.open_resumable(options).operating(name);
+        let mut call = scene.open_resumable(json!({})).operating(name);
         assert_invalid(&call.step_with("s", step).returns(7).outcome(), name);
         assert_eq!(scene.proxy.take(), "BEGIN");
     }

@@ -89,6 +89,7 @@ final class Claims {
     private void checkCombination(Call.Options<?> own) {
         if (isResumable(own)) {
             Check.that(!abortOnError, "resumable excludes abortOnError");
+            Check.that(isKept(own), "resumable needs the option keepUnresolved, which is off");
             Check.that(own.resolver == null, "resumable excludes a resolver; give each step its own");
         }
         if (isRepeatable(own)) {

@@ -105,7 +105,7 @@ public final class Operation {
     }
 
     /**
-     * Runs a step once. Steps need the options {@code resumable} and {@code keepUnresolved}.
+     * Runs a step once. Steps need the option {@code resumable}.
      *
      * <p>An abandoned step runs again if it is {@linkplain Step#repeatable repeatable}. Otherwise its own resolver
      * decides, or else that of {@link #resolveSteps}. Without a decision, the step fails with {@code ABANDONED}.
@@ -151,7 +151,6 @@ public final class Operation {
         checkAttempt();
         // A resolver for the whole operation could otherwise complete it without its remaining steps.
         Check.that(hold.attempt.claim.isResumable(), "steps need the option resumable, which is off");
-        Check.that(hold.attempt.claim.isKept(), "steps need the option keepUnresolved, which is off");
         Check.name(step.name);
         Check.that(names.add(step.name), "this attempt has already used the name; give each effect its own name");
         step.checkOptions();
