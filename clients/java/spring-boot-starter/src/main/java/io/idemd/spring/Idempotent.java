@@ -69,7 +69,7 @@ public @interface Idempotent {
      *
      * <p>A controller always compares the method, the path and the parameters. Without this attribute, it also compares
      * the raw body, or the parts of an upload, up to {@code idemd.http.max-request-bytes}. The exception is a method with
-     * a {@link #key}, no {@link #scope} and no parameter for its body: that body is not compared.
+     * a {@link #key}, but without {@link #scope}, {@link #repeatable} and a parameter for its body.
      *
      * @return SpEL expressions that each yield a string, a number, a UUID, an enum or null
      */
