@@ -62,7 +62,7 @@ impl<'a> Parents<'a> {
         }
     }
 
-    /// An operation whose steps are all completed or missing is recognized only if it is resumable.
+    /// Libraries up to 0.3.0 allowed steps without `resumable`. Only a pending step reveals such an operation.
     pub(crate) fn has_steps(&self, operation: &Operation) -> bool {
         operation.is_resumable() || self.0.contains_key(&(operation.db, &operation.key[..]))
     }

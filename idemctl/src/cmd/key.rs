@@ -22,7 +22,7 @@ pub(crate) struct Args {
     /// The subject of the principal, such as a user's id.
     #[arg(long, value_name = "SUBJECT")]
     principal: String,
-    /// The authentication type of the principal. Spring has none.
+    /// The authentication type of the principal. Omit it if the application sets none, as in Spring, or with a plain id in Node.
     #[arg(long, value_name = "TYPE", default_value = "", hide_default_value = true)]
     auth_type: String,
     /// The issuer of the principal.
@@ -35,11 +35,11 @@ pub(crate) struct Args {
     #[arg(long, required_unless_present = "no_scope")]
     scope: Option<String>,
     /// The request went to a Spring controller without a scope.
-    #[arg(long, conflicts_with_all = ["scope", "auth_type"])]
+    #[arg(long, conflicts_with_all = ["scope", "auth_type"], requires = "prefix")]
     no_scope: bool,
-    /// The adapter's key prefix.
-    #[arg(long, default_value = STORAGE_PREFIX)]
-    prefix: String,
+    /// The adapter's key prefix, or Spring's idemd.prefix. The default is idem:http:v1:
+    #[arg(long)]
+    prefix: Option<String>,
 }
 
 pub(crate) fn run(args: &Args, out: Output) -> Result<Exit> {
@@ -49,9 +49,9 @@ pub(crate) fn run(args: &Args, out: Output) -> Result<Exit> {
         auth_type,
         issuer,
         namespace,
-        prefix,
         ..
     } = args;
+    let prefix = args.prefix.as_deref().unwrap_or(STORAGE_PREFIX);
     let stored = match &args.scope {
         Some(scope) => storage_key(prefix, namespace, [auth_type, issuer, principal], scope, key),
         None => {
