@@ -72,10 +72,16 @@ fn a_failure_of_the_store_is_logged(shop: &mut Shop) {
 fn the_log_has_a_bounded_rate(shop: &mut Shop) {
     let key = logged_key(shop, "secret-eve");
     shop.call(&["SET", &shop.key().unwrap(), "no record"]);
-    let began = Instant::now();
-    for _ in 0..200 {
-        shop.send(&request(shop, "secret-eve", "secret-key"));
-    }
+    let (began, earlier_bytes) = (Instant::now(), shop.log().len());
+    let flood = || (0..50).for_each(|_| drop(shop.send(&request(shop, "secret-eve", "secret-key"))));
+    flood();
+    wait_until("a line of this case reports the dropped ones", || {
+        flood();
+        let log = shop.log();
+        log[earlier_bytes..]
+            .lines()
+            .any(|line| line.contains(&key) && line.contains("dropped"))
+    });
     let lines = shop.log().matches(&key).count() as u64;
     let limit = LINES_PER_SECOND_MAX * (began.elapsed().as_secs() + 2);
     assert!(lines <= limit, "{lines} lines in {:?}", began.elapsed());

@@ -185,11 +185,8 @@ impl World {
                 .always("COMPLETE", proxy::Fault::refuse("MISCONF The disk is full"));
             let mut clients = self.start_clients(scope, &[&at_bank[..], &completing].concat());
             wait_up_to(PATIENCE, "the orders have reached the bank and COMPLETE", || {
-                let completes = self.proxy.commands("COMPLETE");
-                let has_two = completes
-                    .iter()
-                    .any(|command| command.word(1) != completes[0].word(1));
-                has_two && self.bank.books().parked.len() == at_bank.len()
+                let is_parked = self.bank.books().parked.len() == at_bank.len();
+                is_parked && completing.iter().all(|order| self.has_sent_complete(order))
             });
             inserting.iter().for_each(|order| self.database().block(order));
             clients.extend(self.start_clients(scope, &inserting));
@@ -212,6 +209,19 @@ impl World {
             self.database().unblock_all();
             self.assert_paid(clients);
         });
+    }
+
+    fn has_sent_complete(&self, order: &Order) -> bool {
+        let (charges, completes) = (
+            self.bank.books().charges(&order.card),
+            self.proxy.commands("COMPLETE"),
+        );
+        let has_receipt = |charge: &String| {
+            completes
+                .iter()
+                .any(|command| command.word(5).contains(&format!("\"{charge}\"")))
+        };
+        charges.iter().any(has_receipt)
     }
 
     fn assert_paid(&self, clients: Vec<Client<'_>>) {
@@ -243,7 +253,7 @@ impl World {
         }
     }
 
-    /// On a busy machine, a first attempt can exceed the short hold. Another order then takes its place.
+    /// On a busy machine, a first attempt can exceed the short hold. The test then sends another order.
     fn assert_two_commands(&self) {
         let mut number = 0;
         wait_up_to(PATIENCE, "a first attempt succeeds", || {

@@ -13,7 +13,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(240);
 /// A client pauses between its retries.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// What happens to an order.
+/// The fault that an order meets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     None,
@@ -90,7 +90,7 @@ impl Order {
         Connection::open(address)?.call(&request.set("content-type", "application/json"))
     }
 
-    /// Retries as docs/guides/callers.md says, and returns the final response.
+    /// Retries after no response, a 5xx and `in-progress`, and returns any other response.
     pub(super) fn send_until_final(&self, address: &Mutex<SocketAddr>) -> Message {
         let began = Instant::now();
         loop {

@@ -38,10 +38,10 @@ mod stale;
 
 use idem_protocol::horizon::HorizonCause;
 
-use self::operation::{Behaviour, HOLD_MS, Operation, TTL_MS};
+use self::operation::{Behaviour, Operation};
 pub use self::reached::Reached;
 pub use self::safeguard::Safeguard;
-use self::shard::Shards;
+use self::shard::{HOLD_MS, Shards, TTL_MS};
 use super::invariants::{Violation, named};
 use super::wire::PARTS;
 use crate::rng::Rng;

@@ -3,9 +3,8 @@
 use idem_protocol::idem::keep::AGE_MS_MAX;
 use idem_protocol::idem::{IdemRecord, IdemState};
 
-use super::operation::{HOLD_MS, TTL_MS};
 use super::safeguard::Safeguard;
-use super::shard::Shards;
+use super::shard::{HOLD_MS, Shards, TTL_MS};
 use crate::rng::Rng;
 
 /// A worker with this mark sends the provider a key.

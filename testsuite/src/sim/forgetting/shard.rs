@@ -17,6 +17,10 @@ use crate::sim::node::log::empty_node;
 use crate::sim::wire::{PARTS, SHARDS, part, shard_id};
 use crate::stream::Stream;
 
+/// The retention and the hold of every BEGIN.
+pub(super) const TTL_MS: u64 = 5000;
+pub(super) const HOLD_MS: u64 = 400;
+
 /// Each shard's clock at the true time 0.
 const CLOCKS_MS: [u64; SHARDS] = [1_700_000_000_000, 1_700_003_600_000];
 

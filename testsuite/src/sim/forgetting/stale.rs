@@ -1,8 +1,8 @@
 //! The end of each history with merges: the worst order for a stale attempt, which random events rarely reach.
 
-use super::operation::{Behaviour, HOLD_MS, Operation};
+use super::operation::{Behaviour, Operation};
 use super::reached::Reached;
-use super::shard::Shards;
+use super::shard::{HOLD_MS, Shards};
 use crate::sim::invariants::Violation;
 
 /// Merges an aborted attempt from a later clock, after a flush has removed the result of its successor.

@@ -8,12 +8,10 @@ use super::merge::Copied;
 use super::reached::Reached;
 use super::repeat::{self, Repeatable};
 use super::safeguard::Safeguard;
-use super::shard::Shards;
+use super::shard::{HOLD_MS, Shards, TTL_MS};
 use crate::rng::Rng;
 use crate::sim::invariants::{Violation, require};
 
-pub(super) const TTL_MS: u64 = 5000;
-pub(super) const HOLD_MS: u64 = 400;
 /// A caller understates the age by this much at most.
 const AGE_ERROR_MS: u64 = 20;
 
