@@ -174,7 +174,7 @@ impl Description {
             ),
             (None, None) => (
                 "",
-                "the operation was never begun, was aborted or has expired, so a retry runs it unless its creation time puts it in doubt; check the key's prefix and database",
+                "the operation was never begun, was aborted or has expired, so a retry runs it unless its creation time puts it in doubt; check the key's prefix and database, or the arguments of `idemctl key`",
             ),
         };
         format!("{}{remark}: {meaning}", word(self.state()))
