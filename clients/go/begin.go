@@ -79,7 +79,11 @@ func (r *record) beginWithNewToken(ctx context.Context, retryEnd time.Time) (beg
 		c := r.newClaim(r.newOwner())
 		reply, err := c.beginUntilAnswered(ctx, retryEnd)
 		c.deadline = time.Now().Add(r.retention)
-		if reply.grant != nil && time.Since(c.start) < r.usableHold() {
+		latestStart := r.usableHold()
+		if isRepeatableOwner(c.owner) {
+			latestStart = r.hold / 2 // At a provider without keys, only the hold separates repeatable work from its takeover.
+		}
+		if reply.grant != nil && time.Since(c.start) < latestStart {
 			return reply, nil
 		}
 		if reply.grant == nil && reply.abandoned.Owner != c.owner {
@@ -88,9 +92,9 @@ func (r *record) beginWithNewToken(ctx context.Context, retryEnd time.Time) (beg
 			}
 			return reply, err
 		}
-		// The hold has ended, so another worker may already have resolved the record.
+		// The grant is too late. Another worker may already have resolved the record.
 		if answered := c.abort(); !answered || c.begins == 1 || time.Now().After(retryEnd) {
-			return beginReply{}, errors.New("the reply to BEGIN arrived after the hold had ended")
+			return beginReply{}, errors.New("the reply to BEGIN arrived too late in the hold")
 		}
 	}
 }

@@ -54,7 +54,7 @@ class Runner {
       hold.end();
       await this.#settler.abort(attempt);
       if (record.isCancelled?.()) return { outcome: "cancelled" };
-      unavailable(new Error("the reply to BEGIN arrived after the hold had ended"));
+      unavailable(new Error("the reply to BEGIN arrived too late in the hold"));
     }
     return this.#run(attempt, hold, work, abortOnError, onAborted);
   }

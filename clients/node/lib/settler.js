@@ -98,15 +98,17 @@ class Settler {
     const { reply, error, repeated } = await this.#beginUntilAnswered(attempt, retryEnd);
     // The local deadline ends after the server's deadline.
     attempt.deadline = performance.now() + operation.retentionMs;
-    if (reply?.state === "acquired" && performance.now() < attempt.holdEnd) {
+    // At a provider without keys, only the hold separates repeatable work from its takeover.
+    const neededMs = isRepeatable(attempt.owner) ? operation.holdMs / 2 : 0;
+    if (reply?.state === "acquired" && performance.now() + neededMs < attempt.holdEnd) {
       return { state: reply.state, attempt: { ...attempt, fence: reply.fence, ageMs: reply.ageMs } };
     }
     if (reply?.state === "acquired" || (reply?.state === "abandoned" && String(reply.owner) === attempt.owner)) {
-      // The hold has ended, so another worker may already have resolved the operation and begun anew.
+      // The grant is too late. Another worker may already have resolved the operation and begun anew.
       const aborting = this.abort(attempt);
       const mayAskAgain = repeated && (await aborting) !== undefined && performance.now() < retryEnd;
       if (mayAskAgain) return operation.isTakeover ? this.#askOrTakeOver({ ...operation, isTakeover: false }) : this.#ask(operation, retryEnd);
-      throw new Error("the reply to BEGIN arrived after the hold had ended");
+      throw new Error("the reply to BEGIN arrived too late in the hold");
     }
     if (attempt.unanswered) this.abort(attempt);
     if (error) throw error;

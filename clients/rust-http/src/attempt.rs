@@ -246,11 +246,12 @@ where
         (true, true) => Turn::Takeover,
     };
     let (limit, too_slow) = time_limit(settings, &attempt);
+    let latest_start = hold_left(&attempt).saturating_sub(settings.effective_hold() / 2);
     let mut has_started = false;
     // The timeout cancels the handler. Otherwise a stuck handler would hold its permit forever.
     let handled = timeout(limit, async {
         // After a late start, the provider could still work on this attempt's call during the takeover.
-        let Ok(readiness) = timeout(limit / 2, poll_fn(|context| inner.poll_ready(context))).await else {
+        let Ok(readiness) = timeout(latest_start, poll_fn(|context| inner.poll_ready(context))).await else {
             return Ok(Err(Problem::TooManyInFlight));
         };
         readiness?;
@@ -289,10 +290,14 @@ where
     failure.map(|problem| Finished::problem(Outcome::Failed, problem, settings))
 }
 
+fn hold_left<S: Store>(attempt: &Attempt<S>) -> Duration {
+    let hold_until = attempt.hold_until().expect("each claim of the layer has a hold");
+    hold_until.saturating_duration_since(Instant::now())
+}
+
 /// The time that the handler may take, and the problem that reports an overrun.
 fn time_limit<S: Store>(settings: &Settings, attempt: &Attempt<S>) -> (Duration, Problem) {
-    let hold_until = attempt.hold_until().expect("each claim of the layer has a hold");
-    let left = hold_until.saturating_duration_since(Instant::now());
+    let left = hold_left(attempt);
     match settings.response_timeout {
         Some(timeout) if timeout <= left => (timeout, Problem::Timeout),
         _ => (left, Problem::HoldEnded),

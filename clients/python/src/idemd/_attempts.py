@@ -237,7 +237,9 @@ class Attempts:
             attempt.new_owner(self.encryption.ring_id())
             reply = await self._repeat_begin(attempt, until)
             if isinstance(reply, Acquired):
-                if monotonic() < attempt.hold_until:
+                # At a provider without keys, only the hold separates repeatable work from its takeover.
+                needed_ms = attempt.hold_ms / 2 if _owner.is_repeatable(attempt.owner) else 0
+                if monotonic() + needed_ms / 1000 < attempt.hold_until:
                     return reply
             elif not isinstance(reply, Abandoned) or reply.owner != attempt.owner:
                 if attempt.unanswered:
@@ -245,13 +247,13 @@ class Attempts:
                 if isinstance(reply, Completed):
                     return Completed(await self.encryption.decrypt(attempt.key, attempt.fingerprint, reply.value))
                 return reply
-            # The record is this token's, but its hold has ended. Another caller may already be resolving it.
+            # The record is this token's, but too late. Another caller may already be resolving it.
             if attempt.tries == 1:
                 self._give_back(attempt, self._open_abort(attempt))
             else:
                 await self._abort(attempt)
             if attempt.tries == 1 or monotonic() >= until:
-                raise StoreError("the hold ended before BEGIN was answered; the work did not run")
+                raise StoreError("BEGIN was answered too late in the hold; the work did not run")
 
     async def _repeat_begin(self, attempt: Attempt, until: float) -> Begin:
         """Sends BEGIN with one owner token until it is answered. Gives the token up after any exception."""

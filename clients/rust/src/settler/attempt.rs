@@ -149,8 +149,8 @@ impl<S: Store> Attempt<S> {
         })
     }
 
-    pub(super) fn has_hold_ended(&self) -> bool {
-        self.hold_until.is_some_and(|end| Instant::now() >= end)
+    pub(super) fn hold_ends_within(&self, time: Duration) -> bool {
+        self.hold_until.is_some_and(|end| Instant::now() + time >= end)
     }
 
     pub(super) fn has_lost_begin(&self) -> bool {

@@ -84,6 +84,15 @@ impl Claim {
         matches!(self.repeat, Some(Repeat::Marked(_)))
     }
 
+    /// The part of the hold that a grant must have left. At a provider without keys, only the hold separates repeatable work from
+    /// its takeover, so the work may count on half of it.
+    pub(super) fn hold_needed(&self) -> Duration {
+        self.hold
+            .filter(|_| self.is_marked_repeatable())
+            .unwrap_or_default()
+            / 2
+    }
+
     /// The argument of REPEAT, if the claim may take the abandoned attempt of `owner` over.
     pub(super) fn repeat_after(&self, owner: &[u8]) -> Option<Duration> {
         match self.repeat? {

@@ -222,7 +222,7 @@ impl<S: Store> Settler<S> {
     /// Sends BEGIN with a new owner token. After `pending`, asks again until `wait` has passed.
     ///
     /// # Errors
-    /// Too many operations are unsettled ([`ErrorKind::Overloaded`]), BEGIN fails, its reply arrives after the hold, or the
+    /// Too many operations are unsettled ([`ErrorKind::Overloaded`]), BEGIN fails, its reply arrives too late in the hold, or the
     /// stored result cannot be decrypted. The caller must not run the work.
     pub async fn begin(&self, claim: &mut Claim) -> Result<Admission<S>, Error> {
         let (mut pauses, mut has_tried_both) = (Pauses::within(claim.wait), false);
@@ -335,8 +335,8 @@ impl<S: Store> Settler<S> {
             let owner = marks.before(OwnerToken::random()?);
             let mut attempt = self.attempt(claim, &owner, repeat)?;
             match attempt.begin(options, claim.age, &mut pauses).await? {
-                // The hold has ended. Another caller may already have resolved the record and run the work.
-                Begin::Acquired { .. } if attempt.has_hold_ended() => {}
+                // Another caller may already have resolved the record and run the work, or will take it over too soon.
+                Begin::Acquired { .. } if attempt.hold_ends_within(claim.hold_needed()) => {}
                 Begin::Abandoned(abandoned) if abandoned.owner == owner => {}
                 Begin::Acquired { .. } => return Ok(Admission::Acquired(attempt)),
                 Begin::Pending => return Ok(Admission::Pending),
@@ -348,7 +348,7 @@ impl<S: Store> Settler<S> {
             let may_succeed = attempt.has_lost_begin();
             // The settler repeats a failed ABORT, and the caller needs the reason below.
             if !(attempt.abort().await.is_ok() && may_succeed && pauses.sleep().await) {
-                let message = "the reply to BEGIN arrived after the hold ended; retry, or use a longer hold";
+                let message = "the reply to BEGIN arrived too late in the hold; retry, or use a longer hold";
                 return Err(Error::new(ErrorKind::Timeout, message, true));
             }
         }

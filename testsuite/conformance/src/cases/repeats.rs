@@ -12,6 +12,7 @@ use crate::scene::{Scene, vectors};
 
 list!(repeats, Scene:
     a_retry_takes_failed_work_over,
+    work_starts_only_in_the_first_half_of_its_hold,
     a_repeatable_call_takes_two_commands,
     only_a_marked_attempt_is_repeated,
     the_mark_follows_that_of_encryption,
@@ -48,7 +49,7 @@ fn repeats(scene: &Scene) -> String {
 }
 
 fn a_retry_takes_failed_work_over(scene: &mut Scene) {
-    let once = repeating(scene, json!({"hold_ms": 4000}));
+    let once = repeating(scene, json!({"hold_ms": 6000}));
     once.began("k").tell("fail").expect("error work");
     scene.wait_until_abandoned("k");
     // The repeat has the mark too, so it can fail in turn.
@@ -58,6 +59,16 @@ fn a_retry_takes_failed_work_over(scene: &mut Scene) {
     once.run("k").expect("replayed 7");
     assert_eq!(repeats(scene), "- - 82800000 - 82800000 -");
     assert_eq!(scene.proxy.take(), "BEGIN BEGIN BEGIN BEGIN BEGIN COMPLETE BEGIN");
+}
+
+/// The provider could otherwise still work on this charge when the takeover looks for it.
+fn work_starts_only_in_the_first_half_of_its_hold(scene: &mut Scene) {
+    let once = repeating(scene, json!({"hold_ms": 6000}));
+    scene
+        .proxy
+        .once("BEGIN", Fault::Delay(Duration::ZERO, Duration::from_millis(3100)));
+    once.run("k").expect("error store");
+    scene.wait_for("k", "missing");
 }
 
 fn a_repeatable_call_takes_two_commands(scene: &mut Scene) {

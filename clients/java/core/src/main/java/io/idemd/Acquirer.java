@@ -18,7 +18,7 @@ import java.util.stream.Stream;
  * <p>An interrupt ends the pauses, but not the wait for a reply. The acquirer thus sees every grant.
  */
 final class Acquirer {
-    static final String LATE_GRANT = "the reply to BEGIN arrived after the hold had ended";
+    static final String LATE_GRANT = "the reply to BEGIN arrived too late in the hold";
 
     enum State {
         ACQUIRED,
@@ -110,7 +110,11 @@ final class Acquirer {
                 abortIfUnanswered(attempt);
                 throw e;
             }
-            if (reply.state == State.ACQUIRED && Time.nowMs() < Hold.lossMs(claim, attempt.holdStartMs)) {
+            // At a provider without keys, only the hold separates repeatable work from its takeover.
+            long latestStartMs = claim.marks().isRepeatable()
+                    ? attempt.holdStartMs + claim.times().holdMs() / 2
+                    : Hold.lossMs(claim, attempt.holdStartMs);
+            if (reply.state == State.ACQUIRED && Time.nowMs() < latestStartMs) {
                 return reply;
             }
             boolean isOwn = reply.state == State.ABANDONED && Arrays.equals(reply.data, attempt.owner);
@@ -118,7 +122,7 @@ final class Acquirer {
                 abortIfUnanswered(attempt);
                 return reply;
             }
-            // The hold has ended, so another worker may already have resolved the operation.
+            // The grant is too late. Another worker may already have resolved the operation.
             settler.abort(attempt).join();
             if (Time.nowMs() >= retryEnd) {
                 throw new IdemException(Kind.STORE, LATE_GRANT);
