@@ -11,7 +11,10 @@ use std::collections::HashSet;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
+
+/// Only a field that takes any JSON accepts the probe, and it writes this text again.
+const PROBE: &str = "idemd probe";
 
 /// Names both fields, and no value.
 #[derive(Debug, thiserror::Error)]
@@ -29,16 +32,19 @@ struct Suspect<'a> {
     pointer: String,
     stored: &'a str,
     written: &'a str,
+    /// The object as the type writes it.
+    object: &'a Map<String, Value>,
 }
 
 /// `written` is the JSON of the value that `stored` has decoded to.
 pub(super) fn check<T: Serialize + DeserializeOwned>(stored: &Value, written: &Value) -> Result<(), Renamed> {
     let mut suspects = Vec::new();
     find_suspects(stored, written, "", &mut suspects);
-    // Each item of a long list can have the same alias, and a probe decodes the whole value.
+    // Each item of a long list can have the same alias, and a probe decodes the whole value. The written fields identify a struct.
     let mut probed = HashSet::new();
     for suspect in suspects {
-        if probed.insert(suspect.stored) && is_ignored::<T>(stored, written, &suspect.pointer) {
+        let field = (Vec::from_iter(suspect.object.keys()), suspect.stored);
+        if probed.insert(field) && is_ignored::<T>(stored, &suspect.pointer) {
             return Err(Renamed {
                 stored: suspect.stored.to_owned(),
                 written: suspect.written.to_owned(),
@@ -65,6 +71,7 @@ fn find_suspects<'a>(stored: &'a Value, written: &'a Value, pointer: &str, suspe
                         pointer,
                         stored: name,
                         written: lacking,
+                        object: written,
                     }),
                     (None, None) => {}
                 }
@@ -74,13 +81,13 @@ fn find_suspects<'a>(stored: &'a Value, written: &'a Value, pointer: &str, suspe
     }
 }
 
-fn is_ignored<T: Serialize + DeserializeOwned>(stored: &Value, written: &Value, pointer: &str) -> bool {
+fn is_ignored<T: Serialize + DeserializeOwned>(stored: &Value, pointer: &str) -> bool {
     let mut probe = stored.clone();
     *probe
         .pointer_mut(pointer)
-        .expect("the suspect is in the stored value") = json!([{"probe": []}]);
-    let rewritten = serde_json::from_value::<T>(probe).and_then(serde_json::to_value);
-    rewritten.is_ok_and(|rewritten| rewritten == *written)
+        .expect("the suspect is in the stored value") = json!([{}, PROBE, [], 0]);
+    let rewritten = serde_json::from_value::<T>(probe).and_then(|value| serde_json::to_string(&value));
+    rewritten.is_ok_and(|rewritten| !rewritten.contains(PROBE))
 }
 
 #[cfg(test)]
@@ -111,6 +118,21 @@ mod tests {
     struct Batch {
         #[serde(flatten)]
         events: BTreeMap<String, Vec<Event>>,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Refund {
+        #[serde(default)]
+        refused: bool,
+        /// It differs in each decoding.
+        #[serde(default = "std::time::SystemTime::now")]
+        at: std::time::SystemTime,
+    }
+
+    #[test]
+    fn neither_an_alias_elsewhere_nor_a_changing_default_hides_a_rename() {
+        let stored = br#"[{"id": 7, "rejected": true}, {"rejected": true}]"#;
+        assert!(Json.decode::<(Payment, Refund)>(stored).is_err());
     }
 
     #[test]
