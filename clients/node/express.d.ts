@@ -12,7 +12,7 @@ export type Principal = Id | { subject: Id; issuer?: string; authenticationType?
 export interface Operation {
   /** The key of the record, for `IDEM key INSPECT`. */
   storageKey: string;
-  /** The body in the fingerprint: the raw body, or after an earlier parser the JSON of `req.body`. */
+  /** The raw body. */
   body: Uint8Array;
   /** Derives an idempotency key for one downstream call. All attempts of a request get the same UUID. A name has 1 to 64 characters of `A-Za-z0-9_.:-`. */
   derive(name: string): string;

@@ -195,12 +195,12 @@ def test_the_headers_of_a_dependency_are_on_replays_and_problem_documents(server
         assert (each.pairs.count(["content-language", "en"]), each.headers["remaining"]) == (1, "9")
 
 
-def with_a_short_hold(framework, endpoint, *dependencies):
+def with_a_short_hold(framework, endpoint, *dependencies, hold=0.5):
     """The clock of this store stands still, so the hold ends only in the adapter."""
     server = SimpleNamespace(url=MemoryStore())
     if framework is FastAPI:
-        return application(server, endpoint, *dependencies, hold=0.5)
-    covered = [Middleware(IdempotencyMiddleware, policy=policy(server, hold=0.5))]
+        return application(server, endpoint, *dependencies, hold=hold)
+    covered = [Middleware(IdempotencyMiddleware, policy=policy(server, hold=hold))]
     return Starlette(routes=[Route("/payments", endpoint, methods=["POST"], middleware=covered)])
 
 
@@ -235,7 +235,7 @@ def test_a_def_endpoint_does_not_start_late_in_its_hold(framework, busy_seconds)
         threads.total_tokens = 1
         async with threads:
             first = asyncio.create_task(request(app))
-            while not threads.statistics().tasks_waiting:
+            while not (threads.statistics().tasks_waiting or first.done()):
                 await asyncio.sleep(0.001)
             await asyncio.sleep(busy_seconds)
         return await first
@@ -263,10 +263,10 @@ def test_a_def_endpoint_keeps_its_session_after_the_hold_and_its_response_is_sto
         first = asyncio.create_task(request(app))
         await asyncio.to_thread(began.wait, PATIENCE)
         # The loop runs its timers in order, so the hold ends before this one.
-        asyncio.get_running_loop().call_later(0.6, proceed.set)
+        asyncio.get_running_loop().call_later(2.1, proceed.set)
         return await first
 
-    app = with_a_short_hold(FastAPI, pay, session)
+    app = with_a_short_hold(FastAPI, pay, session, hold=2)
     assert (asyncio.run(main()).status, events[0]) == (201, "inserted")
     assert call(app).headers["idempotent-replayed"] == "true"
 
