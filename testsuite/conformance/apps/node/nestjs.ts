@@ -92,6 +92,8 @@ class PaymentsService {
 }
 
 const store = process.env.IDEMD_URL ? new RedisStore(process.env.IDEMD_URL) : undefined;
+/** Without idemd, the parameter stays undefined. */
+const CurrentOperation = store ? Idempotency : (): ParameterDecorator => () => {};
 
 function PaymentRoute(path: keyof typeof ROUTES) {
   const idempotent = store ? [new IdempotencyInterceptor(store, { ...options, ...ROUTES[path] })] : [];
@@ -104,22 +106,22 @@ class PaymentsController {
   constructor(private readonly payments: PaymentsService) {}
 
   @PaymentRoute("/payments")
-  pay(@Body() payment: Payment, @Req() req: UserRequest, @Res({ passthrough: true }) res: Response, @Idempotency() operation?: Operation) {
+  pay(@Body() payment: Payment, @Req() req: UserRequest, @Res({ passthrough: true }) res: Response, @CurrentOperation() operation?: Operation) {
     return this.payments.pay(payment, req, res, operation);
   }
 
   @PaymentRoute("/orders")
-  order(@Body() payment: Payment, @Req() req: UserRequest, @Res({ passthrough: true }) res: Response, @Idempotency() operation?: Operation) {
+  order(@Body() payment: Payment, @Req() req: UserRequest, @Res({ passthrough: true }) res: Response, @CurrentOperation() operation?: Operation) {
     return this.payments.pay(payment, req, res, operation);
   }
 
   @PaymentRoute("/tips")
-  tip(@Body() payment: Payment, @Req() req: UserRequest, @Res({ passthrough: true }) res: Response, @Idempotency() operation?: Operation) {
+  tip(@Body() payment: Payment, @Req() req: UserRequest, @Res({ passthrough: true }) res: Response, @CurrentOperation() operation?: Operation) {
     return this.payments.pay(payment, req, res, operation);
   }
 
   @PaymentRoute("/transfers")
-  transfer(@Body() payment: Payment, @Req() req: UserRequest, @Res({ passthrough: true }) res: Response, @Idempotency() operation?: Operation) {
+  transfer(@Body() payment: Payment, @Req() req: UserRequest, @Res({ passthrough: true }) res: Response, @CurrentOperation() operation?: Operation) {
     return this.payments.pay(payment, req, res, operation);
   }
 }
