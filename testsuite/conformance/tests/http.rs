@@ -1,10 +1,25 @@
 //! Every adapter passes every HTTP case, and every case catches its bug.
 
-use idem_conformance::http::{Case, Framework, Variant, Verdict, cases, run, run_mutations};
+use idem_conformance::http::{Case, Framework, Variant, Verdict, cases, is_long, run, run_mutations};
 
-fn names_with(wanted: Verdict, run: impl FnOnce(&[Case]) -> Vec<Verdict>) -> Vec<&'static str> {
-    let cases = Vec::from_iter(cases());
-    let verdicts = cases.iter().zip(run(&cases));
+/// Telemetry patches how a framework handles requests and errors. Only a long run repeats the other cases with it.
+fn cases_of(variant: Variant) -> Vec<Case> {
+    let is_about_the_framework = |case: &Case| {
+        ["results::", "requests::", "operator::"]
+            .iter()
+            .any(|file| case.name.starts_with(file))
+    };
+    cases()
+        .filter(|case| variant == Variant::Plain || is_long() || is_about_the_framework(case))
+        .collect()
+}
+
+fn names_with(
+    wanted: Verdict,
+    cases: &[Case],
+    run: impl FnOnce(&[Case]) -> Vec<Verdict>,
+) -> Vec<&'static str> {
+    let verdicts = cases.iter().zip(run(cases));
     verdicts
         .filter(|(_, verdict)| *verdict == wanted)
         .map(|(case, _)| case.name)
@@ -19,7 +34,9 @@ fn conforms(framework: Framework) {
         .chain(has_telemetry.then_some(Variant::Telemetry))
     {
         assert_eq!(framework.missing(variant), None);
-        let failed = names_with(Verdict::Failed, |cases| run(framework, variant, cases));
+        let failed = names_with(Verdict::Failed, &cases_of(variant), |cases| {
+            run(framework, variant, cases)
+        });
         assert!(
             failed.is_empty(),
             "{framework:?} ({variant:?}) fails {failed:#?}; repeat one with cargo xtask conformance http --case"
@@ -55,7 +72,7 @@ tests!(
 #[test]
 fn each_http_case_catches_its_bug() {
     assert_eq!(Framework::Express.missing(Variant::Plain), None);
-    let passed = names_with(Verdict::Passed, run_mutations);
+    let passed = names_with(Verdict::Passed, &cases_of(Variant::Plain), run_mutations);
     assert!(
         passed.is_empty(),
         "apps/bugs.txt has no bug that fails {passed:#?}"

@@ -35,9 +35,13 @@ pub enum Verdict {
     Impossible,
 }
 
-/// All cases. One takes over half a minute, and needs `IDEM_LONG=1`.
+/// Whether `IDEM_LONG=1` asks for a long run.
+pub fn is_long() -> bool {
+    std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1")
+}
+
+/// All cases. One takes over half a minute, and needs a long run.
 pub fn cases() -> impl Iterator<Item = Case> {
-    let is_long = std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1");
     let files = [
         results::CASES,
         requests::CASES,
@@ -46,7 +50,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
         operator::CASES,
         logs::CASES,
     ];
-    let is_wanted = move |case: &Case| is_long || case.name != holds::LONG_CASE;
+    let is_wanted = |case: &Case| is_long() || case.name != holds::LONG_CASE;
     files.into_iter().flatten().copied().filter(is_wanted)
 }
 
