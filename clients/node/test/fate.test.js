@@ -35,7 +35,8 @@ test("the fate of a response follows the table", () => {
 
 test("a warning has the route's pattern and no secret, and counts the dropped ones", async (t) => {
   const warnings = recordWarnings(t);
-  let now = performance.now();
+  // With a fraction, rounding could leave the step below a little short of one second.
+  let now = Math.ceil(performance.now());
   t.mock.method(performance, "now", () => now);
   const idempotent = idempotency(new MemoryStore(), { namespace: "n", principal: () => "secret", scope: () => "secret" });
   const router = express.Router().post("/orders/:id", idempotent(() => Promise.reject(new Error("secret"))));
