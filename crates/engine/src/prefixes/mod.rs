@@ -10,12 +10,12 @@
 //! 2. The names are fixed before the first key, because counting all keys again would block the clients. Limits can change.
 
 mod activity;
+mod counts;
 mod list;
-mod pending;
 mod trie;
 
 pub(crate) use self::activity::Activities;
 pub use self::activity::Activity;
+pub use self::counts::PendingCounts;
+pub(crate) use self::counts::{PendingByPrefix, is_step};
 pub use self::list::{KeyPrefix, KeyPrefixes};
-pub use self::pending::PendingCounts;
-pub(crate) use self::pending::{PendingByPrefix, is_step};
