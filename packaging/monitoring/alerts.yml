@@ -196,7 +196,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} rejects writes at maxmemory."
-          description: Raise maxmemory with CONFIG SET, because deleting records lets operations run twice.
+          description: Raise maxmemory with CONFIG SET, because deleting records lets operations run twice. idem_prefix_memory_bytes names the team.
 
       - alert: IdemEvictions
         expr: increase(idem_evicted_keys_total[10m]) > 0

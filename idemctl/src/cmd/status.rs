@@ -110,6 +110,7 @@ impl Display for Status {
                 "CONFLICT",
                 "LIMITED",
                 "WRITTEN",
+                "MEMORY",
             ];
             writeln!(f)?;
             table(header, self.prefixes.iter().map(prefix_cells))
@@ -160,7 +161,7 @@ fn shard_cells(shard: &ShardRow) -> [String; 5] {
     ]
 }
 
-fn prefix_cells(row: &PrefixRow) -> [String; 9] {
+fn prefix_cells(row: &PrefixRow) -> [String; 10] {
     [
         row.prefix.clone(),
         row.pending.to_string(),
@@ -172,6 +173,7 @@ fn prefix_cells(row: &PrefixRow) -> [String; 9] {
         row.outcomes["conflict"].to_string(),
         row.outcomes["limited"].to_string(),
         size(row.written_bytes),
+        size(row.memory_bytes),
     ]
 }
 

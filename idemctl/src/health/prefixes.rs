@@ -28,6 +28,9 @@ pub(crate) struct PrefixRow {
     /// Operations and steps.
     pub(crate) pending: u64,
     pub(crate) abandoned: u64,
+    /// The keys of any kind in the primary's memory, and their size.
+    pub(crate) memory_records: u64,
+    pub(crate) memory_bytes: u64,
     /// The limit holds per shard, so this is the shard with the most pending operations.
     pub(crate) limit: Option<Limit>,
     /// Totals since the primary's start or its last CONFIG RESETSTAT.
@@ -49,6 +52,8 @@ pub(super) fn rows(primary: &Info) -> Vec<PrefixRow> {
             prefix: parts.get("name").unwrap_or_default().to_owned(),
             pending: parts.number("pending_records"),
             abandoned: parts.number("abandoned_records"),
+            memory_records: parts.number("memory_records"),
+            memory_bytes: parts.number("memory_bytes"),
             limit: (parts.number("pending_limit") > 0).then(|| Limit {
                 used: parts.number("pending_operations"),
                 max: parts.number("pending_limit"),
@@ -68,6 +73,8 @@ pub(super) fn add_shard(sums: &mut Vec<PrefixRow>, shard: Vec<PrefixRow>) {
         };
         sum.pending += row.pending;
         sum.abandoned += row.abandoned;
+        sum.memory_records += row.memory_records;
+        sum.memory_bytes += row.memory_bytes;
         sum.written_bytes += row.written_bytes;
         let limits = sum.limit.into_iter().chain(row.limit);
         sum.limit = limits.max_by_key(|limit| limit.used);

@@ -3,6 +3,7 @@
 use idem_protocol::option_limits::{MAX_TTL_MS_MIN, MAXMEMORY_MIN};
 
 use super::Severity::{Critical, Notice, Warning};
+use super::prefixes;
 use super::problem::{Kind, Problem, problem};
 use crate::output::{duration, size};
 use crate::survey::Info;
@@ -75,11 +76,17 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
     let (used, limit) = (info.number("used_memory"), info.number("maxmemory"));
     let is_tiny = (1..MAXMEMORY_MIN).contains(&limit);
     if is_tiny || is_almost_full(used, limit) {
-        let cause = format!(
+        let mut cause = format!(
             "The data uses {} of maxmemory, {}. At that limit, BEGIN gets OOM.",
             size(used),
             size(limit)
         );
+        let rows = prefixes::rows(info)
+            .into_iter()
+            .filter(|row| row.memory_bytes > 0);
+        if let Some(row) = rows.max_by_key(|row| row.memory_bytes) {
+            cause += &format!(" The prefix '{}' uses {}.", row.prefix, size(row.memory_bytes));
+        }
         let severity = if (is_tiny || used >= limit) && info.is_serving() {
             Critical
         } else {

@@ -278,6 +278,16 @@ impl<'a> EntryRef<'a> {
         is_item(self.cell).then(|| residents::place(self.cell))
     }
 
+    /// The size of the cell, and of the fields of a hash.
+    #[inline]
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        let heap_bytes = match self.is_hash().then(|| self.value()) {
+            Some(ValueRef::Hash(hash)) => hash.heap_bytes(),
+            _ => 0,
+        };
+        (self.cell.len() + heap_bytes) as u64
+    }
+
     /// The size of an item in the table.
     pub(super) fn resident_bytes(&self) -> u64 {
         residents::cell_bytes(self.cell)
@@ -295,13 +305,13 @@ impl<'a> EntryRef<'a> {
 
     /// Whether the value is a released IDEM record. The flags rule that out for nearly every other entry.
     #[inline]
-    pub(super) fn is_released(&self) -> bool {
+    pub(crate) fn is_released(&self) -> bool {
         self.cell[FLAGS_AT] & (FLAG_IDEM | FLAG_PENDING | FLAG_ITEM) == FLAG_IDEM
             && self.idem_state().is_some_and(IdemState::is_released)
     }
 
     /// Whether a BEGIN in doubt has written the value.
-    pub(super) fn is_forgotten(&self) -> bool {
+    pub(crate) fn is_forgotten(&self) -> bool {
         self.idem_state().is_some_and(IdemState::is_forgotten)
     }
 

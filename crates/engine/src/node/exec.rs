@@ -19,7 +19,7 @@ use idem_protocol::{Lsn, UnixMs};
 use super::Node;
 use super::host::Host;
 use super::log_bound::log_bound;
-use super::reserve::{Attempt, NO_MEMORY, NO_SPACE, Obstacle, reserve};
+use super::reserve::{Attempt, NO_SPACE, Obstacle, reserve};
 use super::role::READ_ONLY;
 use crate::counters::ErrorCode;
 use crate::decide::call::Call;
@@ -55,7 +55,7 @@ fn write_of(transaction: &Transaction, now: UnixMs) -> Write {
 enum Abort {
     QueueingFailed,
     WatchedKeyChanged,
-    Refused(&'static str),
+    Refused(Text),
 }
 
 impl Node {
@@ -70,7 +70,7 @@ impl Node {
         let (flags, bytes_max) = (request.route.flags(), self.transaction_bytes_max);
         let transaction = session.transaction.as_mut().expect("the session is in MULTI");
         let error = if request.needs_memory() && self.is_out_of_memory() && !self.evicts() {
-            NO_MEMORY.into()
+            self.no_memory()
         } else if flags.contains(Flags::WRITE) && !can_write {
             NO_SPACE.into()
         } else if !transaction.push(request.args, bytes_max) {
@@ -101,7 +101,7 @@ impl Node {
             Abort::QueueingFailed
         } else if self.is_replica && transaction.requests(request.now).any(|queued| queued.may_write()) {
             // The node was demoted after the write was queued.
-            Abort::Refused(READ_ONLY)
+            Abort::Refused(READ_ONLY.into())
         } else if session
             .watched
             .deadlines()
@@ -111,7 +111,7 @@ impl Node {
             view.depend_on_everything();
             Abort::WatchedKeyChanged
         } else if self.lacks_values(session, request.now) {
-            Abort::Refused(TOO_MANY_RESULTS)
+            Abort::Refused(TOO_MANY_RESULTS.into())
         } else {
             let bound = log_bound(transaction, request.now, &mut view);
             // The bound has found that no command adds data, for example because a BEGIN is a duplicate.
@@ -119,7 +119,7 @@ impl Node {
                 write = Write::Edit;
             }
             if bound.bytes > RECORD_BYTES_MAX {
-                Abort::Refused(TOO_LARGE)
+                Abort::Refused(TOO_LARGE.into())
             } else if bound.bytes > 0
                 && let Some(error) = self.check_write(write, bound.needs_memory, attempt)?
             {
@@ -142,7 +142,7 @@ impl Node {
     }
 
     fn abort(&mut self, session: &mut Session, exec: Request<'_>, abort: Abort, out: &mut Vec<u8>) {
-        let reply = match abort {
+        let reply = match &abort {
             Abort::QueueingFailed => {
                 Reply::error("EXECABORT Transaction discarded because of previous errors.")
             }

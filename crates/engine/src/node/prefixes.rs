@@ -1,10 +1,14 @@
 //! The configuration and the figures of the [key prefixes](crate::prefixes).
 
+use idem_protocol::command::errors::Text;
+
 use super::Node;
 use crate::abandoned::Abandoned;
 use crate::decide::call::Call;
 use crate::decision::Effects;
-use crate::prefixes::{Activities, Activity, KeyPrefix, KeyPrefixes, PendingCounts};
+use crate::prefixes::{Activities, Activity, KeyPrefix, KeyPrefixes, MemoryCounts, PendingCounts};
+
+const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
 /// The figures of one prefix, over all databases.
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +17,8 @@ pub struct PrefixFigures<'n> {
     pub prefix: &'n KeyPrefix,
     /// Its pending records.
     pub pending: PendingCounts,
+    /// Its part of the memory.
+    pub memory: MemoryCounts,
     /// Its part of [`Node::abandoned`].
     pub abandoned: Abandoned,
     /// Its replies and writes.
@@ -37,9 +43,23 @@ impl Node {
         prefixes.map(|(index, prefix)| PrefixFigures {
             prefix,
             pending: self.keyspace.pending_of_prefix(index),
+            memory: self.keyspace.memory_of_prefix(index),
             abandoned: self.census.abandoned_of_prefix(index),
             activity: self.prefix_activities.get(index),
         })
+    }
+
+    /// The error at `maxmemory`. The team that gets it has rarely caused it, so it names the prefix with the most memory.
+    #[cold]
+    pub(super) fn no_memory(&self) -> Text {
+        match self.prefix_figures().max_by_key(|figures| figures.memory.bytes) {
+            Some(PrefixFigures { prefix, memory, .. }) if memory.records > 0 => format!(
+                "{NO_MEMORY} The key prefix {} uses the most: {} bytes in {} records.",
+                prefix.name, memory.bytes, memory.records
+            )
+            .into(),
+            _ => NO_MEMORY.into(),
+        }
     }
 
     #[inline]

@@ -1,6 +1,7 @@
 //! Checks memory and reserves log space before a command or transaction changes anything.
 
 use idem_protocol::UnixMs;
+use idem_protocol::command::errors::Text;
 use idem_protocol::wal::RECORD_HEADER_BYTES;
 
 use super::Node;
@@ -11,8 +12,6 @@ pub(super) const NO_SPACE: &str = "MISCONF Log disk is full; the command was not
 
 const NO_SPACE_FOR_RESULTS: &str =
     "MISCONF The disk has no room for more results; the command was not executed. Reads still work.";
-
-pub(super) const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
 /// The conditions of one attempt to run a command. They include what earlier attempts found out.
 #[derive(Clone, Copy, Debug)]
@@ -75,23 +74,23 @@ impl Node {
         write: Write,
         needs_memory: bool,
         attempt: Attempt,
-    ) -> Result<Option<&'static str>, Obstacle> {
+    ) -> Result<Option<Text>, Obstacle> {
         match self.files_verdict(write) {
             Verdict::Run => {}
             // The log will refuse the write, so the backlog does not count.
             Verdict::Wait if !attempt.can_write => {}
             Verdict::Wait => return Err(Obstacle::FilesBehind),
-            Verdict::Fail | Verdict::Half => return Ok(Some(NO_SPACE_FOR_RESULTS)),
+            Verdict::Fail | Verdict::Half => return Ok(Some(NO_SPACE_FOR_RESULTS.into())),
         }
         // Eviction writes records. If the log is full too, the error is MISCONF.
         if needs_memory && self.is_out_of_memory() && (attempt.can_write || !self.evicts()) {
             return if attempt.out_of_memory {
-                Ok(Some(NO_MEMORY))
+                Ok(Some(self.no_memory()))
             } else {
                 Err(Obstacle::Memory)
             };
         }
-        Ok((!attempt.can_write).then_some(NO_SPACE))
+        Ok((!attempt.can_write).then(|| NO_SPACE.into()))
     }
 }
 

@@ -8,7 +8,7 @@ use idem_protocol::command::args::parse_u64;
 
 use super::trie::Trie;
 
-/// Each prefix adds about fifteen series to the metrics.
+/// Each prefix adds about twenty series to the metrics.
 const PREFIXES_MAX: usize = 256;
 /// CONFIG SET takes no longer value.
 const LIST_BYTES_MAX: usize = 4096;

@@ -103,7 +103,7 @@ function drawStatus({ health, cluster, primary, nodes, shards = [], prefixes = [
   draw(byId("prefixes"), prefixes, () => prefixes.map(prefixRow));
 }
 
-function prefixRow({ prefix, pending, abandoned, limit, outcomes, written_bytes }) {
+function prefixRow({ prefix, pending, abandoned, limit, outcomes, written_bytes, memory_bytes }) {
   const tone = limit && limit.used >= limit.max ? "critical" : null;
   return element("tr", {},
     element("td", { class: "mono" }, prefix),
@@ -111,7 +111,8 @@ function prefixRow({ prefix, pending, abandoned, limit, outcomes, written_bytes 
     element("td", { class: "number" }, whole(abandoned)),
     element("td", { class: "wide number", "data-tone": tone }, limit ? `${whole(limit.used)} of ${whole(limit.max)}` : "–"),
     ...["acquired", "replayed", "conflict", "limited"].map((outcome) => element("td", { class: "wide number" }, whole(outcomes[outcome]))),
-    element("td", { class: "wide number" }, size(written_bytes)));
+    element("td", { class: "wide number" }, size(written_bytes)),
+    element("td", { class: "wide number" }, size(memory_bytes)));
 }
 
 function shardCard({ id, primary, slot_count, keys }) {

@@ -47,7 +47,7 @@ fn info_line(figures: PrefixFigures<'_>) -> String {
 }
 
 /// The name in INFO, the value and the metric of each figure except the outcomes.
-fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 7] {
+fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 10] {
     [
         (
             "pending_records",
@@ -90,6 +90,21 @@ fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 7] {
                 "idem_prefix_forgotten_records",
                 "Abandoned records that may be forgotten.",
             ),
+        ),
+        (
+            "released_records",
+            figures.memory.released,
+            Metric::gauge("idem_prefix_released_records", "Released records."),
+        ),
+        (
+            "memory_records",
+            figures.memory.records,
+            Metric::gauge("idem_prefix_memory_records", "Keys of any kind in memory."),
+        ),
+        (
+            "memory_bytes",
+            figures.memory.bytes,
+            Metric::gauge("idem_prefix_memory_bytes", "Their size."),
         ),
         (
             "written_bytes",

@@ -12,7 +12,7 @@ use super::slot::{Slot, upper};
 use super::slot_counts::SlotCounts;
 use super::table::{Ordered, Table};
 use super::wheel::{Location, Wheel};
-use crate::prefixes::{KeyPrefixes, PendingByPrefix, PendingCounts};
+use crate::prefixes::{Counts, CountsByPrefix, KeyPrefixes};
 
 #[derive(Debug, Default)]
 pub(super) struct Database {
@@ -20,6 +20,7 @@ pub(super) struct Database {
     entries: Entries,
     wheel: Wheel,
     idem_counts: IdemCounts,
+    prefix_counts: CountsByPrefix,
     slot_counts: Option<SlotCounts>,
 }
 
@@ -29,28 +30,20 @@ struct IdemCounts {
     all: u64,
     pending: u64,
     released: u64,
-    pending_by_prefix: PendingByPrefix,
 }
 
 impl IdemCounts {
     #[inline]
     fn add(&mut self, entry: EntryRef<'_>) {
         self.all += u64::from(entry.is_idem());
-        if entry.is_pending() {
-            self.pending += 1;
-            self.pending_by_prefix.add(entry.key(), || entry.is_forgotten());
-        }
+        self.pending += u64::from(entry.is_pending());
         self.released += u64::from(entry.is_released());
     }
 
     #[inline]
     fn remove(&mut self, entry: EntryRef<'_>) {
         self.all -= u64::from(entry.is_idem());
-        if entry.is_pending() {
-            self.pending -= 1;
-            self.pending_by_prefix
-                .remove(entry.key(), || entry.is_forgotten());
-        }
+        self.pending -= u64::from(entry.is_pending());
         self.released -= u64::from(entry.is_released());
     }
 }
@@ -58,10 +51,7 @@ impl IdemCounts {
 impl Database {
     pub(super) fn new(counts_slots: bool, prefixes: &KeyPrefixes) -> Database {
         Database {
-            idem_counts: IdemCounts {
-                pending_by_prefix: PendingByPrefix::new(prefixes),
-                ..IdemCounts::default()
-            },
+            prefix_counts: CountsByPrefix::new(prefixes),
             slot_counts: counts_slots.then(SlotCounts::new),
             ..Database::default()
         }
@@ -83,8 +73,8 @@ impl Database {
         self.idem_counts.pending
     }
 
-    pub(super) fn pending_of_prefix(&self, prefix: usize) -> PendingCounts {
-        self.idem_counts.pending_by_prefix.get(prefix)
+    pub(super) fn counts_of_prefix(&self, prefix: usize) -> &Counts {
+        self.prefix_counts.get(prefix)
     }
 
     pub(super) fn idem_released_records(&self) -> u64 {
@@ -170,6 +160,10 @@ impl Database {
         let handle = self.entries.add(key, deadline, content);
         let new = self.entries.get(handle);
         self.idem_counts.add(new);
+        let mut prefix_counts = self.prefix_counts.of_key(key);
+        if let Some(counts) = &mut prefix_counts {
+            counts.add(new);
+        }
         if let Some(counts) = &mut self.slot_counts {
             counts.add(new);
         }
@@ -184,6 +178,9 @@ impl Database {
         let old = entries.get(old_handle);
         let (old_deadline, old_location) = (old.deadline_ms(), old.location());
         self.idem_counts.remove(old);
+        if let Some(counts) = prefix_counts {
+            counts.remove(old);
+        }
         if let Some(counts) = &mut self.slot_counts {
             counts.remove(old);
         }
@@ -239,7 +236,13 @@ impl Database {
         change: impl FnOnce(&mut HashValue) -> R,
     ) -> Option<R> {
         let handle = self.locate(hash, key)?;
-        self.entries.change_hash(handle, change)
+        let Some(counts) = self.prefix_counts.of_key(key) else {
+            return self.entries.change_hash(handle, change);
+        };
+        counts.remove(self.entries.get(handle));
+        let result = self.entries.change_hash(handle, change);
+        counts.add(self.entries.get(handle));
+        result
     }
 
     fn locate(&self, hash: u64, key: &[u8]) -> Option<Handle> {
@@ -252,6 +255,9 @@ impl Database {
         let entry = self.entries.get(handle);
         let (deadline, location) = (entry.deadline_ms(), entry.location());
         self.idem_counts.remove(entry);
+        if let Some(counts) = self.prefix_counts.of_key(entry.key()) {
+            counts.remove(entry);
+        }
         if let Some(counts) = &mut self.slot_counts {
             counts.remove(entry);
         }
