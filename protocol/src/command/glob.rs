@@ -5,7 +5,8 @@
 //! byte of a million keys would block the server for half a minute.
 //!
 //! The matcher backtracks only to the last star. It takes O(n · min(n, m)) for a text of n bytes and a pattern of m
-//! bytes. A recursive matcher could take exponential time. The caller must limit the pattern's length.
+//! bytes. A recursive matcher could take exponential time. That is still seconds for a long text, so a pattern from a client
+//! needs [`Glob::matches_within`].
 
 /// A compiled pattern. Uses up to 40 bytes per pattern byte.
 #[derive(Debug, Clone)]
@@ -55,6 +56,14 @@ impl Glob {
 
     /// Whether the whole of `text` matches.
     pub fn matches(&self, text: &[u8]) -> bool {
+        let mut unlimited = usize::MAX;
+        self.matches_within(text, &mut unlimited) == Some(true)
+    }
+
+    /// Like [`Glob::matches`], but pays from `budget` for each byte that a failed attempt has compared. Returns `None` if the
+    /// budget does not suffice.
+    #[inline]
+    pub fn matches_within(&self, text: &[u8], budget: &mut usize) -> Option<bool> {
         let (mut at, mut seen) = (0, 0);
         // The backtrack point: the token after the last star, and the text offset at which that star's match ends.
         let mut retry: Option<(usize, usize)> = None;
@@ -63,24 +72,25 @@ impl Glob {
             if let Some(Token::Star) = token {
                 at += 1;
                 if at == self.tokens.len() {
-                    return true;
+                    return Some(true);
                 }
                 retry = Some((at, seen));
                 continue;
             }
             let Some(byte) = text.get(seen) else {
                 // The text is exhausted, so extending a star cannot satisfy the remaining tokens.
-                return token.is_none();
+                return Some(token.is_none());
             };
             if token.is_some_and(|token| token.accepts(folded(*byte, self.ignore_case))) {
                 at += 1;
                 seen += 1;
             } else if let Some((after_star, taken)) = retry {
+                *budget = budget.checked_sub(seen - taken + 1)?;
                 at = after_star;
                 seen = taken + 1;
                 retry = Some((after_star, seen));
             } else {
-                return false;
+                return Some(false);
             }
         }
     }

@@ -19,6 +19,10 @@ use crate::view::View;
 const FIRST_OPTION: usize = 6;
 const ARGUMENTS_MAX: usize = 15;
 
+/// The limit of a prefix counts records, so it bounds their memory only if a record is small. A longer key that an older
+/// version has stored still gets its answers.
+const NEW_KEY_BYTES_MAX: usize = 4096;
+
 #[derive(Clone, Copy, Default)]
 struct Options {
     hold_ms: Option<u64>,
@@ -45,6 +49,12 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     // A transaction with DEL and BEGIN replaces a record, which a refusal would leave deleted.
     let is_new = live.is_none() && !view.follows_deletion;
     Ok(match transition::begin(live, args.fingerprint) {
+        Begin::Acquire if args.key.len() > NEW_KEY_BYTES_MAX && is_new => {
+            return Err(format!(
+                "ERR a new key must have at most {NEW_KEY_BYTES_MAX} bytes; use a digest of a long id"
+            )
+            .into());
+        }
         Begin::Acquire => match args.kept() {
             Some(begin) => {
                 let (kept, deadline) = keep::begin(begin, live, horizon(view), view.now());

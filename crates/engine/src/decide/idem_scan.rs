@@ -1,7 +1,8 @@
 //! `IDEMSCAN cursor [MATCH pattern] [COUNT count] [ABANDONED]`.
 //!
 //! The cursor has the guarantees of SCAN's. A step reads whole partitions until it has examined `count` entries, and stops
-//! earlier once it has found `count` records or [`KEY_BYTES_MAX`]. Pending records never leave the table, so no step reads a result file.
+//! earlier once it has found `count` records, or has reached [`KEY_BYTES_MAX`] or [`COMPARISONS_ENOUGH`]. Pending records
+//! never leave the table, so no step reads a result file.
 
 use idem_protocol::command::args::parse_u64;
 use idem_protocol::command::errors;
@@ -9,12 +10,15 @@ use idem_protocol::resp::encode::Reply;
 
 use super::call::{Call, Decided};
 use super::idem::inspection;
-use super::scan::{Filter, filter, step};
+use super::scan::{Filter, filter};
 use crate::keyspace::{PendingRef, cursor_of, position_of};
 use crate::view::View;
 
 /// A step ends once it has found keys of this many bytes.
 const KEY_BYTES_MAX: usize = 1 << 20;
+
+/// A step ends once MATCH has compared this many bytes. Only a key above BEGIN's limit can then make the step fail.
+const COMPARISONS_ENOUGH: usize = 1 << 20;
 
 pub(super) fn decide<'c: 'k, 'k>(
     call: Call<'c>,
@@ -22,7 +26,7 @@ pub(super) fn decide<'c: 'k, 'k>(
     may_read: &dyn Fn(&[u8]) -> bool,
 ) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
-    let filter = filter(call, 2)?;
+    let mut filter = filter(call, 2)?;
     let (mut next, mut examined) = (position_of(cursor), 0);
     let (mut found, mut key_bytes, mut last_position) = (Vec::new(), 0, None);
     while let Some(position) = next.filter(|_| examined < filter.count) {
@@ -30,22 +34,27 @@ pub(super) fn decide<'c: 'k, 'k>(
         (next, examined) = (part.next, examined + part.examined);
         for pending in part.records {
             // The permission comes first. The cursor and the time of a match would otherwise reveal hidden keys.
-            if !(may_read(pending.key) && filter.matches(pending.key) && is_wanted(pending, &filter, view)) {
+            if !may_read(pending.key) {
                 continue;
             }
+            let has_enough = found.len() >= filter.count
+                || key_bytes >= KEY_BYTES_MAX
+                || filter.comparisons() >= COMPARISONS_ENOUGH;
             // A cursor cannot point between two records with one position.
-            if (found.len() >= filter.count || key_bytes >= KEY_BYTES_MAX)
-                && last_position != Some(pending.position)
-            {
-                return Ok(step(cursor_of(pending.position), Reply::Array(found)));
+            if has_enough && last_position != Some(pending.position) {
+                return filter.step(cursor_of(pending.position), Reply::Array(found));
+            }
+            last_position = Some(pending.position);
+            if !(filter.matches(pending.key) && is_wanted(pending, &filter, view)) {
+                continue;
             }
             let mut fields = vec![(Reply::text("key"), Reply::Bulk(pending.key))];
             fields.extend(inspection(pending.record, pending.deadline, view.now()));
             found.push(Reply::Map(fields));
-            (key_bytes, last_position) = (key_bytes + pending.key.len(), Some(pending.position));
+            key_bytes += pending.key.len();
         }
     }
-    Ok(step(next.map_or(0, cursor_of), Reply::Array(found)))
+    filter.step(next.map_or(0, cursor_of), Reply::Array(found))
 }
 
 fn is_wanted(pending: PendingRef<'_>, filter: &Filter<'_>, view: &mut View<'_>) -> bool {

@@ -3,7 +3,9 @@
 //! A scan returns every item that exists throughout the scan at least once. Filters apply after visiting, so a step may
 //! be empty without being the last.
 //!
-//! COUNT is a hint. Each step is bounded, because it blocks all other clients.
+//! COUNT is a hint. Each step is bounded, because it blocks all other clients. The number of entries does not bound the work
+//! of MATCH, which can compare each byte of a key with the whole pattern. [`Filter`] therefore counts the comparisons, and
+//! fails the step at a limit.
 
 use idem_protocol::command::CommandId;
 use idem_protocol::command::args::{Glob, is, parse_i64, parse_u64};
@@ -26,22 +28,55 @@ const HSCAN_BYTES_MAX: usize = 1 << 20;
 /// An HSCAN step may skip this many empty partitions even with a small COUNT. A mass deletion leaves many of them.
 const HSCAN_PARTS_MIN: usize = 16;
 
+/// The bytes that MATCH may compare in one step. The worst pattern needs a quarter of this for a key of 4 KiB.
+const COMPARISONS_MAX: usize = 16 << 20;
+
 pub(super) struct Filter<'c> {
     pattern: Option<Glob>,
+    /// `None` once the comparisons have exceeded their limit.
+    comparisons_left: Option<usize>,
     type_name: Option<&'c [u8]>,
     pub(super) count: usize,
     pub(super) only_abandoned: bool,
 }
 
 impl Filter<'_> {
-    pub(super) fn matches(&self, name: &[u8]) -> bool {
-        self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name))
+    /// No name matches after the comparisons have exceeded their limit, so the step must end with [`Filter::step`].
+    pub(super) fn matches(&mut self, name: &[u8]) -> bool {
+        let Some(pattern) = &self.pattern else {
+            return true;
+        };
+        let verdict = self
+            .comparisons_left
+            .as_mut()
+            .and_then(|left| pattern.matches_within(name, left));
+        if verdict.is_none() {
+            self.comparisons_left = None;
+        }
+        verdict == Some(true)
+    }
+
+    /// The bytes that MATCH has compared so far.
+    pub(super) fn comparisons(&self) -> usize {
+        COMPARISONS_MAX - self.comparisons_left.unwrap_or(0)
+    }
+
+    /// The reply to a step, or an error if a name was not judged.
+    pub(super) fn step<'c, 'k>(&self, next: u64, found: Reply<'k>) -> Decided<'c, 'k> {
+        if self.comparisons_left.is_none() {
+            return Err(format!(
+                "ERR MATCH would compare more than {COMPARISONS_MAX} bytes in one step; lower COUNT, or use a pattern whose \
+                 only star is at its end"
+            )
+            .into());
+        }
+        Ok(step(next, found))
     }
 }
 
 pub(super) fn scan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
-    let filter = filter(call, 2)?;
+    let mut filter = filter(call, 2)?;
     let mut keys = Vec::new();
     let next = view.scan(call.db, cursor, filter.count, None, &mut |key, entry| {
         let of_type = filter
@@ -51,7 +86,7 @@ pub(super) fn scan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
             keys.push(key);
         }
     });
-    Ok(step(next, Reply::Bulks(keys.into())))
+    filter.step(next, Reply::Bulks(keys.into()))
 }
 
 /// As in Redis, a small hash is returned in one step regardless of COUNT.
@@ -61,14 +96,14 @@ pub(super) fn hscan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<
     let Some((hash, _)) = view.hash(call.db, call.arg(1))? else {
         return Ok(step(0, Reply::Array(Vec::new())));
     };
-    let filter = filter(call, 3)?;
+    let mut filter = filter(call, 3)?;
     let mut found = Vec::new();
     let next = visit_fields(hash, cursor, filter.count, &mut |(field, value)| {
         if filter.matches(field) {
             found.extend([field, value]);
         }
     });
-    Ok(step(next, Reply::Bulks(found.into())))
+    filter.step(next, Reply::Bulks(found.into()))
 }
 
 /// Visits about `count` fields from `cursor`. Returns the next cursor, or 0 at the end.
@@ -100,7 +135,7 @@ fn visit_fields<'k>(
     cursor_of(position)
 }
 
-pub(super) fn step<'c, 'k>(next: u64, found: Reply<'k>) -> Decision<'c, 'k> {
+fn step<'c, 'k>(next: u64, found: Reply<'k>) -> Decision<'c, 'k> {
     Decision::reply(Reply::Array(vec![
         Reply::Owned(next.to_string().into_bytes()),
         found,
@@ -112,6 +147,7 @@ pub(super) fn filter<'c>(call: Call<'c>, mut at: usize) -> Result<Filter<'c>, Te
     let command = call.route.spec.id;
     let mut filter = Filter {
         pattern: None,
+        comparisons_left: Some(COMPARISONS_MAX),
         type_name: None,
         count: COUNT_DEFAULT,
         only_abandoned: false,

@@ -14,6 +14,9 @@ use crate::prefixes::{KeyPrefixes, MemoryCounts, PendingCounts};
 /// An empty partition counts as this many entries, so that a step over many of them stays short.
 const EXAMINED_MIN: usize = 16;
 
+/// A key counts as one more entry for this many bytes, because a shard computes the slot of each key from all its bytes.
+const KEY_BYTES_PER_ENTRY: usize = 256;
+
 /// A run reports an expiry only when it removes the record. A restart repeats the reports of this long, so that it loses none.
 const REPORT_DELAY_MS_MAX: u64 = 5000;
 
@@ -59,9 +62,13 @@ impl Keyspace {
                 deadline: Some(entry.deadline()).filter(|deadline| deadline.is_some())?,
             })
         });
+        let records = Vec::from_iter(records);
+        let for_keys = records
+            .iter()
+            .map(|pending| pending.key.len() / KEY_BYTES_PER_ENTRY);
         PendingPart {
-            records: records.collect(),
-            examined: ordered.examined.max(EXAMINED_MIN),
+            examined: ordered.examined.max(EXAMINED_MIN) + for_keys.sum::<usize>(),
+            records,
             next: ordered.next,
         }
     }
