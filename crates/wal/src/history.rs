@@ -2,8 +2,8 @@
 
 use idem_protocol::HistoryEntry;
 
-/// The number of epochs in the history. At 40 bytes each, they fit one slot of the control file.
-pub(crate) const HISTORY_MAX: usize = 1024;
+/// The number of epochs in the history. At 40 bytes each, they fit one slot of the control file. They also fit a hello.
+pub(crate) const HISTORY_MAX: usize = idem_protocol::repl::HISTORY_MAX;
 
 /// Appends `entries` and drops the oldest epochs above the limit.
 pub(crate) fn extend(history: &mut Vec<HistoryEntry>, entries: &[HistoryEntry]) {

@@ -11,6 +11,11 @@ pub const LOG_DATA_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of any message's type and body.
 pub const MESSAGE_BYTES_MAX: usize = LOG_DATA_BYTES_MAX + 64;
 
+/// The maximum size of a text. The longest one is the address of a cluster node with those of its voters.
+pub const TEXT_BYTES_MAX: usize = 5 << 10;
+/// The maximum epochs in a [`Hello`]. A log remembers no more.
+pub const HISTORY_MAX: usize = 1024;
+
 /// An invalid link message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplError {
@@ -25,7 +30,7 @@ pub enum ReplError {
     Body(u8),
 }
 
-/// Appends a message.
+/// Appends a message. Truncates each text to [`TEXT_BYTES_MAX`].
 ///
 /// # Panics
 /// If the message exceeds [`MESSAGE_BYTES_MAX`], or its log data exceeds [`LOG_DATA_BYTES_MAX`].
@@ -51,7 +56,7 @@ fn put_type_and_body(out: &mut Vec<u8>, message: &Message<'_>) {
         }
         Message::FullResync { reason } => {
             out.push(3);
-            put_string(out, reason.as_bytes());
+            put_text(out, reason);
         }
         Message::Snapshot { size, start } => {
             out.push(4);
@@ -63,8 +68,8 @@ fn put_type_and_body(out: &mut Vec<u8>, message: &Message<'_>) {
             primary_address,
         } => {
             out.extend_from_slice(&[5, *code]);
-            put_string(out, text.as_bytes());
-            put_string(out, primary_address.as_bytes());
+            put_text(out, text);
+            put_text(out, primary_address);
         }
         Message::LogData { epoch, first, bytes } => {
             assert!(bytes.len() <= LOG_DATA_BYTES_MAX, "log data exceeds 1 MiB");
@@ -113,7 +118,7 @@ fn put_type_and_body(out: &mut Vec<u8>, message: &Message<'_>) {
 fn put_hello(out: &mut Vec<u8>, hello: &Hello) {
     out.extend_from_slice(&hello.node.0);
     out.extend_from_slice(&hello.cluster.0);
-    put_string(out, hello.address.as_bytes());
+    put_text(out, &hello.address);
     out.push(hello.kind as u8);
     out.extend_from_slice(&hello.format.to_le_bytes());
     let count = u32::try_from(hello.history.len()).expect("a history has fewer than 2^32 epochs");
@@ -126,6 +131,10 @@ fn put_hello(out: &mut Vec<u8>, hello: &Hello) {
     out.extend_from_slice(&hello.durable_crc.to_le_bytes());
 }
 
+fn put_text(out: &mut Vec<u8>, text: &str) {
+    put_string(out, &text.as_bytes()[..text.floor_char_boundary(TEXT_BYTES_MAX)]);
+}
+
 fn put_u64s(out: &mut Vec<u8>, values: &[u64]) {
     out.extend(values.iter().flat_map(|value| value.to_le_bytes()));
 }
@@ -134,11 +143,11 @@ fn put_u64s(out: &mut Vec<u8>, values: &[u64]) {
 fn body_sizes(kind: u8) -> Option<RangeInclusive<usize>> {
     const BODY_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 1;
     Some(match kind {
-        1 => 57..=BODY_BYTES_MAX,
+        1 => 57..=57 + TEXT_BYTES_MAX + 24 * HISTORY_MAX,
         2 => 8..=8,
-        3 => 4..=BODY_BYTES_MAX,
+        3 => 4..=4 + TEXT_BYTES_MAX,
         4 => 16..=16,
-        5 => 9..=BODY_BYTES_MAX,
+        5 => 9..=9 + 2 * TEXT_BYTES_MAX,
         6 => 24..=24 + LOG_DATA_BYTES_MAX,
         7 => 40..=40,
         8 => 48..=48,
@@ -253,8 +262,12 @@ fn read_hello(cursor: &mut Cursor<'_>) -> Result<Hello, Malformed> {
 }
 
 fn read_history(cursor: &mut Cursor<'_>) -> Result<Vec<HelloEpoch>, Malformed> {
+    let count = cursor.u32()?;
+    if count as usize > HISTORY_MAX {
+        return Err(Malformed);
+    }
     let mut history = Vec::new();
-    for _ in 0..cursor.u32()? {
+    for _ in 0..count {
         history.push(HelloEpoch {
             epoch: cursor.epoch()?,
             first_lsn: cursor.lsn()?,
@@ -264,7 +277,11 @@ fn read_history(cursor: &mut Cursor<'_>) -> Result<Vec<HelloEpoch>, Malformed> {
 }
 
 fn read_text(cursor: &mut Cursor<'_>) -> Result<String, Malformed> {
-    std::str::from_utf8(cursor.string()?)
+    let bytes = cursor.string()?;
+    if bytes.len() > TEXT_BYTES_MAX {
+        return Err(Malformed);
+    }
+    std::str::from_utf8(bytes)
         .map(str::to_owned)
         .map_err(|_| Malformed)
 }

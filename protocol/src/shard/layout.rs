@@ -10,6 +10,9 @@ use crate::cursor::{Cursor, put_string};
 /// The most active shards of one deployment. Each node has a link to every data node.
 pub const SHARDS_MAX: usize = 64;
 
+/// A cluster has at most seven voters, so this limit only rejects a forged layout.
+const NODES_MAX: usize = 16;
+
 /// A data node of a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ShardNode {
@@ -206,6 +209,7 @@ impl Layout {
                 nodes: read_list(cursor, read_node)?,
             };
             require(!entry.nodes.is_empty(), "a shard has no node")?;
+            require(entry.nodes.len() <= NODES_MAX, "a shard has more than 16 nodes")?;
             Ok((id, entry))
         })?;
         require(

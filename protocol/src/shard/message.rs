@@ -7,8 +7,9 @@
 
 use std::sync::Arc;
 
-use super::codec::{ShardError, read_all, read_flag, read_id, read_option};
+use super::codec::{ShardError, read_all, read_flag, read_id, read_option, require};
 use super::{MoveId, Ownership, ShardId};
+use crate::repl::TEXT_BYTES_MAX;
 use crate::{NodeId, UnixMs};
 
 /// The size of a message's length.
@@ -110,7 +111,7 @@ impl ShardMessage {
             ShardMessage::Accepted => out.push(7),
             ShardMessage::Refused(reason) => {
                 out.push(8);
-                out.extend_from_slice(reason.as_bytes());
+                out.extend_from_slice(&reason.as_bytes()[..reason.floor_char_boundary(TEXT_BYTES_MAX)]);
             }
         }
         let length = u32::try_from(out.len() - FRAME_PREFIX_BYTES)
@@ -158,6 +159,7 @@ impl ShardMessage {
                 6 => ShardMessage::End,
                 7 => ShardMessage::Accepted,
                 8 => {
+                    require(cursor.left() <= TEXT_BYTES_MAX, "a reason is longer than 5 KiB")?;
                     let reason = str::from_utf8(cursor.rest());
                     ShardMessage::Refused(
                         reason

@@ -31,7 +31,7 @@ use crate::os::tcp;
 use crate::shards::{Link, Publisher};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A hello with the longest history has 25 KB.
+/// The longest hello has 30 KB.
 const HELLO_BYTES_MAX: usize = 32 << 10;
 /// The delay after a failed `accept`. The connection stays queued, so the loop would otherwise spin.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);

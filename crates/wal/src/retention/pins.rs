@@ -11,6 +11,9 @@ use idem_protocol::Lsn;
 /// A replica closes its link while it loads its copy, which takes about a second per million keys. This covers 4 billion.
 const LOAD_TIME_MAX: Duration = Duration::from_secs(2 * 3600);
 
+/// A client can park a pin with every link, under a new name. Beyond this count, the oldest pin ends.
+const PARKED_MAX: usize = 64;
+
 /// The pins of one log. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Pins(Arc<Mutex<Table>>);
@@ -108,8 +111,13 @@ impl Pin {
 
     /// Keeps the pin after its link has ended, until `replica` has loaded its copy and calls [`Pins::resume`].
     pub fn park(self, replica: String, now: Instant) {
-        if let Some(held) = self.pins.table().held.get_mut(&self.number) {
+        let mut table = self.pins.table();
+        if let Some(held) = table.held.get_mut(&self.number) {
             held.parked = Some((replica, now + LOAD_TIME_MAX));
+        }
+        let parked = table.held.iter().filter(|(_, held)| held.parked.is_some());
+        if let Some((&oldest, _)) = parked.rev().nth(PARKED_MAX) {
+            table.held.remove(&oldest);
         }
     }
 }
@@ -148,5 +156,17 @@ mod tests {
         resumed.park("a".to_owned(), now);
         assert_eq!(pins.in_force(at(10), now + LOAD_TIME_MAX / 2), [at(10)]);
         assert_eq!(pins.in_force(at(10), now + LOAD_TIME_MAX), []);
+    }
+
+    #[test]
+    fn closed_links_leave_a_bounded_number_of_pins() {
+        let (pins, now, at) = (Pins::default(), Instant::now(), Lsn::new);
+        let _open = pins.pin(at(5), 100);
+        for name in 0..1000 {
+            pins.pin(at(10), 100).park(name.to_string(), now);
+        }
+        assert_eq!(pins.in_force(at(10), now).len(), 1 + PARKED_MAX);
+        assert_eq!(pins.in_force(at(10), now)[0], at(5));
+        assert!(pins.resume("999").is_some());
     }
 }
