@@ -11,7 +11,7 @@ use rustix::fs::{Access, access};
 use tempfile::NamedTempFile;
 
 use super::user::User;
-use super::users::{Users, check_protected_mode};
+use super::users::{Users, check_exposure};
 use crate::config::Options;
 
 /// Reads all users, and warns about unprotected ones. The error names the file and its first invalid line.
@@ -39,7 +39,7 @@ pub(crate) fn parse(path: &Path, options: &Options) -> Result<Users, String> {
     }
     // As in Redis, a file that does not mention `default` leaves it open.
     if let Some(user) = users.automatic() {
-        check_protected_mode(&user, options).map_err(|error| format!("{file}: {error}"))?;
+        check_exposure(&user, options).map_err(|error| format!("{file}: {error}"))?;
     }
     Ok(users)
 }

@@ -50,7 +50,7 @@ impl Acl {
         Ok(acl)
     }
 
-    /// Whether the links of `user` must close: it is the `killed` user, was deleted, or has lost `+idemrepl`.
+    /// Whether the links of `user` must close: it is the `killed` user, was deleted, is off, or has lost `+idemrepl`.
     pub(crate) fn is_revoked(&self, user: &str, killed: Option<&str>) -> bool {
         killed == Some(user) || !self.users.may_link(user)
     }

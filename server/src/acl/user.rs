@@ -15,6 +15,17 @@ pub const DEFAULT_USER: &str = "default";
 
 const NAME_BYTES_MAX: usize = 256;
 
+/// Each has the password `CHANGE-NAME` there. The server may know only a digest, so it cannot look for `CHANGE-`.
+const USERS_IN_GUIDES: [&str; 7] = [
+    "editor",
+    "gateway",
+    "mail-oncall",
+    "monitoring",
+    "operator",
+    "payments",
+    "replica",
+];
+
 const AFTER_ALL_KEYS: &str = "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have \
                               any effect. Try 'resetkeys' to start with an empty list of patterns";
 
@@ -118,6 +129,11 @@ impl User {
         self.passwords.accepts(password) && self.is_enabled
     }
 
+    /// A user that is `off` can have no connection and no link.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
     /// Whether a login succeeds with any password.
     pub(super) fn is_open(&self) -> bool {
         self.is_enabled && self.passwords.accepts_any
@@ -128,9 +144,10 @@ impl User {
         self.name == DEFAULT_USER && self.accepts(Digest::of(b""))
     }
 
-    /// Whether the user has the password that the examples in the documentation give it.
+    /// Whether a login succeeds with a password from the guides. A copied line may have a new name and the old password.
     pub(super) fn has_placeholder_password(&self) -> bool {
-        !self.is_open() && self.accepts(Digest::of(format!("CHANGE-{}", self.name).as_bytes()))
+        let mut names = USERS_IN_GUIDES.into_iter().chain([self.name.as_str()]);
+        !self.is_open() && names.any(|name| self.accepts(Digest::of(format!("CHANGE-{name}").as_bytes())))
     }
 
     /// If true, [`User::check`] accepts every call.
@@ -190,12 +207,13 @@ impl User {
         })
     }
 
-    /// Whether the user has `+idemrepl`.
+    /// Whether the user is on, and has `+idemrepl`.
     pub(crate) fn may_link(&self) -> bool {
-        self.commands.contains(Route {
-            spec: command::spec(CommandId::Idemrepl),
-            subcommand: None,
-        })
+        self.is_enabled
+            && self.commands.contains(Route {
+                spec: command::spec(CommandId::Idemrepl),
+                subcommand: None,
+            })
     }
 
     pub(crate) fn flags(&self) -> impl Iterator<Item = &'static str> {

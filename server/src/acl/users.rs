@@ -48,14 +48,14 @@ impl Users {
         self.get(name).filter(|user| user.accepts(digest)).cloned()
     }
 
-    /// Whether the user exists and has `+idemrepl`.
+    /// Whether the user exists, is on, and has `+idemrepl`.
     pub(crate) fn may_link(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(|user| user.may_link())
     }
 
     /// Adds or replaces a user.
     pub(crate) fn insert(&mut self, user: User, options: &Options) -> Result<(), &'static str> {
-        check_protected_mode(&user, options)?;
+        check_exposure(&user, options)?;
         if self.0.len() == USERS_MAX && !self.0.contains_key(user.name()) {
             return Err("A server can have at most 4096 users");
         }
@@ -85,11 +85,18 @@ impl Users {
 }
 
 /// Rejects a user that would open the server to other machines.
-pub(super) fn check_protected_mode(user: &User, options: &Options) -> Result<(), &'static str> {
+pub(super) fn check_exposure(user: &User, options: &Options) -> Result<(), &'static str> {
     if user.is_unprotected_default() && options.needs_password() {
         return Err(
             "The user 'default' would need no password, and other machines can reach this server (bind). Switch it off \
              with 'user default off', give it a password, or start with --protected-mode no",
+        );
+    }
+    // Neither a client certificate nor `protected-mode no` excuses this, because no deployment needs a published password.
+    if !options.bind.is_loopback() && user.has_placeholder_password() {
+        return Err(
+            "The user has a placeholder password from the guides, and other machines can reach this server (bind). Replace \
+             each CHANGE-… with the output of `openssl rand -hex 32`",
         );
     }
     Ok(())

@@ -51,7 +51,7 @@ pub enum DropReason {
     NoLogin,
     /// The client had not logged in when a new connection arrived at `maxclients`.
     Displaced,
-    /// The client's user was deleted or lost a subscribed channel.
+    /// The client's user was deleted, was switched off, or lost a subscribed channel.
     Revoked,
     /// `CLIENT KILL`.
     Killed,
@@ -83,7 +83,7 @@ impl fmt::Display for DropReason {
             }
             DropReason::NoLogin => "no login within 10 seconds",
             DropReason::Displaced => "maxclients is reached, and this client had not logged in",
-            DropReason::Revoked => "the client's user was deleted or lost a subscribed channel",
+            DropReason::Revoked => "the client's user was deleted, was switched off, or lost a subscribed channel",
             DropReason::Killed => "killed by CLIENT KILL",
             DropReason::Stopping => "the last replies were not read before the shutdown deadline",
         })

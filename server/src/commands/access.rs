@@ -111,7 +111,7 @@ pub(super) fn users_changed(context: &mut Context<'_>, change: &str) {
     let users = &context.state.acl.users;
     let outdated = context.state.clients.active(None).filter_map(|client| {
         let old = client.login.user()?;
-        let new = users.get(old.name().as_bytes());
+        let new = users.get(old.name().as_bytes()).filter(|new| new.is_enabled());
         if new.is_some_and(|new| Rc::ptr_eq(new, &old)) {
             return None;
         }
@@ -124,7 +124,7 @@ pub(super) fn users_changed(context: &mut Context<'_>, change: &str) {
     context.defer(ServerAction::CloseLinks(None));
 }
 
-/// Sets a client's user. Closes the connection if the user was deleted or may not hold the client's subscriptions.
+/// Sets a client's user. Closes the connection if the user is gone or may not hold the client's subscriptions.
 fn assign(client: &Client, user: Option<Rc<User>>, context: &mut Context<'_>) {
     let may_stay = user.as_ref().is_some_and(|user| {
         [Topic::Channel, Topic::Pattern].into_iter().all(|topic| {
