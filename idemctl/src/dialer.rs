@@ -7,7 +7,7 @@ use idem_client::internal::{diagnose, is_at_maxclients, read_certificates, tls_p
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, FromRedisValue, IntoConnectionInfo,
-    RedisConnectionInfo, RedisError, RedisResult, TlsCertificates,
+    RedisConnectionInfo, RedisError, RedisResult, TlsCertificates, cmd,
 };
 use idem_transport::Address;
 
@@ -65,6 +65,11 @@ impl Dialer {
         let opened = async {
             let mut connection = client
                 .get_multiplexed_async_connection_with_config(&config)
+                .await?;
+            // The server logs each write of a connection with this name. Unlike CLIENT SETNAME, HELLO needs no rule.
+            cmd("HELLO")
+                .arg(&["2", "SETNAME", "idemctl"])
+                .exec_async(&mut connection)
                 .await?;
             let reply = first.query_async(&mut connection).await?;
             Ok((connection, reply))

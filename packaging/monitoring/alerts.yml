@@ -92,6 +92,13 @@ groups:
           summary: "{{ $labels.job }} has operations that expired without a result, so they can run again."
           description: Find their keys with "has expired" in the server's log, and check them for duplicates.
 
+      - alert: IdemOperationsDestroyed
+        expr: max by (job) (increase(idem_destroyed_records_total[10m]) > 0 or (idem_destroyed_records_total > 0 and idem_uptime_seconds < 600))
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has lost operations to DEL, SET, EXPIRE or a flush, so they can run again."
+          description: Find the user and the keys with "destroyed" in the server's log, and bring the records back with `walctl merge`. See recovery.md.
+
       - alert: IdemRefusedCompletions
         expr: increase(idem_completes_total{outcome="refused"}[10m]) > 0
         labels: { severity: warning }

@@ -21,6 +21,8 @@ pub struct Counters {
     idem: [u64; IDEM_METRICS],
     /// Pending records that have reached their deadline.
     pub idem_expired_pending: u64,
+    /// IDEM records that an ordinary command has removed, or whose retention it has shortened.
+    pub idem_destroyed: u64,
 }
 
 /// The key lookups of one command.

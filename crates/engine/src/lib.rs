@@ -67,7 +67,8 @@ pub use eviction::{EvictionPolicy, MemoryLimit};
 pub use keyspace::Keyspace;
 pub use log::{Log, Reservation};
 pub use node::{
-    Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, PrefixFigures, Retry,
+    AuditedWrite, Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, PrefixFigures,
+    Retry,
 };
 pub use request::Request;
 #[cfg(feature = "sabotage")]

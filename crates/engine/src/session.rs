@@ -15,6 +15,8 @@ pub struct Session {
     pub protocol: Protocol,
     /// The connection has Pub/Sub subscriptions. The server maintains this for PING and [`eligible`](crate::group::eligible).
     pub subscribed: bool,
+    /// The connection has named itself as an operator's tool, so each of its IDEM writes goes into the audit trail.
+    pub is_audited: bool,
     pub(crate) transaction: Option<Box<Transaction>>,
     pub(crate) watched: Watched,
     /// The reads that the next command needs.

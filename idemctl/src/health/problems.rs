@@ -189,7 +189,7 @@ pub(super) fn of_failure(failure: &Failure, is_heard: bool, can_rejoin: bool) ->
         FailureKind::AtMaxclients => (
             Kind::Maxclients,
             "The node refuses new connections",
-            "Close idle clients, or raise maxclients with CONFIG SET on an open connection.",
+            "Log in as an operator, and close idle clients or raise maxclients.",
         ),
         _ if is_heard => (
             Kind::Unreachable,

@@ -172,13 +172,12 @@ fn of_admission(info: &Info) -> Vec<Problem> {
     }
     let (clients, limit) = (info.number("connected_clients"), info.number("maxclients"));
     if limit > 0 && clients >= limit {
-        let cause =
-            format!("idemctl has taken the last of {limit} connections, so the node refuses new ones.");
+        let cause = format!("All {limit} connections are taken, so the node admits only operators.");
         problems.push(problem(
             severity,
             Kind::Maxclients,
             cause,
-            "Close idle clients, or raise maxclients with CONFIG SET.",
+            "Close idle clients with CLIENT KILL, or raise maxclients with CONFIG SET.",
         ));
     }
     let ttl_ms = info.number("data_option_idem-max-ttl-ms");

@@ -22,6 +22,17 @@ fn pending_keys(node: &Node) -> Value {
 }
 
 #[test]
+fn the_server_logs_each_key_that_idemctl_resolves() {
+    let node = Node::primary(options());
+    abandon(&node, (0..2500).map(|number| format!("p:{number}")));
+    node.ask("IDEM running BEGIN f o 600000 HOLD 500000");
+    check(&idemctl(&node, "resolve ADDR --prefix p: --abort --yes"), 0, "");
+    check(&idemctl(&node, "resolve ADDR running --abort --force"), 0, "");
+    node.wait_for_log(r#"action="IDEM ABORT" db=0 object="running""#);
+    assert_eq!(node.server().stderr().matches(r#"object="p:"#).count(), 2500);
+}
+
+#[test]
 fn prefix_and_age_select_only_abandoned_operations_after_a_preview() {
     let node = without_horizon(Node::primary(options()));
     abandon_kept(

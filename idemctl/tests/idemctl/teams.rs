@@ -46,6 +46,7 @@ fn a_team_at_its_limit_stops_only_itself_also_after_a_restart() {
     );
     check(&idemctl(&node, "status ADDR --nodes-only"), 0, "1000 of 1000");
     assert_eq!(status_of_mail(&node)["outcomes"]["limited"], 1);
+    assert_eq!(status_of_mail(&node)["memory_records"], 1000);
 
     assert!(
         node.ask("CONFIG SET key-prefixes mail:")

@@ -265,8 +265,8 @@ fn rejects_invalid_link_messages_after_five_bytes() {
     for vector in crate::support::golden::load("link") {
         let (length, kind) = (u32::try_from(vector.bytes.len() - 4).unwrap(), vector.bytes[4]);
         assert_eq!(decode(length, kind), Ok(()), "[{}]", vector.name);
-        // Only variable-length types can have a megabyte.
-        let variable = matches!(kind, 1 | 3 | 5 | 6 | 9);
+        // Only log data and the messages of Raft can have a megabyte.
+        let variable = matches!(kind, 6 | 9);
         assert_eq!(decode(1 << 20, kind).is_ok(), variable, "[{}]", vector.name);
         assert_eq!(
             decode(1, kind).is_ok(),
@@ -275,6 +275,17 @@ fn rejects_invalid_link_messages_after_five_bytes() {
             vector.name
         );
     }
+}
+
+#[test]
+fn a_long_text_is_truncated_so_that_the_peer_accepts_it() {
+    let (reason, mut bytes) = ("€".repeat(repl::TEXT_BYTES_MAX), Vec::new());
+    repl::encode(&repl::Message::FullResync { reason }, &mut bytes);
+    let reason = "€".repeat(repl::TEXT_BYTES_MAX / 3);
+    assert_eq!(
+        repl::decode(&bytes),
+        Ok(Some((repl::Message::FullResync { reason }, bytes.len())))
+    );
 }
 
 #[test]

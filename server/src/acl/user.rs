@@ -207,6 +207,16 @@ impl User {
         })
     }
 
+    /// Whether the user may connect above `maxclients`: it can close other clients. Applications share `default`.
+    pub(crate) fn is_operator(&self) -> bool {
+        let spec = command::spec(CommandId::Client);
+        let kill = Route {
+            spec,
+            subcommand: spec.subcommand(b"kill"),
+        };
+        self.is_enabled && self.name != DEFAULT_USER && self.commands.contains(kill)
+    }
+
     /// Whether the user is on, and has `+idemrepl`.
     pub(crate) fn may_link(&self) -> bool {
         self.is_enabled

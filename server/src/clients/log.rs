@@ -10,7 +10,7 @@ const WINDOW: Duration = Duration::from_secs(1);
 
 /// Admits a fixed number of lines per second and counts the suppressed ones. The caller supplies the time.
 #[derive(Debug)]
-struct Throttle {
+pub(super) struct Throttle {
     lines_max: u32,
     /// The start of the current window. The first line after its end starts a new window.
     began: Option<Instant>,
@@ -20,7 +20,7 @@ struct Throttle {
 
 impl Throttle {
     /// Admits `lines_max` lines per second, at least 1.
-    const fn new(lines_max: u32) -> Throttle {
+    pub(super) const fn new(lines_max: u32) -> Throttle {
         Throttle {
             lines_max,
             began: None,
@@ -30,7 +30,7 @@ impl Throttle {
     }
 
     /// Returns whether a line may be written now. Counts the line as suppressed otherwise.
-    fn admits(&mut self, now: Instant) -> bool {
+    pub(super) fn admits(&mut self, now: Instant) -> bool {
         if self.is_over(now) {
             self.began = Some(now);
             self.lines = 0;
@@ -45,16 +45,16 @@ impl Throttle {
     }
 
     /// Returns and resets the count of suppressed lines. Returns `None` if the count is 0 or the window is still open.
-    fn take_suppressed(&mut self, now: Instant) -> Option<u64> {
+    pub(super) fn take_suppressed(&mut self, now: Instant) -> Option<u64> {
         if self.is_over(now) { self.take_all() } else { None }
     }
 
     /// Returns and resets the count of suppressed lines, even if the window is still open.
-    fn take_all(&mut self) -> Option<u64> {
+    pub(super) fn take_all(&mut self) -> Option<u64> {
         Some(std::mem::take(&mut self.suppressed)).filter(|suppressed| *suppressed > 0)
     }
 
-    fn is_over(&self, now: Instant) -> bool {
+    pub(super) fn is_over(&self, now: Instant) -> bool {
         self.began
             .is_none_or(|began| now.saturating_duration_since(began) >= WINDOW)
     }
@@ -79,9 +79,7 @@ pub enum ClientLine {
     SnapshotFailed,
     /// A login failed.
     LoginFailed,
-    /// A user was changed.
-    UsersChanged,
-    /// An option was changed.
+    /// A changed option has caused a warning.
     Configured,
     /// A replica or an observer connected or disconnected.
     Link,
@@ -91,12 +89,10 @@ pub enum ClientLine {
     ScrubFailed,
     /// A pending record has expired.
     ExpiredPending,
-    /// A client has completed or aborted an abandoned operation.
-    Resolved,
 }
 
 impl ClientLine {
-    const ALL: [ClientLine; 15] = [
+    const ALL: [ClientLine; 13] = [
         ClientLine::Refused,
         ClientLine::Handshake,
         ClientLine::ProtocolError,
@@ -105,13 +101,11 @@ impl ClientLine {
         ClientLine::Snapshot,
         ClientLine::SnapshotFailed,
         ClientLine::LoginFailed,
-        ClientLine::UsersChanged,
         ClientLine::Configured,
         ClientLine::Link,
         ClientLine::ResultFailed,
         ClientLine::ScrubFailed,
         ClientLine::ExpiredPending,
-        ClientLine::Resolved,
     ];
 
     const fn lines_max(self) -> u32 {
@@ -120,7 +114,6 @@ impl ClientLine {
             ClientLine::Http => 1,
             // Each of these lines is the only trace of its key, and the workers of one machine die together.
             ClientLine::ExpiredPending => 100,
-            ClientLine::Resolved => 1000,
             _ => 10,
         }
     }
@@ -136,15 +129,11 @@ impl ClientLine {
             ClientLine::Snapshot => tracing::info!("snapshots: … {count} more lines"),
             ClientLine::SnapshotFailed => tracing::error!("snapshot failed: … {count} more lines"),
             ClientLine::LoginFailed => tracing::warn!("login failed: … {count} more"),
-            ClientLine::UsersChanged => tracing::info!("users changed: … {count} more lines"),
             ClientLine::Link => tracing::info!("replication links: … {count} more lines"),
             ClientLine::ResultFailed => tracing::error!("result files: … {count} more errors"),
             ClientLine::ScrubFailed => tracing::warn!("cannot scrub … {count} more files"),
             ClientLine::ExpiredPending => tracing::warn!("… {count} more pending operations have expired"),
-            ClientLine::Resolved => {
-                tracing::info!("… {count} more abandoned operations were completed or aborted")
-            }
-            ClientLine::Configured => tracing::info!("CONFIG SET: … {count} more lines"),
+            ClientLine::Configured => tracing::warn!("CONFIG SET: … {count} more warnings"),
         }
     }
 }
@@ -202,13 +191,6 @@ impl ClientLog {
     pub fn login_failed(&mut self, address: SocketAddr) {
         self.write(ClientLine::LoginFailed, Instant::now(), || {
             tracing::warn!(%address, "login failed; ACL LOG names the user");
-        });
-    }
-
-    /// Logs a change of users and the client that made it.
-    pub fn users_changed(&mut self, client: &Client, change: &str) {
-        self.write(ClientLine::UsersChanged, Instant::now(), || {
-            tracing::info!(id = client.id, address = %client.address, "{change}");
         });
     }
 

@@ -16,14 +16,19 @@ const GRACE: Duration = Duration::from_secs(1);
 /// With this many pending logins, the oldest gets no [`GRACE`]. A fast flood could otherwise hold every permit.
 const FLOOD_COUNT: usize = 32;
 
+/// The operators that may stay above `maxclients`. The other reserved permits remain free for refusals.
+const RESERVED_LOGINS_MAX: usize = 16;
+
 /// The user of one client. Initially there is no user, and the client can only log in.
 #[derive(Debug, Default)]
 pub struct Login {
     user: RefCell<Option<Rc<User>>>,
     /// Cached, because every command reads it.
     is_unrestricted: Cell<bool>,
-    /// Set while the client is in [`PendingLogins`].
+    /// Set while the client must log in.
     pending_since: Cell<Option<Instant>>,
+    /// The client has arrived above `maxclients`, so it must log in as an operator.
+    is_reserved: Cell<bool>,
 }
 
 impl Login {
@@ -45,6 +50,10 @@ impl Login {
         self.is_unrestricted.get()
     }
 
+    pub(crate) fn is_reserved(&self) -> bool {
+        self.is_reserved.get()
+    }
+
     pub(crate) fn is_pending(&self) -> bool {
         self.pending_since.get().is_some()
     }
@@ -56,19 +65,36 @@ impl Login {
     }
 }
 
-/// The ids of the clients that must still log in, oldest first.
+/// The clients that must still log in, oldest first, and those above `maxclients`.
 #[derive(Debug, Default)]
-pub(crate) struct PendingLogins(BTreeSet<(Instant, u64)>);
+pub(crate) struct Logins {
+    pending: BTreeSet<(Instant, u64)>,
+    pending_reserved: BTreeSet<(Instant, u64)>,
+    /// All clients above `maxclients`, with a user or not.
+    reserved: usize,
+}
 
-impl PendingLogins {
+impl Logins {
+    /// Marks a new client as one above `maxclients`.
+    pub(crate) fn reserve(&mut self, login: &Login) {
+        assert!(!login.is_pending(), "the client is in no set yet");
+        login.is_reserved.set(true);
+        self.reserved += 1;
+    }
+
+    /// Whether one more operator may log in above `maxclients`.
+    pub(crate) fn has_reserve(&self) -> bool {
+        self.reserved - self.pending_reserved.len() < RESERVED_LOGINS_MAX
+    }
+
     /// Sets the user of client `id`. A repeated `None` does not restart the timeout, so RESET cannot extend it.
     pub(crate) fn set_user(&mut self, id: u64, login: &Login, user: Option<Rc<User>>) {
         if user.is_some() {
-            self.remove(id, login);
+            self.end_pending(id, login);
         } else if !login.is_pending() {
             let now = Instant::now();
             login.pending_since.set(Some(now));
-            self.0.insert((now, id));
+            self.pending_of(login).insert((now, id));
         }
         login
             .is_unrestricted
@@ -76,15 +102,33 @@ impl PendingLogins {
         login.user.replace(user);
     }
 
+    /// Forgets a client that has left.
     pub(crate) fn remove(&mut self, id: u64, login: &Login) {
+        self.end_pending(id, login);
+        self.reserved -= usize::from(login.is_reserved.take());
+    }
+
+    fn end_pending(&mut self, id: u64, login: &Login) {
         if let Some(since) = login.pending_since.take() {
-            self.0.remove(&(since, id));
+            self.pending_of(login).remove(&(since, id));
         }
+    }
+
+    fn pending_of(&mut self, login: &Login) -> &mut BTreeSet<(Instant, u64)> {
+        match login.is_reserved() {
+            true => &mut self.pending_reserved,
+            false => &mut self.pending,
+        }
+    }
+
+    /// The client that must give up its reserved permit when none is free.
+    pub(crate) fn oldest_reserved(&self) -> Option<u64> {
+        self.pending_reserved.first().map(|(_, id)| *id)
     }
 
     /// The client that must make room for a new connection, if any.
     pub(crate) fn displaceable(&self, maxclients: usize) -> Option<u64> {
-        let (since, id) = self.0.first()?;
-        (self.0.len() >= FLOOD_COUNT.min(maxclients / 2) || since.elapsed() >= GRACE).then_some(*id)
+        let (since, id) = self.pending.first()?;
+        (self.pending.len() >= FLOOD_COUNT.min(maxclients / 2) || since.elapsed() >= GRACE).then_some(*id)
     }
 }

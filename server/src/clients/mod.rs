@@ -5,6 +5,7 @@
 //! Clients are indexed by buffer size. At `client-buffers-total`, every read needs the largest client, and a linear
 //! search over ten thousand clients would be too slow.
 
+mod audit;
 mod client;
 mod descriptors;
 mod log;
@@ -23,6 +24,7 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::lsn::Lsn;
 
+pub(crate) use self::audit::{Action, Actor, AuditLog};
 pub use self::client::{
     BackgroundResult, Client, DropReason, Endpoint, FULL_AFTER, PARTIAL_AFTER, STUCK_AFTER, UNIX_ADDRESS,
 };
@@ -32,7 +34,7 @@ pub(crate) use self::descriptors::{
 };
 pub use self::log::{ClientLine, ClientLog};
 pub use self::login::Login;
-use self::login::PendingLogins;
+use self::login::Logins;
 pub use self::output_buffer::OutputBuffer;
 pub use self::pause::Pause;
 pub use self::permits::{Bounds, Permits, Socket};
@@ -58,7 +60,8 @@ pub struct Clients {
     barrier_waiters_before: usize,
     /// The last ticket issued.
     tickets: u64,
-    pending_logins: PendingLogins,
+    /// The clients without a user, and those above `maxclients`.
+    pub(crate) logins: Logins,
 }
 
 impl Clients {
@@ -74,7 +77,7 @@ impl Clients {
             waits: WaitLists::default(),
             barrier_waiters_before: 0,
             tickets: 0,
-            pending_logins: PendingLogins::default(),
+            logins: Logins::default(),
         }
     }
 
@@ -127,21 +130,14 @@ impl Clients {
 
     /// Sets a client's user. With `None`, the client must log in.
     pub fn set_user(&mut self, client: &Client, user: Option<Rc<User>>) {
-        self.pending_logins.set_user(client.id, &client.login, user);
-    }
-
-    /// Disconnects a client that has not logged in, to make room at `maxclients`. Returns its id.
-    pub(crate) fn displace(&self, maxclients: usize) -> Option<u64> {
-        let id = self.pending_logins.displaceable(maxclients)?;
-        self.all.get(&id)?.disconnect(DropReason::Displaced);
-        Some(id)
+        self.logins.set_user(client.id, &client.login, user);
     }
 
     /// Removes a client and its wait list entries.
     pub fn remove(&mut self, client: &Rc<Client>) {
         self.set_buffers(client, 0, 0);
         self.all.remove(&client.id);
-        self.pending_logins.remove(client.id, &client.login);
+        self.logins.remove(client.id, &client.login);
         self.waits.remove_everywhere(client);
     }
 

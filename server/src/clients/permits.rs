@@ -4,9 +4,12 @@
 //! stop the server. Each socket therefore holds a permit from one of three pools until it is closed:
 //!
 //! ```text
-//!   accepted ─▶ served ──(QUIT, protocol error)──▶ lingering ─▶ closed
-//!         └──▶ refused ─▶ closed
+//!   accepted ─┬─▶ served ───┬─(QUIT, protocol error)──▶ lingering ─▶ closed
+//!             └─▶ reserved ─┘
 //! ```
+//!
+//! A connection above `maxclients` takes a reserved permit. Only an operator may stay on it, so that a leaking application
+//! cannot lock out the user that can end the leak. Any other client gets an error.
 //!
 //! # Invariants
 //!
@@ -28,7 +31,7 @@ const RESERVED: usize = 64;
 const FOR_RESULTS: usize = 64;
 const SMALL_LIMIT: usize = 256;
 
-/// Maximum lingering sockets, and maximum refused sockets. Each stays open for at most half a second, plus a TLS handshake.
+/// Maximum lingering sockets, and maximum sockets above `maxclients`.
 const CLOSING_MAX: usize = 32;
 
 /// The size of each pool.
@@ -38,8 +41,8 @@ pub struct Bounds {
     pub served: usize,
     /// Closing connections whose clients get time to read the last reply.
     pub lingering: usize,
-    /// Connections that are receiving the `maxclients` error.
-    pub refused: usize,
+    /// Connections above `maxclients`.
+    pub reserved: usize,
 }
 
 impl Bounds {
@@ -52,7 +55,7 @@ impl Bounds {
         Bounds {
             served: maxclients.min(room - 2 * closing).max(1),
             lingering: closing,
-            refused: closing,
+            reserved: closing,
         }
     }
 
@@ -128,7 +131,7 @@ impl Socket {
 pub struct Permits {
     served: Pool,
     lingering: Pool,
-    refused: Pool,
+    reserved: Pool,
 }
 
 impl Permits {
@@ -137,7 +140,7 @@ impl Permits {
         Permits {
             served: Pool::new(bounds.served),
             lingering: Pool::new(bounds.lingering),
-            refused: Pool::new(bounds.refused),
+            reserved: Pool::new(bounds.reserved),
         }
     }
 
@@ -145,7 +148,7 @@ impl Permits {
     pub fn set_bounds(&self, bounds: Bounds) {
         self.served.bound.set(bounds.served);
         self.lingering.bound.set(bounds.lingering);
-        self.refused.bound.set(bounds.refused);
+        self.reserved.bound.set(bounds.reserved);
     }
 
     /// Takes a permit to serve a client.
@@ -162,9 +165,9 @@ impl Permits {
         }
     }
 
-    /// Takes a permit to send the `maxclients` error. Closes the stream if no permit is free.
-    pub fn refuse(&self, stream: AsyncStream) -> Option<Socket> {
-        self.refused.take().map(|permit| Socket {
+    /// Takes a permit for a connection above `maxclients`. Closes the stream if no permit is free.
+    pub fn reserve(&self, stream: AsyncStream) -> Option<Socket> {
+        self.reserved.take().map(|permit| Socket {
             stream,
             _permit: permit,
         })
@@ -173,6 +176,11 @@ impl Permits {
     /// Whether [`Permits::serve`] has a free permit.
     pub fn can_serve(&self) -> bool {
         self.served.taken.get() < self.served.bound.get()
+    }
+
+    /// Whether [`Permits::reserve`] has a free permit.
+    pub fn can_reserve(&self) -> bool {
+        self.reserved.taken.get() < self.reserved.bound.get()
     }
 
     /// Exchanges a client's permit for a lingering permit. Closes the socket if no permit is free.
@@ -193,7 +201,7 @@ mod tests {
         for descriptors in 0..3000 {
             for maxclients in [1, 2, 50, 900, 10_000] {
                 let bounds = Bounds::within(descriptors, maxclients);
-                let all = bounds.served + bounds.lingering + bounds.refused;
+                let all = bounds.served + bounds.lingering + bounds.reserved;
                 assert!(bounds.served >= 1 && bounds.served <= maxclients, "{bounds:?}");
                 assert!(
                     all <= descriptors.saturating_sub(RESERVED).max(1),
@@ -211,7 +219,7 @@ mod tests {
             let enough = Bounds::descriptors_for(maxclients);
             let bounds = Bounds::within(enough, maxclients);
             assert_eq!(
-                (bounds.served, bounds.lingering, bounds.refused),
+                (bounds.served, bounds.lingering, bounds.reserved),
                 (maxclients, CLOSING_MAX, bounds.lingering)
             );
             assert_eq!(Bounds::within(usize::MAX, maxclients).served, maxclients);

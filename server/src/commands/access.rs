@@ -3,8 +3,9 @@
 use std::rc::Rc;
 
 use idem_engine::{Request, Session};
-use idem_protocol::command::Flags;
-use idem_protocol::command::errors::Text;
+use idem_protocol::command::args::is;
+use idem_protocol::command::errors::{MAX_CLIENTS, Text};
+use idem_protocol::command::{CommandId, Flags};
 
 use super::client_list::describe;
 use super::context::Context;
@@ -43,6 +44,10 @@ fn check_restricted(
     session: &Session,
     moment: Moment,
 ) -> Result<(), Text> {
+    let login = &context.client.login;
+    if login.is_pending() && login.is_reserved() && !has_credentials(request) {
+        return Err(refuse(context));
+    }
     if request.route.flags().contains(Flags::NO_AUTH) {
         return Ok(());
     }
@@ -69,6 +74,23 @@ fn check_restricted(
         ),
     }
     .into())
+}
+
+/// Whether the command is AUTH, or a HELLO with that option.
+fn has_credentials(request: Request<'_>) -> bool {
+    match request.route.spec.id {
+        CommandId::Auth => request.args.len() == 3,
+        CommandId::Hello => request.args.iter().any(|word| is(word, "AUTH")),
+        _ => false,
+    }
+}
+
+/// Closes a client above `maxclients`, and returns its last reply.
+#[cold]
+fn refuse(context: &mut Context<'_>) -> Text {
+    context.state.note_refused(context.client.address);
+    context.defer(ServerAction::Close);
+    MAX_CLIENTS.into()
 }
 
 fn record(
@@ -102,12 +124,17 @@ pub(super) fn log_in(
         context.state.client_log.login_failed(context.client.address);
         return Err("WRONGPASS invalid username-password pair or user is disabled.".into());
     };
+    if context.client.login.is_reserved()
+        && !(user.is_operator() && context.state.clients.logins.has_reserve())
+    {
+        return Err(refuse(context));
+    }
     assign(context.client, Some(user), context);
     Ok(())
 }
 
-/// Gives every client the current version of its user. `change` is the line for the server's log.
-pub(super) fn users_changed(context: &mut Context<'_>, change: &str) {
+/// Gives every client the current version of its user.
+pub(super) fn users_changed(context: &mut Context<'_>) {
     let users = &context.state.acl.users;
     let outdated = context.state.clients.active(None).filter_map(|client| {
         let old = client.login.user()?;
@@ -120,7 +147,6 @@ pub(super) fn users_changed(context: &mut Context<'_>, change: &str) {
     for (client, user) in outdated.collect::<Vec<_>>() {
         assign(&client, user, context);
     }
-    context.state.client_log.users_changed(context.client, change);
     context.defer(ServerAction::CloseLinks(None));
 }
 

@@ -62,7 +62,7 @@ fn set_user<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandResul
     users
         .insert(user, context.state.config.options())
         .map_err(|error| format!("ERR {error}"))?;
-    users_changed(context, &format!("ACL SETUSER {}", excerpt(name)));
+    users_changed(context);
     Ok(Reply::Ok)
 }
 
@@ -72,18 +72,19 @@ fn delete_users<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandR
         return Err("ERR The 'default' user cannot be removed".into());
     }
     let users = &mut context.state.acl.users;
-    let deleted: Vec<_> = names.iter().filter(|name| users.remove(name)).collect();
-    if !deleted.is_empty() {
-        users_changed(context, &format!("ACL DELUSER {}", excerpt(&deleted.join(&b' '))));
+    let mut deleted = 0;
+    for name in names.iter() {
+        deleted += usize::from(users.remove(name));
     }
-    Ok(Reply::Int(count(deleted.len())))
+    users_changed(context);
+    Ok(Reply::Int(count(deleted)))
 }
 
 fn load<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     context.state.acl.users = acl::load(&users_file(context)?, context.state.config.options()).map_err(|error| {
         format!("ERR {error}. WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
     })?;
-    users_changed(context, "ACL LOAD");
+    users_changed(context);
     Ok(Reply::Ok)
 }
 

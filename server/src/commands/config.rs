@@ -1,7 +1,6 @@
 //! `CONFIG GET`, `SET` and `RESETSTAT`. SET lasts until the process exits.
 
 use std::rc::Rc;
-use std::time::Instant;
 
 use idem_engine::{Request, limits};
 use idem_protocol::command::SubcommandId;
@@ -13,7 +12,7 @@ use idem_protocol::resp::encode::Reply;
 use super::access::users_changed;
 use super::context::Context;
 use super::reply::{CommandResult, text};
-use crate::clients::{ClientLine, clients_possible};
+use crate::clients::clients_possible;
 use crate::config::{Options, settings};
 use crate::core::ServerAction;
 
@@ -42,20 +41,13 @@ fn set(args: Args<'_>, context: &mut Context<'_>) -> Result<(), Text> {
         })
     })?;
     let new = Rc::clone(context.state.config.options());
-    for row in &rows {
-        let line = || tracing::info!("CONFIG SET {} {}", row.name, row.shown(&(row.get)(&new)));
-        context
-            .state
-            .client_log
-            .write(ClientLine::Configured, Instant::now(), line);
-    }
     if rows.iter().any(|row| row.name == "requirepass") && new.users_file.is_none() {
         context
             .state
             .acl
             .users
             .set_default_password(new.requirepass.expose());
-        users_changed(context, "requirepass has replaced the default user's passwords");
+        users_changed(context);
     }
     context.defer(ServerAction::Configure(old));
     Ok(())

@@ -59,10 +59,7 @@ pub(super) fn reset<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     state.reads_from_replica = false;
     state.subscriber = Subscriber::default();
     context.client.set_durability(None);
-    context
-        .state
-        .clients
-        .set_user(context.client, context.state.acl.users.automatic());
+    context.state.log_in_automatically(context.client);
     Ok(Reply::Simple("RESET"))
 }
 

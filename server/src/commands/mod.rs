@@ -11,6 +11,7 @@
 mod access;
 mod acl;
 mod admission;
+mod audit;
 mod client;
 mod client_list;
 mod cluster;
@@ -34,9 +35,8 @@ mod slowlog;
 mod timing;
 mod wait;
 
-use idem_engine::keyspace::KeyExcerpt;
-use idem_engine::{Host, Log, Node, Request, Retry, Session};
-use idem_protocol::command::{self, CommandId, Route, SubcommandId, docs, errors};
+use idem_engine::{AuditedWrite, Host, Log, Node, Request, Retry, Session};
+use idem_protocol::command::{self, CommandId, SubcommandId, docs, errors};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs};
@@ -116,12 +116,8 @@ impl Host for Context<'_> {
         self.client.login.user().is_some_and(|user| user.may_read(key))
     }
 
-    fn note_resolved(&mut self, action: Route, key: KeyExcerpt) {
-        let is_abort = action
-            .subcommand
-            .is_some_and(|sub| sub.id == SubcommandId::IdemAbort);
-        let outcome = if is_abort { "aborted" } else { "completed" };
-        self.state.log_resolved(self.client, outcome, &key);
+    fn audit(&mut self, write: AuditedWrite<'_>) {
+        audit::log_write(write, self);
     }
 }
 
@@ -142,8 +138,16 @@ fn run_server_command(
         }
         _ => {}
     }
+    // The command can remove its own user.
+    let actor = audit::is_audited(request).then(|| audit::actor(context.client));
     let reply = dispatch(request, context, session, node).unwrap_or_else(Reply::Error);
+    let is_accepted = !matches!(reply, Reply::Error(_));
     node.finish_server_command(session, request.route, &reply, out);
+    drop(reply);
+    if let Some(actor) = actor.filter(|_| is_accepted) {
+        audit::log_command(&actor, request, context);
+    }
+    session.is_audited = context.client.state.borrow().name == audit::TOOL_NAME;
     // Only the slow log reveals keys and values. It can list a write that is not on disk yet.
     match request.subcommand() {
         Some(SubcommandId::SlowlogGet) => node.appended(),

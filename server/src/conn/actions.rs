@@ -47,7 +47,6 @@ impl Connection {
                     core.serving().advance_store();
                 }
                 ServerAction::Shutdown { now } => {
-                    tracing::info!(id = self.client.id, address = %self.client.address, "a client sent SHUTDOWN");
                     self.has_sent_shutdown = true;
                     core.state.shutdown.begin(now);
                     result = Err(Stopped::Closing);
@@ -58,7 +57,6 @@ impl Connection {
                     core.serving().tick_role();
                 }
                 ServerAction::PromoteWithoutLoss => {
-                    tracing::info!(id = self.client.id, "promoting this replica without a loss");
                     core.serving().drive(RoleEvent::LosslessPromotion);
                     core.serving().tick_role();
                 }

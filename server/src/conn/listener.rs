@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, UnixListener};
 
 use super::{socket, tls};
 use crate::clients;
-use crate::clients::{Endpoint, UNIX_ADDRESS};
+use crate::clients::{DropReason, Endpoint, UNIX_ADDRESS};
 use crate::core::{Shared, State};
 use crate::os::tcp::BACKLOG;
 use crate::os::unix_socket::SocketFile;
@@ -83,14 +83,8 @@ pub(crate) async fn accept(shared: Rc<Shared>, listeners: Rc<[Listener]>) {
             () = shared.stopped() => return,
             accepted = poll_fn(poll_any) => accepted,
         };
-        if accepted.is_ok() && !shared.permits.can_serve() {
-            make_room(&shared).await;
-        }
         match accepted {
-            Ok((stream, address)) => match shared.permits.serve(stream) {
-                Ok(socket) => admit(&shared, socket, address),
-                Err(stream) => refuse(&shared, stream, address),
-            },
+            Ok((stream, address)) => place(&shared, stream, address).await,
             Err(error) => {
                 let now = Instant::now();
                 if logged_at.is_none_or(|at| now.duration_since(at) > Duration::from_secs(1)) {
@@ -103,32 +97,63 @@ pub(crate) async fn accept(shared: Rc<Shared>, listeners: Rc<[Listener]>) {
     }
 }
 
-/// Closes a client that has not logged in. Such clients must not lock the users out at `maxclients`.
-async fn make_room(shared: &Shared) {
-    let displace = |state: &State| state.clients.displace(state.config.options().maxclients);
-    let Some(id) = displace(&shared.core.borrow().state) else {
+/// Finds a permit for a new connection. Clients that have not logged in must not lock the users out, so they make room.
+async fn place(shared: &Rc<Shared>, stream: AsyncStream, address: SocketAddr) {
+    if !shared.permits.can_serve() {
+        let oldest = |state: &State| {
+            state
+                .clients
+                .logins
+                .displaceable(state.config.options().maxclients)
+        };
+        displace(shared, oldest).await;
+    }
+    let stream = match shared.permits.serve(stream) {
+        Ok(socket) => return admit(shared, socket, address, Pool::Served),
+        Err(stream) => stream,
+    };
+    if !shared.permits.can_reserve() {
+        displace(shared, |state| state.clients.logins.oldest_reserved()).await;
+    }
+    let has_operator = shared
+        .core
+        .borrow()
+        .state
+        .acl
+        .users
+        .iter()
+        .any(|user| user.is_operator());
+    match shared.permits.reserve(stream) {
+        Some(socket) if has_operator => return admit(shared, socket, address, Pool::Reserved),
+        // No login could keep the connection, so the error need not wait for one.
+        Some(socket) => shared.tasks.spawn(socket::refuse(socket)),
+        None => {}
+    }
+    shared.core.borrow_mut().state.note_refused(address);
+}
+
+/// Closes the chosen client, and waits for its permit.
+async fn displace(shared: &Shared, choose: impl FnOnce(&State) -> Option<u64>) {
+    let Some(id) = choose(&shared.core.borrow().state) else {
         return;
     };
+    let find = || shared.core.borrow().state.clients.get(id).cloned();
     // The client's task releases the permit when it next runs. Meanwhile, newer clients can log in.
-    while shared.core.borrow().state.clients.get(id).is_some() {
+    while let Some(client) = find() {
+        client.disconnect(DropReason::Displaced);
         tokio::task::yield_now().await;
     }
 }
 
-/// Sends the `maxclients` error, if a permit for that is free.
-fn refuse(shared: &Shared, stream: AsyncStream, address: SocketAddr) {
-    let state = &mut shared.core.borrow_mut().state;
-    state.stats.count_rejected();
-    state
-        .client_log
-        .refused(address, state.config.options().maxclients);
-    if let Some(socket) = shared.permits.refuse(stream) {
-        shared.tasks.spawn(socket::refuse(socket));
-    }
+/// The origin of a client's permit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pool {
+    Served,
+    Reserved,
 }
 
 /// Registers a new client and starts its task.
-fn admit(shared: &Rc<Shared>, socket: clients::Socket, address: SocketAddr) {
+fn admit(shared: &Rc<Shared>, socket: clients::Socket, address: SocketAddr, pool: Pool) {
     let mut core = shared.core.borrow_mut();
     core.state.stats.count_accepted();
     let endpoint = Endpoint {
@@ -137,14 +162,16 @@ fn admit(shared: &Rc<Shared>, socket: clients::Socket, address: SocketAddr) {
         descriptor: socket.stream.as_fd().as_raw_fd(),
     };
     let client = core.state.clients.add(endpoint, Instant::now());
+    if pool == Pool::Reserved {
+        core.state.clients.logins.reserve(&client.login);
+    }
     let run = Rc::clone(shared);
     if socket.stream.is_tls() {
         // A TLS client gets the default user after its handshake. Until then, a new connection can displace it.
         core.state.clients.set_user(&client, None);
         shared.tasks.spawn(tls::serve(run, socket, client));
     } else {
-        let user = core.state.acl.users.automatic();
-        core.state.clients.set_user(&client, user);
+        core.state.log_in_automatically(&client);
         shared.tasks.spawn(super::serve(run, socket, client));
     }
 }

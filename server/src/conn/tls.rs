@@ -28,8 +28,7 @@ pub(super) async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>
     };
     let (socket, error) = match ended {
         Some(Ok((socket, Ok(())))) => {
-            let state = &mut shared.core.borrow_mut().state;
-            state.clients.set_user(&client, state.acl.users.automatic());
+            shared.core.borrow_mut().state.log_in_automatically(&client);
             shared
                 .tasks
                 .spawn(super::serve(Rc::clone(&shared), socket, client));

@@ -22,6 +22,7 @@ use super::discovery;
 use super::events::Event;
 use super::serving::{Ending, Serving};
 use super::state::Phase;
+use crate::clients::{Action, Actor};
 use crate::clients::{ClientLine, DropReason, Wait};
 use crate::config::sync_policy;
 use crate::os::clock::{boot_time, wall_time};
@@ -295,15 +296,33 @@ impl Serving<'_> {
         }
     }
 
+    /// A link on the peer port proves the cluster's secret, and has no user.
+    fn audit_peer(&mut self, stream: &Stream, object: &str) {
+        // Without an address, the link is already closed.
+        let Ok(address) = stream.socket().peer_addr() else {
+            return;
+        };
+        let actor = Actor {
+            user: "(node)".to_owned(),
+            address,
+            is_tool: false,
+        };
+        self.state.audit.write(&actor, Action::LINK, || object.to_owned());
+    }
+
     pub(super) fn peer_event(&mut self, event: PeerEvent) {
         match event {
             PeerEvent::Link(link) => {
                 let (stream, input, hello) = *link;
+                self.audit_peer(&stream, "all data");
                 let (link, peer) = (self.state.role.new_link(), Some(hello.node));
                 self.backend.links.hold(link, stream, input, None);
                 self.drive(RoleEvent::Incoming { link, peer });
             }
-            PeerEvent::Repair(link) => link.serve(self.backend.storage.clone()),
+            PeerEvent::Repair(link) => {
+                self.audit_peer(link.stream(), "a result file");
+                link.serve(self.backend.storage.clone());
+            }
             PeerEvent::Move(source, id, stream) => {
                 if let Some(sharding) = &self.state.sharding {
                     sharding.accept_move(source, id, stream);

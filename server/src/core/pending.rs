@@ -1,4 +1,4 @@
-//! The log lines about operations that were not completed in time. They are the only lines that name a key.
+//! The log lines about operations that have expired without a result.
 
 use std::fmt;
 use std::time::Instant;
@@ -8,7 +8,7 @@ use idem_engine::keyspace::KeyExcerpt;
 use idem_protocol::escape::escape;
 
 use super::state::State;
-use crate::clients::{Client, ClientLine};
+use crate::clients::ClientLine;
 
 /// A key in single quotes, in the notation of idemctl and walctl. A key cannot forge a line or a field.
 struct Quoted<'a>(&'a KeyExcerpt);
@@ -33,13 +33,5 @@ impl State {
             ClientLine::ExpiredPending,
             expired.count - expired.keys.len() as u64,
         );
-    }
-
-    /// Logs that `client` has ended an abandoned operation. `outcome` is `completed` or `aborted`.
-    pub(crate) fn log_resolved(&mut self, client: &Client, outcome: &str, key: &KeyExcerpt) {
-        self.client_log.write(ClientLine::Resolved, Instant::now(), || {
-            let user = escape(client.login.user_name().as_bytes());
-            tracing::info!(%user, address = %client.address, db = key.db, key = %Quoted(key), "an abandoned operation was {outcome}");
-        });
     }
 }

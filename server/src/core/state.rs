@@ -2,6 +2,7 @@
 
 use crate::results::Index;
 use idem_store::Store;
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use idem_cluster::role::{Overview, RoleMachine};
@@ -11,7 +12,7 @@ use super::action::ServerAction;
 use super::shards::Sharding;
 use super::shutdown::ShutdownState;
 use crate::acl::Acl;
-use crate::clients::{ClientLog, Clients, Pause, Permits, client_bounds};
+use crate::clients::{AuditLog, Client, ClientLog, Clients, Pause, Permits, client_bounds};
 use crate::config::Configuration;
 use crate::os::clock::{Clock, boot_time, wall_time};
 use crate::os::logging::Levels;
@@ -60,6 +61,8 @@ pub struct State {
     pub permits: Rc<Permits>,
     /// Rate limits for log lines that clients cause.
     pub client_log: ClientLog,
+    /// The lines about privileged actions.
+    pub(crate) audit: AuditLog,
     /// The role and the links.
     pub role: RoleMachine,
     /// The slots and the other shards, with `cluster-enabled` and an open log.
@@ -101,6 +104,7 @@ impl State {
             clients: Clients::new(options.client_buffers_total),
             permits: Rc::new(Permits::new(client_bounds(options))),
             client_log: ClientLog::default(),
+            audit: AuditLog::default(),
             role: RoleMachine::default(),
             sharding: None,
             control: ControlStore::default(),
@@ -129,6 +133,18 @@ impl State {
             scrubber: self.scrubber.successor(self.store.damaged_files() > 0),
             ..State::new(Phase::Restarting, self.config.clone(), self.acl.clone(), identity)
         }
+    }
+
+    /// Gives a new or reset client the user `default`, if that needs no password. Otherwise the client must log in.
+    pub(crate) fn log_in_automatically(&mut self, client: &Client) {
+        let user = self.acl.users.automatic().filter(|_| !client.login.is_reserved());
+        self.clients.set_user(client, user);
+    }
+
+    /// Counts and logs a client that `maxclients` keeps out.
+    pub(crate) fn note_refused(&mut self, address: SocketAddr) {
+        self.stats.count_rejected();
+        self.client_log.refused(address, self.config.options().maxclients);
     }
 
     /// The id that clients pin. It never changes within a run, and the end of a run closes all connections.

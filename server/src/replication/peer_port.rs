@@ -54,6 +54,10 @@ pub(crate) enum PeerEvent {
 pub(crate) struct RepairLink(Stream, Vec<u8>);
 
 impl RepairLink {
+    pub(crate) fn stream(&self) -> &Stream {
+        &self.0
+    }
+
     /// Answers on a new thread, or closes the link. The asking node reports any failure, and tries again.
     pub(crate) fn serve(self, storage: DiskStorage) {
         static THREADS: Semaphore = Semaphore::const_new(8);

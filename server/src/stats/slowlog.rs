@@ -140,7 +140,7 @@ fn shortened(args: Args<'_>) -> Vec<Vec<u8>> {
 }
 
 /// Whether an argument may be a credential. A mistyped call can have one anywhere, so only known words are shown.
-fn is_secret(args: Args<'_>, index: usize) -> bool {
+pub(crate) fn is_secret(args: Args<'_>, index: usize) -> bool {
     let named = |at: usize, word| args.get(at).is_some_and(|argument| is(argument, word));
     let option = |at: usize| OPTIONS.iter().find(|row| named(at, row.name));
     match index {

@@ -139,13 +139,13 @@ fn log_level_applies_at_run_time() {
         server.stderr().contains("client connected")
     });
     must_set(&mut client, &[("log-level", "error")]);
+    let lines = |words| server.stderr().matches(words).count();
     must_set(&mut client, &[("timeout", "77")]);
-    must_set(&mut client, &[("log-level", "info")]);
-    must_set(&mut client, &[("timeout", "78")]);
-    wait_until("the change is logged", || {
-        server.stderr().contains("CONFIG SET timeout 78")
-    });
-    assert!(!server.stderr().contains("CONFIG SET timeout 77"));
+    wait_until("the audit trail ignores the level", || lines("timeout 77") == 1);
+    let connections = lines("client connected");
+    must_set(&mut server.client(), &[("timeout", "78")]);
+    wait_until("the change is logged", || lines("timeout 78") == 1);
+    assert_eq!(lines("client connected"), connections);
     server.stop();
 }
 

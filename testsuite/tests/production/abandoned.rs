@@ -3,10 +3,6 @@
 use idem_testsuite::nodes::{Node, options, receive, send};
 use idem_testsuite::wait::wait_until;
 
-fn wait_for_line(node: &Node, line: &str) {
-    wait_until(line, || node.server().stderr().contains(line));
-}
-
 #[test]
 fn the_figures_follow_the_state_on_every_node_and_after_a_restart() {
     let mut primary = Node::primary(options());
@@ -43,8 +39,7 @@ fn the_log_names_expired_and_resolved_operations() {
     client
         .call(&[b"IDEM", hostile, b"BEGIN", b"f", b"o", b"2"])
         .unwrap();
-    wait_for_line(
-        &node,
+    node.wait_for_log(
         r"WARN a pending operation has expired and can run again db=0 key='x\x27 db=9\x0a\x1b[2J\xff'",
     );
     assert_eq!(node.info("idem_expired_pending_records"), "1");
@@ -53,12 +48,12 @@ fn the_log_names_expired_and_resolved_operations() {
                     IDEM charged COMPLETE f o r; IDEM charged COMPLETE f o r; IDEM failed ABORT f o";
     let count = send(&mut client, commands);
     assert_eq!(receive(&mut client, count), "OK; :1; :0; :1; :1; :1");
-    wait_for_line(&node, "key='failed'");
+    node.wait_for_log(r#"object="failed""#);
     let log = node.server().stderr();
     let lines: Vec<_> = log.lines().filter(|line| line.contains("abandoned")).collect();
     assert_eq!(lines.len(), 2, "{log}");
     assert!(
-        lines[0].contains("was completed user=ada") && lines[0].ends_with("db=0 key='charged'"),
+        lines[0].contains("was completed user=ada") && lines[0].ends_with(r#"db=0 object="charged""#),
         "{log}"
     );
     assert!(lines[1].contains("was aborted user=ada"), "{log}");

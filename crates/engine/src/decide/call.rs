@@ -37,6 +37,14 @@ impl<'c> Call<'c> {
         }
     }
 
+    pub(crate) fn request(&self) -> Request<'c> {
+        Request {
+            route: self.route,
+            args: self.args,
+            now: self.clock,
+        }
+    }
+
     /// Argument `index`, which the command's arity must guarantee. The command name is argument 0.
     pub(crate) fn arg(&self, index: usize) -> &'c [u8] {
         self.args.get(index).unwrap_or_default()

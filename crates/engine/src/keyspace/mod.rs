@@ -285,12 +285,12 @@ impl Keyspace {
             .sum()
     }
 
-    /// Whether [`Keyspace::idem_records`] counts a record of this database.
-    pub(crate) fn has_idem_records(&self, db: u8) -> bool {
-        let has_others = self
-            .database(db)
-            .is_some_and(|database| database.idem_records() > database.entries().residents().count());
-        has_others || self.catalog.items(Bucket::of_database(db)) > 0
+    /// The part of [`Keyspace::idem_records`] that is in this database.
+    pub(crate) fn idem_records_in(&self, db: u8) -> u64 {
+        let others = self.database(db).map_or(0, |database| {
+            database.idem_records() - database.entries().residents().count()
+        });
+        others + self.catalog.items(Bucket::of_database(db))
     }
 
     /// The time before which the log may be incomplete, with its cause.

@@ -209,6 +209,7 @@ impl Node {
                 .unwrap_or_else(|| Decision::error(REPLIES_TOO_LARGE));
             let (effects, error) = decision.encode(session.protocol, out);
             if let Some((db, record)) = &effects.record {
+                self.audit(session, call, &effects, now, host);
                 let position = self.appended().plus(records.records().len() as u64);
                 records.push(*db, record);
                 if matches!(request.route.spec.id, CommandId::Del | CommandId::Unlink) {
@@ -217,7 +218,7 @@ impl Node {
                 self.keyspace.apply(position, now, *db, record);
             }
             self.counters.count_lookups(lookups);
-            self.finish(session, call, effects, error, host);
+            self.finish(session, call, effects, error);
         }
         self.counters.count_command(None);
         self.command_stats.count(exec.route, None);

@@ -186,11 +186,14 @@ impl Node {
         // The reply borrows from the keyspace, so it is encoded before the record is applied.
         let (effects, error) = decision.encode(session.protocol, out);
         let depends_on = match &effects.record {
-            Some((db, record)) => self.commit(log, attempt.now, *db, record),
+            Some((db, record)) => {
+                self.audit(session, call, &effects, attempt.now, host);
+                self.commit(log, attempt.now, *db, record)
+            }
             None => self.commit_read(log, attempt.now, dependency),
         };
         self.counters.count_lookups(lookups);
-        self.finish(session, call, effects, error, host);
+        self.finish(session, call, effects, error);
         Ok(depends_on)
     }
 
@@ -234,7 +237,6 @@ impl Node {
         call: Call<'_>,
         effects: Effects<'_>,
         error: Option<ErrorCode>,
-        host: &mut dyn Host,
     ) {
         self.command_stats.count(call.route, error);
         self.counters.count_command(error);
@@ -252,7 +254,8 @@ impl Node {
             self.counters.count(IdemMetric::InDoubt);
         }
         if let Some(resolved) = effects.resolved {
-            self.note_resolved(call, resolved, host);
+            self.census
+                .note_resolved(&self.keyspace, call.db, call.arg(1), resolved);
         }
         match effects.session {
             None => {}

@@ -1,8 +1,8 @@
 //! The questions that the node asks the server about the client of a command.
 
-use idem_protocol::command::{Route, errors};
+use idem_protocol::command::errors;
 
-use crate::keyspace::KeyExcerpt;
+use super::audit::AuditedWrite;
 use crate::request::Request;
 use crate::session::Session;
 
@@ -21,8 +21,8 @@ pub trait Host {
         true
     }
 
-    /// Reports that the client's COMPLETE or ABORT has ended an abandoned operation. The record is not on disk yet.
-    fn note_resolved(&mut self, _action: Route, _key: KeyExcerpt) {}
+    /// Reports a write for the audit trail. Its record is not on disk yet.
+    fn audit(&mut self, _write: AuditedWrite<'_>) {}
 }
 
 /// A host that permits everything, for running a node on its own.

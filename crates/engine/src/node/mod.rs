@@ -14,6 +14,7 @@
 //! The node appends each reply to the caller's buffer immediately and returns the lsn that the reply depends on. The
 //! caller must hold the reply, and all later ones on that connection, until [`Node::barrier`] reaches that lsn.
 
+mod audit;
 mod evict;
 mod exec;
 mod execute;
@@ -36,6 +37,7 @@ use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
 pub use crate::barrier::Durability;
+pub use audit::AuditedWrite;
 pub use execute::Retry;
 pub use host::{Host, NoHost};
 pub use prefixes::PrefixFigures;

@@ -1,10 +1,8 @@
-//! Reports operations that were not completed in time: abandoned, resolved or expired.
+//! Reports operations that were not completed in time: abandoned or expired.
 
 use super::Node;
-use super::host::Host;
-use crate::abandoned::{Abandoned, Resolved};
-use crate::decide::call::Call;
-use crate::keyspace::{ExpiredPending, KeyExcerpt};
+use crate::abandoned::Abandoned;
+use crate::keyspace::ExpiredPending;
 
 impl Node {
     /// The abandoned records. The figures lag by less than a minute if [`Node::tick`] runs as often as it asks to.
@@ -17,13 +15,5 @@ impl Node {
         let expired = self.keyspace.take_expired_pending();
         self.counters.idem_expired_pending += expired.count;
         expired
-    }
-
-    /// Handles a COMPLETE or ABORT that has ended an operation after its hold.
-    #[cold]
-    pub(super) fn note_resolved(&mut self, call: Call<'_>, resolved: Resolved, host: &mut dyn Host) {
-        let key = call.arg(1);
-        self.census.note_resolved(&self.keyspace, call.db, key, resolved);
-        host.note_resolved(call.route, KeyExcerpt::new(call.db, key));
     }
 }

@@ -267,7 +267,7 @@ impl<'k> View<'k> {
     /// Whether a database has IDEM records, including expired ones that are not removed yet.
     pub(crate) fn has_idem_records(&mut self, db: u8) -> bool {
         self.depend_on_everything();
-        self.state.keyspace.has_idem_records(db)
+        self.state.keyspace.idem_records_in(db) > 0
     }
 
     /// The time before which the log may be incomplete.

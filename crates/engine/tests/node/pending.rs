@@ -55,6 +55,55 @@ pub(crate) fn scan(world: &mut World, options: &str, mut between: impl FnMut(&mu
     }
 }
 
+#[test]
+fn the_worst_pattern_ends_a_step_early_or_fails_it() {
+    let (world, pattern) = (&mut world(), format!("MATCH *{}b COUNT 10000", "a".repeat(1000)));
+    let key = |number: u8, end: char| format!("{number}{}{end}", "a".repeat(4094));
+    for (number, end) in (0..8).zip("abaaaaba".chars()) {
+        world.line(&format!("IDEM {} BEGIN f o 5000", key(number, end)));
+    }
+    let mut steps = 1;
+    assert_eq!(scan(world, &pattern, |_| steps += 1), [key(1, 'b'), key(6, 'b')]);
+    assert_eq!(steps, 8, "each of these keys takes the budget of a step");
+    let refusal = "MATCH would compare more than 16777216 bytes";
+    assert!(world.line(&format!("SCAN 0 {pattern}")).text().contains(refusal));
+
+    // An older version has accepted this key. Its operation still gets its answers, and a prefix still finds it.
+    let record = world.line(&format!("GET {}", key(0, 'a'))).reply.unwrap();
+    let long = "a".repeat(2 << 20);
+    world.line("FLUSHALL");
+    world.run(&[
+        b"SET",
+        long.as_bytes(),
+        record.as_bytes().unwrap(),
+        b"PX",
+        b"5000",
+    ]);
+    world.run(&[b"HSET", b"hash", long.as_bytes(), b"value"]);
+    for command in ["IDEMSCAN", "SCAN", "HSCAN hash"] {
+        assert!(
+            world
+                .line(&format!("{command} 0 {pattern}"))
+                .text()
+                .contains(refusal),
+            "{command}"
+        );
+    }
+    assert_eq!(scan(world, "MATCH aaa*", |_| {}).len(), 1);
+    assert_eq!(
+        world
+            .run(&[b"IDEM", long.as_bytes(), b"COMPLETE", b"f", b"o", b"r"])
+            .text(),
+        "1"
+    );
+    assert!(
+        world
+            .run(&[b"IDEM", long.as_bytes(), b"BEGIN", b"f", b"p", b"5000"])
+            .text()
+            .contains("completed")
+    );
+}
+
 /// Ticks as the server does. Returns the number of ticks.
 pub(crate) fn run_for(world: &mut World, ms: u64) -> u64 {
     let mut ticks = 0;
@@ -98,11 +147,11 @@ fn a_scan_that_reveals_the_end_of_a_hold_logs_the_time() {
 #[test]
 fn a_step_returns_about_a_mebibyte_of_keys() {
     let mut world = world();
-    for number in 0..40 {
-        world.line(&format!("IDEM {number:060000} BEGIN f o 5000"));
+    for number in 0..300 {
+        world.line(&format!("IDEM {number:04096} BEGIN f o 5000"));
     }
-    assert_eq!(scan_step(&mut world, "0", "COUNT 10000").1.len(), 18);
-    assert_eq!(scan(&mut world, "COUNT 10000", |_| {}).len(), 40);
+    assert_eq!(scan_step(&mut world, "0", "COUNT 10000").1.len(), 256);
+    assert_eq!(scan(&mut world, "COUNT 10000", |_| {}).len(), 300);
 }
 
 #[test]

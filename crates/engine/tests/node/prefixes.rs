@@ -1,7 +1,7 @@
 //! The option `key-prefixes`: its syntax, its limit and its figures.
 
 use idem_engine::counters::IdemMetric;
-use idem_engine::prefixes::{KeyPrefixes, PendingCounts};
+use idem_engine::prefixes::{KeyPrefixes, MemoryCounts, PendingCounts};
 use idem_engine::{Durability, PrefixFigures};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -196,6 +196,8 @@ const COMMANDS: &[&str] = &[
     "IDEM KEY COMPLETE f o done",
     "IDEM KEY ABORT f o",
     "SET KEY value PX 2500",
+    "HSET KEY KEY value",
+    "HDEL KEY KEY",
     "DEL KEY",
 ];
 
@@ -231,7 +233,18 @@ proptest! {
                     }
                 }
                 prop_assert_eq!(figures(world, name).pending, expected, "{}", name);
+                let entries = world.node.keyspace().iter().map(|(_, entry)| str::from_utf8(entry.key()).unwrap());
+                let records = entries.filter(|key| limit_of(key).0 == name).count();
+                prop_assert_eq!(figures(world, name).memory.records, records as u64, "{}", name);
             }
+            let released = world.node.prefix_figures().map(|figures| figures.memory.released);
+            prop_assert_eq!(released.sum::<u64>(), world.node.keyspace().idem_released_records());
         }
+        let keys = Vec::from_iter(world.node.keyspace().iter().map(|(_, entry)| entry.key().to_vec()));
+        for key in keys {
+            prop_assert!(figures(world, limit_of(str::from_utf8(&key).unwrap()).0).memory.bytes > 0);
+            world.run(&[b"DEL", &key]);
+        }
+        prop_assert!(world.node.prefix_figures().all(|figures| figures.memory == MemoryCounts::default()));
     }
 }

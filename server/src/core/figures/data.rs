@@ -172,6 +172,11 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
             "Time until the first abandoned operation without KEEP expires.",
         );
     }
+    page.field("idem_destroyed_records", counters.idem_destroyed)
+        .counter(
+            "idem_destroyed_records_total",
+            "Records that an ordinary command removed or made expire earlier.",
+        );
     page.field("idem_expired_pending_records", counters.idem_expired_pending)
         .counter(
             "idem_expired_pending_records_total",

@@ -116,20 +116,22 @@ fn silent_sockets_do_not_lock_users_out() {
     let mut users = vec![log_in(&node, "admin")];
     check(&mut users[0], "CONFIG SET maxclients 8", "OK");
     let _silent: Vec<_> = (0..40).map(|_| node.client()).collect();
-    users.push(log_in(&node, "admin"));
+    users.push(log_in(&node, "app"));
     // The last few sockets get a second to log in.
     wait_until("users hold all connections", || {
         let mut client = node.client();
         if client
-            .call(&[b"AUTH", b"admin", b"CHANGE-admin"])
+            .call(&[b"AUTH", b"app", b"CHANGE-app"])
             .is_ok_and(|reply| reply.as_error().is_none())
         {
             users.push(client);
         }
         users.len() == 8
     });
-    check(&mut node.client(), "AUTH admin CHANGE-admin", "-ERR max number");
-    users.iter_mut().for_each(|user| check(user, "PING", "PONG"));
+    check(&mut node.client(), "AUTH app CHANGE-app", "-ERR max number");
+    users
+        .iter_mut()
+        .for_each(|user| check(user, "IDEM payments:1 ABORT f o", ":0"));
 }
 
 #[test]

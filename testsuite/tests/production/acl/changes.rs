@@ -1,6 +1,6 @@
 //! Changes of users that have connections, subscriptions and links.
 
-use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::nodes::{Node, options, receive, send};
 use idem_testsuite::wait::wait_until;
 
 use super::support::{USERS, ask, assert_closed, check, log_in, start};
@@ -14,6 +14,8 @@ fn changes_reach_open_connections() {
         ("SUBSCRIBE a:1", "ACL SETUSER u resetchannels &b"),
         ("PSUBSCRIBE a:*", "ACL SETUSER u resetchannels &a:?"),
         ("PING", "ACL DELUSER u"),
+        ("PING", "ACL SETUSER u off"),
+        ("PING", "ACL SETUSER u reset"),
         ("PING", "ACL LOAD"),
         ("PING", "CLIENT KILL USER u"),
     ] {
@@ -22,17 +24,21 @@ fn changes_reach_open_connections() {
         ask(&mut user, subscribe);
         check(
             &mut admin,
-            "ACL SETUSER u off &c; AUTH u CHANGE-u",
+            "ACL SETUSER u resetpass &c; AUTH u CHANGE-u",
             "OK; -WRONGPASS",
         );
         assert!(ask(&mut admin, "CLIENT LIST").contains(" user=u "));
         ask(&mut admin, change);
         assert_closed(&mut user);
     }
-    check(&mut admin, grant, "OK");
-    let mut user = log_in(&node, "u");
-    check(&mut user, "ACL DELUSER u", ":1");
-    assert_closed(&mut user);
+    for (change, reply) in [("ACL DELUSER u", ":1"), ("ACL SETUSER u off", "OK")] {
+        check(&mut admin, grant, "OK");
+        let mut user = log_in(&node, "u");
+        send(&mut user, &format!("{change}; ACL SETUSER u on"));
+        assert_eq!(receive(&mut user, 1), reply);
+        assert_closed(&mut user);
+        check(&mut node.client(), "AUTH u CHANGE-u", "-WRONGPASS");
+    }
 
     // A revoked SELECT must not redirect the write.
     let mut queued = log_in(&node, "admin");
@@ -57,7 +63,17 @@ fn users_survive_a_full_copy_and_a_link_ends_with_its_permission() {
     wait_until("the replica has reconnected", || {
         primary.number("sync_partial_ok") > links
     });
-    primary.ask("ACL SETUSER default -idemrepl");
+    replica.ask("CONFIG SET primaryuser backup primaryauth b");
+    primary.ask("ACL SETUSER backup on >b +idemrepl; ACL SETUSER default -idemrepl");
+    primary.wait_for_log("link was opened user=backup");
+    replica.catch_up(&primary);
+    primary.ask("ACL SETUSER backup off");
+    primary.wait_for("connected_slaves", "0");
+    replica.wait_for_link_error("WRONGPASS");
+
+    primary.ask("ACL SETUSER backup on");
+    primary.wait_for("connected_slaves", "1");
+    primary.ask("ACL SETUSER backup -idemrepl");
     primary.wait_for("connected_slaves", "0");
     replica.wait_for_link_error("NOPERM");
 }

@@ -35,10 +35,11 @@ fn save_replaces_the_file_and_a_start_reads_the_same_users() {
 
 #[test]
 fn a_bad_file_stops_a_start_and_changes_no_user() {
-    let mut node = prepare(USERS);
+    let mut node = prepare(&USERS.replace("CHANGE-", "secret-"));
     node.options = node.options.clone().option("bind", "0.0.0.0");
     node.start();
-    let (mut admin, other) = (log_in(&node, "admin"), node.dir.path().join("other"));
+    let (mut admin, other) = (node.client(), node.dir.path().join("other"));
+    check(&mut admin, "AUTH admin secret-admin", "OK");
     let users = ask(&mut admin, "ACL LIST");
     for (line, error) in [
         (
@@ -53,6 +54,11 @@ fn a_bad_file_stops_a_start_and_changes_no_user() {
         ("user default on nopass +ping", "--protected-mode no"),
         ("user default on >hunter2 >", "--protected-mode no"),
         ("", "--protected-mode no"),
+        (
+            "user ada on >CHANGE-ada",
+            "users.acl:2: The user has a placeholder",
+        ),
+        ("user ada on >hunter2 >CHANGE-operator", "placeholder"),
     ] {
         fs::write(users_file(&node), format!("user a on >hunter2\n{line}")).unwrap();
         let failure = Idemd::try_start(&other, &node.options).unwrap_err();
@@ -70,6 +76,16 @@ fn a_bad_file_stops_a_start_and_changes_no_user() {
         "-ERR; -ERR; -ERR",
     );
     check(&mut admin, "ACL SETUSER default on >", "-ERR");
+    for page in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides")).unwrap() {
+        let page = fs::read_to_string(page.unwrap().path()).unwrap();
+        for rule in page.split(' ').filter(|word| word.starts_with(">CHANGE-")) {
+            check(
+                &mut admin,
+                &format!("ACL SETUSER ada on {rule}"),
+                "-ERR The user has a placeholder",
+            );
+        }
+    }
     check(&mut admin, "CONFIG SET requirepass ''", "OK");
     assert_eq!(ask(&mut admin, "ACL LIST"), users);
 }
@@ -97,7 +113,9 @@ fn requirepass_protects_the_default_user_and_is_never_shown() {
         "ACL SETUSER u <hunter4; ACL SETUSER u >hunter3; CONFIG GET *; SLOWLOG GET 99; ACL LOG; ACL LIST; INFO all",
     );
     wait_until("the log has the last change", || {
-        node.server().stderr().contains("ACL SETUSER u")
+        node.server()
+            .stderr()
+            .contains(r#"action="ACL SETUSER" object="u (redacted)""#)
     });
     assert!(
         !shown.contains("hunter") && !node.server().stderr().contains("hunter"),

@@ -9,12 +9,6 @@ use idem_testsuite::site::Site;
 use idem_testsuite::wait::wait_until;
 
 #[track_caller]
-fn wait_for_line(node: &Node, words: &str) {
-    wait_until(&format!("the log says `{words}`"), || {
-        node.server().stderr().contains(words)
-    });
-}
-
 #[test]
 fn a_replica_copies_and_follows_with_only_the_right_to_replicate() {
     let site = Site::create();
@@ -125,7 +119,7 @@ fn both_sides_name_a_bad_certificate() {
         );
         replica.follow(primary.address);
         replica.wait_for_link_error(on_replica);
-        wait_for_line(&primary, on_primary);
+        primary.wait_for_log(on_primary);
     }
     let (plain, replica) = (Node::primary(options()), Node::primary(with(good)));
     replica.follow(plain.address);
@@ -151,7 +145,7 @@ fn credentials_change_at_run_time_and_stay_secret() {
         assert_eq!(replica.ask(&format!("CONFIG SET {settings}")), "OK");
         replica.wait_for_link_error(error);
     }
-    wait_for_line(&primary, "login failed");
+    primary.wait_for_log("login failed");
     assert!(primary.ask("ACL LOG").contains("username replica"));
     assert!(
         !replica

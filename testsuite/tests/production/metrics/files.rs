@@ -196,7 +196,7 @@ fn the_alerts_about_stuck_operations_fire() {
     let dir = TestDir::new("alert-rules", 1);
     fs::write(dir.path().join("alerts.yml"), ALERTS).unwrap();
     let (expired, uptime) = ("idem_expired_pending_records_total", "idem_uptime_seconds");
-    let cases: [(&[(&str, &str)], &str); 7] = [
+    let cases: [(&[(&str, &str)], &str); 8] = [
         (
             &[("idem_forgotten_records", "0x119 50x79 0x40")],
             "IdemOperationsInDoubt",
@@ -214,6 +214,13 @@ fn the_alerts_about_stuck_operations_fire() {
                 (uptime, "900+15x240"),
             ],
             "IdemOperationsInDoubt",
+        ),
+        (
+            &[
+                ("idem_destroyed_records_total", "0x119 1x120"),
+                (uptime, "900+15x240"),
+            ],
+            "IdemOperationsDestroyed",
         ),
         // Retries heal the operations of minutes 15 to 28, which therefore do not shorten the wait.
         (
