@@ -57,7 +57,7 @@ impl<S: Store> Attempt<S> {
 
     /// Whether the attempt has taken an abandoned one over, which may have had its effect. [`abort`](Self::abort) then does nothing.
     pub fn is_takeover(&self) -> bool {
-        self.record.is_repeat
+        self.record.is_takeover
     }
 
     /// Stores `result` (at most 4 MiB with the overhead of encryption).

@@ -18,7 +18,7 @@ pub(super) struct Record {
     /// The record does not expire while it is pending.
     pub(super) is_kept: bool,
     /// BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the work run after `repeat_for`.
-    pub(super) is_repeat: bool,
+    pub(super) is_takeover: bool,
 }
 
 #[derive(Clone)]

@@ -362,7 +362,7 @@ impl<S: Store> Settler<S> {
             owner: owner.to_vec(),
             retention: claim.retention,
             is_kept: claim.keep,
-            is_repeat: repeat.is_some(),
+            is_takeover: repeat.is_some(),
         };
         Attempt::new(Arc::clone(&self.repeater), record, claim.encryption_key.clone())
     }

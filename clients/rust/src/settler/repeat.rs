@@ -37,7 +37,7 @@ impl<S: Store> Repeater<S> {
         let (key, fingerprint, owner) = (&record.key, &record.fingerprint, &record.owner);
         let reply = match action {
             Action::Complete(result) => self.store.complete(key, fingerprint, owner, result).await,
-            _ if record.is_repeat => Ok(false),
+            _ if record.is_takeover => Ok(false),
             _ => self.store.abort(key, fingerprint, owner).await,
         };
         match (&reply, action) {
