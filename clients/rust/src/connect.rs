@@ -29,7 +29,18 @@ impl ServerAddress for &str {
                 "invalid server address: `@` follows `/`, `?` or `#`; percent-encode the user and the password",
             ));
         }
-        Client::open(self).map_err(Error::from_address)
+        let client = Client::open(self).map_err(Error::from_address)?;
+        // The parser takes `host,password=…` or a URL whose `@` is percent-encoded for a host name.
+        if let ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } = address(&client)
+            && !host
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte))
+        {
+            return Err(Error::invalid(
+                "invalid server address: the host has an invalid character (expected redis://user:password@host:port/database)",
+            ));
+        }
+        Ok(client)
     }
 }
 

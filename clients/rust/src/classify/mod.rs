@@ -75,7 +75,10 @@ impl Error {
         } else {
             " (expected redis://host:port/database)"
         };
-        let message = format!("invalid server address{hint}: {error}");
+        // The detail quotes a part of the URL.
+        let (text, detail) = (error.to_string(), error.detail().unwrap_or_default());
+        let reason = text.strip_suffix(&format!(": {detail}")).unwrap_or(&text);
+        let message = format!("invalid server address{hint}: {reason}");
         Error::new(ErrorKind::InvalidArgument, message, false)
     }
 

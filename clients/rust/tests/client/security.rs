@@ -1,10 +1,12 @@
 //! The application user of `docs/guides/security.md`, TLS with a private CA, and what errors reveal.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use idem_client::redis::{Client, ClientTlsConfig, ConnectionInfo, TlsCertificates};
 use idem_client::{ErrorKind, IdempotentExecutor, RedisStore};
-use idem_harness::nodes::Node;
+use idem_harness::nodes::{Node, options};
 use idem_harness::site::Site;
 use idem_harness::wait::TIMEOUT;
 use rustix::process::Signal;
@@ -13,14 +15,7 @@ use crate::identity::assert_fails_at_once;
 use crate::retries::vectors;
 use crate::support::Server;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_store_follows_a_failover_over_tls() {
-    use idem_client::redis::{Client, ClientTlsConfig, TlsCertificates};
-    use idem_harness::cluster::{Cluster, Timeouts};
-
-    let site = Site::create();
-    // The node that the list omits must stay the primary until the kill.
-    let cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.options()));
+fn over_tls(site: &Site, address: SocketAddr) -> ConnectionInfo {
     let read = |path| std::fs::read(path).unwrap();
     let certificates = TlsCertificates {
         root_cert: Some(read(&site.identity.ca)),
@@ -29,13 +24,19 @@ async fn the_store_follows_a_failover_over_tls() {
             client_key: read(&site.identity.key),
         }),
     };
-    let node = |index: usize| {
-        let url = format!("rediss://payments:CHANGE-payments@{}", cluster[index].address);
-        Client::build_with_tls(url, certificates.clone())
-            .unwrap()
-            .get_connection_info()
-            .clone()
-    };
+    let url = format!("rediss://payments:CHANGE-payments@{address}");
+    let client = Client::build_with_tls(url, certificates).unwrap();
+    client.get_connection_info().clone()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_store_follows_a_failover_over_tls() {
+    use idem_harness::cluster::{Cluster, Timeouts};
+
+    let site = Site::create();
+    // The node that the list omits must stay the primary until the kill.
+    let cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.options()));
+    let node = |index: usize| over_tls(&site, cluster[index].address);
     let executor = |store: RedisStore| {
         IdempotentExecutor::builder(store.with_connect_timeout(TIMEOUT).unwrap(), "payments:")
             .build()
@@ -79,11 +80,45 @@ async fn a_tls_failure_at_every_address_is_not_retried() {
     }
 }
 
+/// The same CA signs the certificates of applications, so only the name tells them from a server.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_certificate_of_an_application_does_not_pass_for_the_servers() {
+    let site = Site::create();
+    let application = site.authority.issue_for("payments", &["payments.example"]);
+    let impostor = Node::primary(options().tls_links(&application).tls_only(site.identity.tls()));
+    let node = || over_tls(&site, impostor.address);
+    for store in [
+        RedisStore::open(node()),
+        RedisStore::open_cluster("idem", [node()]),
+        RedisStore::open_shards([node()]),
+    ] {
+        assert_fails_at_once(
+            store.unwrap(),
+            "the server's certificate is not valid for 127.0.0.1",
+        )
+        .await;
+    }
+}
+
 #[tokio::test]
 async fn no_error_contains_a_password() {
     let secrets: Vec<String> = vectors("/passwords/secrets");
-    for url in vectors::<Vec<String>>("/passwords/urls") {
-        for store in [RedisStore::open(&url), RedisStore::open_cluster("idem", [&url])] {
+    let urls = [
+        "rediss://app:Zq9x@127.0.0.1:1#Kp2w",
+        "redis://app%3AZq9x%40127.0.0.1:1",
+        "redis://127.0.0.1,password=Zq9x",
+        "redis://127.0.0.1:1?protocol=3?pass=Zq9x",
+        "redis:///app:Zq9x@127.0.0.1:1",
+        "unix://app:Zq9x@/missing.sock",
+        "unix:///missing.sock?user=app&pass=Zq9x@Kp2w",
+        "redis+unix:///missing.sock?pass=Zq9x&db=Kp2w",
+    ];
+    for url in [vectors("/passwords/urls"), urls.map(String::from).to_vec()].concat() {
+        for store in [
+            RedisStore::open(&url),
+            RedisStore::open_cluster("idem", [&url]),
+            RedisStore::open_shards([&url]),
+        ] {
             let mut text = format!("{store:?}");
             let error = match store.and_then(|store| store.with_connect_timeout(Duration::from_millis(100))) {
                 Ok(store) => store.inspect(b"k").await.unwrap_err(),
