@@ -4,19 +4,24 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_LENGTH, EXPECT, HOST, RANGE, SET_COOKIE};
+use bytes::Bytes;
+use http::header::{
+    ACCESS_CONTROL_ALLOW_ORIGIN, CONTENT_ENCODING, CONTENT_LENGTH, EXPECT, HOST, RANGE, SET_COOKIE,
+};
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
 use idem_http::Principal;
 use sha2::{Digest, Sha256};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use crate::config::{Options, PrincipalSource, Scope};
 use crate::headers::{self, FORWARDED_HOST, Peer};
 use crate::reply::{Problem, Reply, full};
 use crate::tls::Certificates;
-use crate::upstream::{Relayed, Upstream, relay};
+use crate::upstream::{BUFFER_BYTES, Relayed, Upstream, relay};
 
 const ORIGINAL_METHOD: HeaderName = HeaderName::from_static("x-original-method");
 const ORIGINAL_URI: HeaderName = HeaderName::from_static("x-original-uri");
@@ -150,10 +155,11 @@ impl Callers {
                 HeaderValue::from_str(value).expect("a method or URI has no control characters"),
             );
         }
-        match timeout(self.response_timeout, server.send(question)).await {
+        let deadline = Instant::now() + self.response_timeout;
+        match timeout_at(deadline, server.send(question)).await {
             Ok(Ok(answer)) if answer.status().is_success() => return Ok(answer.into_parts().0.headers),
             Ok(Ok(answer)) if matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
-                let mut refusal = relay(answer);
+                let mut refusal = relay(buffer(answer, deadline).await);
                 // The backend's own refusal would have had CORS headers, but an auth-url rarely sets them.
                 if !refusal.headers().contains_key(ACCESS_CONTROL_ALLOW_ORIGIN) {
                     refusal.extensions_mut().remove::<Relayed>();
@@ -169,6 +175,21 @@ impl Callers {
         }
         Err(Box::new(Problem::AuthFailed.reply()))
     }
+}
+
+/// A stranger that does not read a streamed refusal would keep a permit of the covered requests. A body that is too large,
+/// broken or late is dropped.
+async fn buffer(refusal: Response<Incoming>, deadline: Instant) -> Reply {
+    let (mut parts, body) = refusal.into_parts();
+    let body = match timeout_at(deadline, Limited::new(body, BUFFER_BYTES).collect()).await {
+        Ok(Ok(body)) => body.to_bytes(),
+        _ => {
+            parts.headers.remove(CONTENT_LENGTH);
+            parts.headers.remove(CONTENT_ENCODING);
+            Bytes::new()
+        }
+    };
+    Reply::from_parts(parts, full(body))
 }
 
 /// A retry through another port, or with another spelling of the host, must find the same record.

@@ -23,7 +23,6 @@ use idem_http::{
     ConfigError, Effect, Encryption, IdempotencyLayer, KeyFile, LayerBody, OperationKey, RETENTION_CEILING,
     Unfinished, uuidv7_time,
 };
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::{Layer, ServiceExt};
 
@@ -35,6 +34,7 @@ use crate::reply::{Problem, Reply, boxed};
 use crate::resolver::Resolver;
 use crate::store::ReloadableStore;
 use crate::tls::Certificates;
+use crate::unverified;
 use crate::upstream::{Upstream, relay};
 use crate::watched::Upload;
 
@@ -45,14 +45,14 @@ pub(crate) struct Covered {
     backend: Arc<Backend>,
     client_timeout: Duration,
     response_timeout: Duration,
-    /// The layer counts a request only after its body. HTTP/2 could otherwise leave 100 half-read bodies per connection.
-    shared_permits: Semaphore,
 }
 
 struct Backend {
     upstream: Arc<Upstream>,
     release_status: Vec<StatusCode>,
     forward_key: bool,
+    takes_any_login: bool,
+    timeout: Duration,
     /// During a shutdown: a request that is sent later might not finish before the exit.
     send_until: OnceLock<Instant>,
 }
@@ -125,35 +125,26 @@ impl Covered {
                 upstream,
                 release_status,
                 forward_key: options.forward_key,
+                takes_any_login: options.takes_any_login(),
+                timeout: options.backend_timeout(),
                 send_until: OnceLock::new(),
             }),
             client_timeout: options.client_timeout,
             response_timeout: options.response_timeout,
-            shared_permits: Semaphore::new(options.max_detached.max(options.max_connections as usize)),
         })
     }
 
-    pub(crate) async fn handle(
-        &self,
-        request: Request<Upload>,
-        host: Authority,
-        peer: &Peer,
-    ) -> Result<Reply, Problem> {
-        let permit = peer
-            .own_permit
-            .try_acquire()
-            .or_else(|_| self.shared_permits.try_acquire());
-        let _permit = permit.map_err(|_| Problem::Overloaded)?;
+    pub(crate) async fn handle(&self, request: Request<Upload>, host: Authority, peer: &Peer) -> Reply {
         let (mut parts, body) = request.into_parts();
         let (caller, cookies) = match self.callers.identify(&parts, &host, peer).await {
             Ok(identified) => identified,
-            Err(refusal) => return Ok(*refusal),
+            Err(refusal) => return *refusal,
         };
         parts.extensions.insert(caller);
         let reply = self.run(parts, body).await;
         let mut reply = reply.unwrap_or_else(Problem::reply);
         cookies.add_to(reply.headers_mut());
-        Ok(reply)
+        reply
     }
 
     /// Runs the request of an identified caller through the layer.
@@ -234,8 +225,9 @@ impl Backend {
                 || headers::asks_for_retries(name)
                 || !self.forward_key && headers::is_key(name)
         });
+        let started = Instant::now();
         let response = match self.send_until.get() {
-            Some(end) if Instant::now() >= *end => Err(Problem::Stopping),
+            Some(end) if started >= *end => Err(Problem::Stopping),
             _ => self.upstream.send(request.map(boxed)).await,
         };
         let (mut reply, effect) = match response {
@@ -264,14 +256,24 @@ impl Backend {
                          redirect with 307 or 308 before the work and with 303 after it, or see --release-status"
                     );
                     });
-                    return Ok(relay(response));
+                    return Ok(self.finish(relay(response), started).await);
                 }
-                _ => return Ok(relay(response)),
+                _ => return Ok(self.finish(relay(response), started).await),
             },
             Err(unsent @ (Problem::Unreachable | Problem::Stopping)) => (unsent.reply(), Effect::None),
             Err(problem) => (problem.reply(), Effect::Unknown),
         };
         reply.extensions_mut().insert(effect);
         Ok(reply)
+    }
+
+    /// Prepares a response that completes its key.
+    async fn finish(&self, reply: Reply, started: Instant) -> Reply {
+        if self.takes_any_login && (reply.status().is_redirection() || reply.status().is_client_error()) {
+            // The wait must end before the layer's timeout, which would leave the key pending.
+            let patience = self.timeout.saturating_sub(started.elapsed()) / 2;
+            return unverified::mark(reply, patience).await;
+        }
+        reply
     }
 }

@@ -11,7 +11,9 @@ use crate::config::Options;
 use crate::cors::Cors;
 use crate::covered::Covered;
 use crate::headers::{self, Peer};
+use crate::limits::Limits;
 use crate::passthrough::{Passthrough, WebSocket};
+use crate::permits::Permits;
 use crate::reply::{Problem, Reply};
 use crate::skip::SkippedPaths;
 use crate::store::ReloadableStore;
@@ -22,6 +24,7 @@ use crate::watched::Upload;
 pub(crate) struct Gateway {
     pub(crate) covered: Covered,
     passthrough: Passthrough,
+    permits: Permits,
     upstream: Arc<Upstream>,
     key_header: HeaderName,
     require_key: bool,
@@ -40,6 +43,7 @@ impl Gateway {
         Ok(Gateway {
             covered: Covered::new(Arc::clone(&upstream), store, certificates, options)?,
             passthrough: Passthrough::new(Arc::clone(&upstream), options),
+            permits: Permits::new(Limits::of(options)),
             upstream,
             key_header: options.key_header.clone(),
             require_key: options.require_key,
@@ -48,17 +52,17 @@ impl Gateway {
         })
     }
 
-    /// `permit` is the connection's share of `--max-connections`.
+    /// `slot` is the connection's share of `--max-connections`.
     pub(crate) async fn handle(
         &self,
         request: Request<Incoming>,
         peer: &Peer,
-        permit: &Arc<OwnedSemaphorePermit>,
+        slot: &Arc<OwnedSemaphorePermit>,
     ) -> Reply {
         let (parts, body) = request.into_parts();
         let cors = Cors::of(&parts, &self.cors_origins);
         let mut reply = self
-            .route(parts, body, peer, permit)
+            .route(parts, body, peer, slot)
             .await
             .unwrap_or_else(Problem::reply);
         if let Some(cors) = cors {
@@ -72,18 +76,21 @@ impl Gateway {
         mut parts: Parts,
         body: Incoming,
         peer: &Peer,
-        permit: &Arc<OwnedSemaphorePermit>,
+        slot: &Arc<OwnedSemaphorePermit>,
     ) -> Result<Reply, Problem> {
         // These two come first, because `Connection` can name any header for removal.
-        let (is_covered, websocket) = (self.covers(&parts), WebSocket::requested(&mut parts, permit));
+        let (is_covered, websocket) = (self.covers(&parts), WebSocket::requested(&mut parts, slot));
         let host = headers::prepare(&mut parts, peer, self.upstream.authority())?;
         let body = Upload::upload(body, parts.version);
         let request = Request::from_parts(parts, body);
         if is_covered {
+            let permit = self.permits.covered(peer)?;
             // Without the box, every request would carry this larger future.
-            Box::pin(self.covered.handle(request, host, peer)).await
+            let reply = Box::pin(self.covered.handle(request, host, peer)).await;
+            Ok(reply.map(|body| permit.attach(body)))
         } else {
-            self.passthrough.forward(request, websocket).await
+            let permit = self.permits.passing(peer)?;
+            self.passthrough.forward(request, websocket, permit).await
         }
     }
 

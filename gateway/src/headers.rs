@@ -1,6 +1,7 @@
 //! Turns the head of a client's request into the head that the gateway forwards.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use http::header::{
     CONNECTION, COOKIE, HOST, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE,
@@ -32,7 +33,9 @@ pub(crate) struct Peer {
     /// The peer is one of `--trusted-proxies`.
     pub(crate) is_trusted: bool,
     /// One covered request of this connection needs no shared permit, so other clients cannot block it.
-    pub(crate) own_permit: Semaphore,
+    pub(crate) own_covered: Arc<Semaphore>,
+    /// One request of this connection that passes through may take a reserved permit.
+    pub(crate) own_passing: Arc<Semaphore>,
 }
 
 impl Peer {
@@ -44,7 +47,8 @@ impl Peer {
                 .expect("an IP address is a valid header value"),
             protocol: HeaderValue::from_static(if is_tls { "https" } else { "http" }),
             is_trusted,
-            own_permit: Semaphore::new(1),
+            own_covered: Arc::new(Semaphore::new(1)),
+            own_passing: Arc::new(Semaphore::new(1)),
         }
     }
 }

@@ -112,7 +112,7 @@ impl Listener {
             certificates,
             trusted_proxies: options.trusted_proxies.clone(),
             client_timeout: options.client_timeout,
-            permits: Arc::new(Semaphore::new(options.max_connections as usize)),
+            permits: Arc::new(Semaphore::new(options.max_connections)),
             stopping: watch::Sender::new(false),
         }
     }
@@ -194,7 +194,7 @@ impl Listener {
         // Closing the connection also ends an uncovered request at the backend. A covered one runs on in any case.
         let mut has_left = pin!(async {
             input.ended().await;
-            drop(connection.peer.own_permit.acquire().await);
+            drop(connection.peer.own_covered.acquire().await);
             sleep(HALF_CLOSED_TIME).await;
         });
         // hyper has no timeout before the first byte, for an idle HTTP/2 connection, or for a closed flow-control window.

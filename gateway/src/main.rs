@@ -12,6 +12,7 @@
 //! * It frees a key only if nothing was sent, or if the status is in `release-status`.
 //! * The authorization check, the layer and the backend all see the same headers, because `headers` runs first.
 //! * A request that passes through never touches the store, and its bodies are never buffered.
+//! * Each request holds a permit while it uses a connection to a server, and all permits fit the limit of open files.
 //! * Log lines contain no keys, principals, paths or passwords.
 //!
 //! # Deliberately absent
@@ -25,9 +26,11 @@ mod covered;
 mod gateway;
 mod half_close;
 mod headers;
+mod limits;
 mod listener;
 mod logging;
 mod passthrough;
+mod permits;
 mod platform;
 mod recorder;
 mod redirects;
@@ -39,6 +42,7 @@ mod skip;
 mod status;
 mod store;
 mod tls;
+mod unverified;
 mod upstream;
 mod watched;
 
@@ -53,7 +57,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let result = match config::parse(std::env::args_os().collect()) {
-        Ok(Invocation::Run(options)) => run::run(&options.into()),
+        Ok(Invocation::Run(options)) => run::run(*options),
         Ok(Invocation::Print(text)) => {
             // A closed pipe is not a failure.
             let _ = writeln!(std::io::stdout(), "{text}");

@@ -15,6 +15,7 @@ use tokio::time::timeout_at;
 
 use crate::config::Options;
 use crate::headers;
+use crate::permits::Permit;
 use crate::reply::{Problem, Reply, boxed};
 use crate::upstream::{Upstream, relay};
 use crate::watched::Upload;
@@ -23,12 +24,12 @@ use crate::watched::Upload;
 pub(crate) struct WebSocket {
     client: OnUpgrade,
     /// The tunnel outlives the HTTP connection, and still counts towards `--max-connections`.
-    permit: Arc<OwnedSemaphorePermit>,
+    slot: Arc<OwnedSemaphorePermit>,
 }
 
 impl WebSocket {
     /// No other protocol may open a tunnel. An upgrade to `h2c` would carry POSTs past the layer.
-    pub(crate) fn requested(request: &mut Parts, permit: &Arc<OwnedSemaphorePermit>) -> Option<WebSocket> {
+    pub(crate) fn requested(request: &mut Parts, slot: &Arc<OwnedSemaphorePermit>) -> Option<WebSocket> {
         let is_requested = request.method == Method::GET
             && request.version == Version::HTTP_11
             && is_websocket(&request.headers);
@@ -37,17 +38,17 @@ impl WebSocket {
             .flatten()
             .map(|client| WebSocket {
                 client,
-                permit: Arc::clone(permit),
+                slot: Arc::clone(slot),
             })
     }
 
-    async fn tunnel(self, backend: OnUpgrade) {
+    async fn tunnel(self, backend: OnUpgrade, permit: Permit) {
         if let Ok((client, backend)) = tokio::try_join!(self.client, backend) {
             // Either side may reset its connection, and the other one then closes too.
             let _ =
                 tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(backend)).await;
         }
-        drop(self.permit);
+        drop((self.slot, permit));
     }
 }
 
@@ -65,6 +66,7 @@ fn mark_as_websocket(headers: &mut HeaderMap) {
 pub(crate) struct Passthrough {
     upstream: Arc<Upstream>,
     response_timeout: Duration,
+    stall_timeout: Duration,
     requests: metrics::Counter,
 }
 
@@ -73,6 +75,7 @@ impl Passthrough {
         Passthrough {
             upstream,
             response_timeout: options.response_timeout,
+            stall_timeout: options.client_timeout.min(options.response_timeout),
             requests: metrics::counter!("idem_gateway_passed_total"),
         }
     }
@@ -81,6 +84,7 @@ impl Passthrough {
         &self,
         mut request: Request<Upload>,
         websocket: Option<WebSocket>,
+        permit: Permit,
     ) -> Result<Reply, Problem> {
         self.requests.increment(1);
         // hyper answers `Expect` when it reads the body.
@@ -95,11 +99,14 @@ impl Passthrough {
             mark_as_websocket(request.headers_mut());
         }
         let progress = Arc::clone(&request.body().progress);
-        let mut sending = pin!(self.upstream.send(request.map(boxed)));
+        // The upload can outlast the response, so both bodies hold the permit.
+        let request = request.map(|body| permit.attach(boxed(body.failing_after_stall(self.stall_timeout))));
+        let mut sending = pin!(self.upstream.send(request));
         // An upload may take any time, as long as it advances.
         let mut response = loop {
             let last_frame = progress.last_frame();
             match timeout_at(last_frame + self.response_timeout, &mut sending).await {
+                Ok(Err(_)) if progress.has_waited(self.stall_timeout) => return Err(Problem::SlowClient),
                 Ok(response) => break response?,
                 Err(_) if progress.last_frame() > last_frame => {}
                 Err(_) if progress.is_waiting() => return Err(Problem::SlowClient),
@@ -107,13 +114,13 @@ impl Passthrough {
             }
         };
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-            return Ok(relay(response));
+            return Ok(relay(response).map(|body| permit.attach(body)));
         }
         let websocket = websocket.filter(|_| is_websocket(response.headers()));
         tokio::spawn(
             websocket
                 .ok_or(Problem::UpstreamFailed)?
-                .tunnel(hyper::upgrade::on(&mut response)),
+                .tunnel(hyper::upgrade::on(&mut response), permit),
         );
         let mut reply = relay(response);
         mark_as_websocket(reply.headers_mut());

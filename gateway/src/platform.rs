@@ -19,6 +19,13 @@ pub(crate) fn raise_open_file_limit() -> io::Result<()> {
     Ok(setrlimit(Resource::Nofile, files)?)
 }
 
+pub(crate) fn open_file_limit() -> usize {
+    let limit = getrlimit(Resource::Nofile).current;
+    limit
+        .and_then(|limit| limit.try_into().ok())
+        .unwrap_or(usize::MAX)
+}
+
 /// Makes the kernel drop a connection whose peer has accepted no data for `timeout`.
 #[cfg(target_os = "linux")]
 pub(crate) fn set_user_timeout(socket: &Socket, timeout: Duration) -> io::Result<()> {

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
@@ -39,6 +39,7 @@ pub(crate) enum Problem {
     SlowClient,
     AuthFailed,
     Overloaded,
+    TooManyPassing,
     Stopping,
     /// The gateway has sent nothing.
     Unreachable,
@@ -82,7 +83,12 @@ impl Problem {
             Problem::Overloaded => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "overloaded",
-                "Too many requests are in flight. The request was not sent.",
+                "Too many requests are in flight for max-connections and max-detached. The request was not sent.",
+            ),
+            Problem::TooManyPassing => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "overloaded",
+                "The requests that pass through have used up their share of max-connections. The request was not sent.",
             ),
             Problem::Stopping => (
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -120,6 +126,12 @@ impl Problem {
             reply
                 .headers_mut()
                 .insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        // A covered request may be waiting for this connection's share of `--max-connections`. HTTP/2 drops the header.
+        if matches!(self, Problem::TooManyPassing) {
+            reply
+                .headers_mut()
+                .insert(CONNECTION, HeaderValue::from_static("close"));
         }
         reply
     }

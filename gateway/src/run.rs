@@ -16,11 +16,11 @@ use tokio::time::timeout;
 use crate::config::Options;
 use crate::gateway::Gateway;
 use crate::listener::Listener;
-use crate::platform::raise_open_file_limit;
+use crate::platform::{open_file_limit, raise_open_file_limit};
 use crate::status::{self, Status};
 use crate::store::{self, ReloadableStore};
 use crate::tls::Certificates;
-use crate::{logging, reload};
+use crate::{limits, logging, reload};
 
 const BACKLOG: u32 = 4096;
 
@@ -31,12 +31,14 @@ pub(crate) enum Failure {
     Runtime(String),
 }
 
-pub(crate) fn run(options: &Arc<Options>) -> Result<(), Failure> {
+pub(crate) fn run(mut options: Options) -> Result<(), Failure> {
     logging::install();
-    // Each client can need two file descriptors, and the usual soft limit is 1024.
+    // The usual soft limit is 1024, which is too low for the default options.
     if let Err(error) = raise_open_file_limit() {
         tracing::warn!("cannot raise the limit of open files: {error}");
     }
+    limits::fit(&mut options, open_file_limit());
+    let options = Arc::new(options);
     let threads = options.threads.or(std::thread::available_parallelism().ok());
     let runtime = match threads.map_or(1, NonZeroUsize::get) {
         1 => Builder::new_current_thread().enable_all().build(),
@@ -46,7 +48,7 @@ pub(crate) fn run(options: &Arc<Options>) -> Result<(), Failure> {
             .build(),
     };
     let runtime = runtime.map_err(failed("start the async runtime"))?;
-    let result = LocalSet::new().block_on(&runtime, serve(options));
+    let result = LocalSet::new().block_on(&runtime, serve(&options));
     // A name lookup may hang in a thread.
     runtime.shutdown_background();
     result

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::uri::{self, Authority};
 use http::{HeaderValue, Method, Request, Response, Uri, Version};
@@ -23,6 +24,7 @@ use tower::util::BoxCloneSyncService;
 
 use crate::config::Options;
 use crate::headers;
+use crate::limits::Limits;
 use crate::reply::{Body, BoxError, Problem, Reply, boxed, explain};
 use crate::tls::Certificates;
 
@@ -62,7 +64,7 @@ impl Upstream {
             .pool_max_idle_per_host(if options.upstream_idle.is_zero() {
                 0
             } else {
-                usize::MAX
+                Limits::of(options).idle()
             })
             .http1_max_buf_size(BUFFER_BYTES)
             .http1_max_headers(HEADERS_MAX)
@@ -109,7 +111,10 @@ impl Upstream {
 }
 
 /// Prepares a server's response for the client.
-pub(crate) fn relay(mut response: Response<Incoming>) -> Reply {
+pub(crate) fn relay<B>(mut response: Response<B>) -> Reply
+where
+    B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+{
     // hyper has read the body as chunked, so the length may be wrong.
     if response.headers().contains_key(TRANSFER_ENCODING) {
         response.headers_mut().remove(CONTENT_LENGTH);

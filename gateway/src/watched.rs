@@ -2,13 +2,14 @@
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::Version;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep};
 
 use crate::reply::BoxError;
 
@@ -28,6 +29,11 @@ impl Progress {
         self.lock().1
     }
 
+    /// Whether the reader waits, and the last frame is at least this old.
+    pub(crate) fn has_waited(&self, time: Duration) -> bool {
+        self.is_waiting() && self.last_frame().elapsed() >= time
+    }
+
     /// Notes a new frame, or the start of a response.
     pub(crate) fn advance(&self) {
         *self.lock() = (Instant::now(), false);
@@ -44,6 +50,9 @@ pub(crate) struct Watched<B> {
     /// After an HTTP/2 reset with NO_ERROR, hyper ends a request body as if it were complete.
     needs_end_of_stream: bool,
     is_response: bool,
+    stall_timeout: Option<Duration>,
+    /// Runs while the reader waits for the source.
+    stall: Option<Pin<Box<Sleep>>>,
 }
 
 /// Data that keeps its response's [`Progress`] alive. HTTP/2 drops a body long before a slow client has its last frame.
@@ -68,7 +77,15 @@ impl Upload {
             progress: Progress::new(false),
             needs_end_of_stream: version == Version::HTTP_2,
             is_response: false,
+            stall_timeout: None,
+            stall: None,
         }
+    }
+
+    /// The body fails if the client sends nothing for `timeout`. That closes the connection to the backend, even during its response.
+    pub(crate) fn failing_after_stall(mut self, timeout: Duration) -> Upload {
+        self.stall_timeout = Some(timeout);
+        self
     }
 }
 
@@ -80,6 +97,8 @@ impl<B> Watched<B> {
             progress,
             needs_end_of_stream: false,
             is_response: true,
+            stall_timeout: None,
+            stall: None,
         }
     }
 }
@@ -94,8 +113,14 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Body for Watched<B> {
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) else {
             self.progress.lock().1 = true;
-            return Poll::Pending;
+            let Some(timeout) = self.stall_timeout else {
+                return Poll::Pending;
+            };
+            let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(timeout)));
+            ready!(stall.as_mut().poll(context));
+            return Poll::Ready(Some(Err("the client's request body has stalled".into())));
         };
+        self.stall = None;
         self.progress.advance();
         Poll::Ready(match frame {
             None if self.needs_end_of_stream && !self.body.is_end_stream() => {

@@ -370,8 +370,8 @@ groups:
         for: 3m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has too many covered requests in flight."
-          description: Look for a slow backend or slow uploads, then add gateways or raise max-detached.
+          summary: "{{ $labels.instance }} has too many requests in flight."
+          description: Look for a slow backend or slow uploads, then add gateways or raise max-connections and max-detached.
 
       - alert: IdemGatewayUnknownOutcomes
         expr: increase(idem_http_outcomes_total{job=~"idem-gateway.*",outcome="failed"}[10m]) > 0

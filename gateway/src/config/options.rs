@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValuesParser, RangedU64ValueParser, TypedValueParser};
 use clap::{ArgAction, Parser, value_parser};
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use idem_client::DeploymentId;
@@ -49,7 +49,7 @@ pub(crate) struct Options {
     /// The start of each key in the store. After a change, every request can run again
     #[arg(long, value_name = "PREFIX", default_value = idem_http::STORAGE_PREFIX)]
     pub(crate) key_prefix: String,
-    /// The source of the caller's identity: auth-url=URL, header=NAME or credential=NAME
+    /// The source of the caller's identity: auth-url=URL, header=NAME, or on trusted networks only, credential=NAME
     #[arg(long, value_name = "SOURCE", value_parser = values::principal)]
     pub(crate) principal: PrincipalSource,
     /// The header of the auth-url's answer that has the principal
@@ -123,7 +123,7 @@ pub(crate) struct Options {
     /// A request waits this long for the store before it gets 503 [default: 15000 for a cluster or shards, otherwise 0]
     #[arg(long = "retry-for-ms", value_name = "MS", value_parser = milliseconds(0))]
     pub(crate) retry_for: Option<Duration>,
-    /// The backend has this long for a whole covered response, and for the headers of any other
+    /// The backend has this long for a whole covered response, and for the headers of any other. An upload may stall this long
     #[arg(long = "response-timeout-ms", value_name = "MS", default_value = "30000", value_parser = milliseconds(1))]
     pub(crate) response_timeout: Duration,
     /// Connecting may take this long, and at most half of response-timeout-ms and of hold-ms
@@ -144,12 +144,12 @@ pub(crate) struct Options {
     /// The largest covered response body: 1 to 1048576
     #[arg(long, value_name = "BYTES", default_value = "65536")]
     pub(crate) max_response_bytes: usize,
-    /// The most covered requests in flight; further ones get 503
+    /// The most covered requests in flight; further ones get 503. Lowered to fit ulimit -n
     #[arg(long, value_name = "N", default_value = "1024")]
     pub(crate) max_detached: usize,
-    /// The most client connections; further ones wait. An HTTP/2 connection has at most 100 requests at a time
-    #[arg(long, value_name = "N", default_value = "10000", value_parser = value_parser!(u32).range(1..=1_000_000))]
-    pub(crate) max_connections: u32,
+    /// The most client connections; further ones wait. Requests that pass through get up to three quarters, then 503. Lowered to fit ulimit -n
+    #[arg(long, value_name = "N", default_value = "10000", value_parser = RangedU64ValueParser::<usize>::new().range(1..=1_000_000))]
+    pub(crate) max_connections: usize,
     /// The number of threads that serve requests [default: one per core]
     #[arg(long, value_name = "N")]
     pub(crate) threads: Option<NonZeroUsize>,
@@ -182,8 +182,17 @@ pub(crate) struct Options {
 impl Options {
     /// A connect must fail before the layer gives up. Otherwise a request that was never sent would stay pending.
     pub(crate) fn connect_timeout(&self) -> Duration {
-        let limit = self.response_timeout.min(self.hold.unwrap_or(Duration::MAX));
-        self.connect_timeout.min(limit / 2)
+        self.connect_timeout.min(self.backend_timeout() / 2)
+    }
+
+    /// The layer gives up on the backend after this time.
+    pub(crate) fn backend_timeout(&self) -> Duration {
+        self.response_timeout.min(self.hold.unwrap_or(Duration::MAX))
+    }
+
+    /// Whether a request with a false token begins an operation.
+    pub(crate) fn takes_any_login(&self) -> bool {
+        matches!(self.principal, PrincipalSource::Credential(_))
     }
 }
 

@@ -59,7 +59,8 @@ pub(super) fn scope(text: &str) -> Result<Scope, String> {
 }
 
 fn header(name: &str) -> Result<HeaderName, String> {
-    name.parse().map_err(|_| format!("`{name}` is not a header name"))
+    name.parse()
+        .map_err(|_| "expected a header name after `=`".to_owned())
 }
 
 pub(super) fn url(text: &str) -> Result<Uri, String> {
@@ -72,7 +73,9 @@ pub(super) fn url(text: &str) -> Result<Uri, String> {
                 !authority.host().is_empty() && !authority.as_str().contains('@') && has_valid_port(authority)
             })
     };
-    let url = text.parse().ok().filter(is_valid);
+    // After `/`, `?` or `#` in a password, its start would be read as the port, and logged. A path such as /users/@me is valid.
+    let has_user = text.replace("/@", "/").contains('@');
+    let url = text.parse().ok().filter(|url| is_valid(url) && !has_user);
     url.ok_or_else(|| "expected http://HOST:PORT or https://HOST:PORT, without a user".to_owned())
 }
 

@@ -1,6 +1,7 @@
 //! The real backends of `tests/backends`, and one whose bytes a test writes.
 
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{self, BufReader};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -110,6 +111,28 @@ pub(crate) fn response(status: u16, headers: &str, body: &str) -> String {
         "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n{headers}\r\n{body}",
         body.len()
     )
+}
+
+/// Starts a server that answers each request with the bytes that `answer` makes of its head. Without `connection: close` in
+/// them, the connection stays open until the gateway closes it.
+pub(crate) fn serve(answer: fn(&Message) -> Vec<u8>) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let converse = move |socket: TcpStream| {
+        let mut connection = Connection(BufReader::new(socket));
+        let bytes = answer(&connection.read_head()?);
+        connection.write(&bytes)?;
+        if String::from_utf8_lossy(&bytes).contains("connection: close") {
+            connection.0.get_ref().shutdown(Shutdown::Write)?;
+        }
+        io::copy(&mut connection.0, &mut io::sink())
+    };
+    std::thread::spawn(move || {
+        for socket in listener.incoming().flatten() {
+            std::thread::spawn(move || converse(socket));
+        }
+    });
+    address
 }
 
 /// A backend whose connections the test serves itself.

@@ -68,7 +68,7 @@ fn after_a_restore_requests_fail_at_once_and_sigterm_does_not_wait() {
         .map(|node| format!("--store rediss://gateway:CHANGE-gateway@{node}"));
     let gateways = [(); 2].map(|()| {
         let gateway = Gateway::with_flags(&format!(
-            "--upstream http://{} --cluster-name idem {a} {b} {c} --store-ca-cert-file {ca} --store-cert-file {cert} --store-key-file {key}",
+            "--upstream http://{} --key-prefix shop: --cluster-name idem {a} {b} {c} --store-ca-cert-file {ca} --store-cert-file {cert} --store-key-file {key}",
             backend.address
         ));
         wait_until("the gateway is ready", || gateway.page("/readyz").status() == 200);

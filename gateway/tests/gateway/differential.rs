@@ -239,7 +239,8 @@ fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
     for index in 0..quick_or_long(40, 200) {
         let mut rng = Rng::new(seed).part(index);
         let case = Case::generate(&mut rng, index);
-        let gateway = format!("https://{}", gateways[rng.index(3)].address);
+        let source = rng.index(3);
+        let gateway = format!("https://{}", gateways[source].address);
         let (direct, seen_directly) = (case.send(&format!("http://{upstream}")), backend.take_seen());
         let (first, seen) = (case.send(&gateway), backend.take_seen());
         let context = format!("IDEM_SEED={seed}, case {index}: {case:?}");
@@ -265,9 +266,17 @@ fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
         if case.is_stored {
             let (heads, body) = case.send(&gateway);
             assert!(
-                heads.iter().all(Message::is_replay) && body == first.1 && backend.take_seen().is_empty(),
+                heads.iter().all(Message::is_replay) && backend.take_seen().is_empty(),
                 "{context}"
             );
+            // With `credential=`, a large refusal keeps only its status.
+            let status = first.0.last().unwrap().status();
+            if source == 2 && (400..500).contains(&status) && first.1.len() > 4096 {
+                assert_eq!(heads.last().unwrap().status(), status, "{context}");
+                assert!(body.contains("only its status is kept"), "{context}");
+                continue;
+            }
+            assert!(body == first.1, "{context}");
             let stored = |head: &Message| (head.status(), head.header("location"));
             assert!(
                 heads.iter().map(stored).eq(first.0.iter().map(stored)),

@@ -52,6 +52,12 @@ fn an_invalid_option_is_named() {
         ("--resolve-url http://a:99999/r?token=Zq9x", "--resolve-url"),
         ("--principal auth-url=ftp://a/Zq9x", "--principal"),
         ("--resolve-url a/r?token=Zq9x", "--resolve-url"),
+        ("--principal auth-url=http://Zq9x:12/Kp2w@a", "without a user"),
+        ("--resolve-url http://Zq9x:12#Kp2w@a", "without a user"),
+        ("--upstream http://Zq9x:12#Kp2w@a", "without a user"),
+        ("--principal header=http://app:Zq9x@a", "a header name"),
+        ("--store redis://a,password=Zq9x", "invalid character"),
+        ("--store redis://a?protocol=3?pass=Zq9x", "protocol"),
         ("--scope X-Tenant", "fixed=TEXT"),
         ("--skip /a?b", "without ?"),
         ("--upstream a:80", "http://HOST:PORT"),
@@ -71,7 +77,14 @@ fn an_invalid_option_is_named() {
         ),
         ("--retention-ms 5 --hold-ms 6", "--hold-ms: hold is 6ms"),
         ("--response-timeout-ms 0", "--response-timeout-ms"),
-        ("--created-at uuidv7", "--created-at needs --keep-unresolved"),
+        (
+            "--principal auth-url=http://a --created-at uuidv7",
+            "--created-at needs --keep-unresolved",
+        ),
+        (
+            "--created-at uuidv7 --keep-unresolved",
+            "excludes --principal credential=NAME",
+        ),
         ("--created-at uuidv4 --keep-unresolved", "expected uuidv7"),
         ("--repeat-for-ms 1000", "--repeat-for-ms needs --repeatable"),
         (

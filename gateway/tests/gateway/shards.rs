@@ -20,7 +20,7 @@ fn responses_replay_after_their_slots_have_moved() {
     shards.flags = format!("--user operator --password-file {}", operator.display());
     shards.create(&[0, 1]);
     let gateway = Gateway::with_flags(&format!(
-        "--upstream http://{} --store redis://gateway@{} --store-shards --store-password-file {}",
+        "--upstream http://{} --store redis://gateway@{} --key-prefix shop: --store-shards --store-password-file {}",
         backend.address,
         shards[0].addresses(),
         password.display()

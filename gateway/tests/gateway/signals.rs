@@ -158,7 +158,7 @@ fn sighup_reloads_the_stores_password_and_certificate() {
     let [config_file, ca, cert, key] =
         [&config, &identity.ca, &identity.cert, &identity.key].map(|path| path.display());
     let gateway = Gateway::with_flags(&format!(
-        "--config {config_file} --upstream http://{} --store-ca-cert-file {ca} --store-cert-file {cert} --store-key-file {key}",
+        "--config {config_file} --key-prefix shop: --upstream http://{} --store-ca-cert-file {ca} --store-cert-file {cert} --store-key-file {key}",
         backend.address
     ));
     wait_until("the store rejects the certificate", || {
@@ -198,7 +198,7 @@ fn the_log_follows_an_outage_and_a_login_that_could_not_be_checked() {
     );
     std::fs::write(&file, "CHANGE-gateway").unwrap();
     let gateway = Gateway::with_flags(&format!(
-        "--upstream http://{} --store redis://gateway@{} --store-password-file {} --retry-for-ms 0",
+        "--upstream http://{} --store redis://gateway@{} --store-password-file {} --key-prefix shop: --retry-for-ms 0",
         backend.address,
         store.address,
         file.display()

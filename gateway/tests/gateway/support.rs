@@ -35,7 +35,18 @@ impl Gateway {
 
     /// Adds the defaults that `flags` do not name. A busy machine then causes no error of the store.
     pub(crate) fn with_flags(flags: &str) -> Gateway {
-        let mut command = command(flags);
+        Gateway::with_defaults(command(flags), flags)
+    }
+
+    /// Like [`Gateway::with_flags`], in a process that cannot open more files.
+    pub(crate) fn with_open_files(limit: usize, flags: &str) -> Gateway {
+        let mut command = Command::new("sh");
+        let script = format!("ulimit -n {limit} && exec \"$0\" {flags} \"$@\"");
+        command.args(["-c", &script, env!("CARGO_BIN_EXE_idem-gateway")]);
+        Gateway::with_defaults(command, flags)
+    }
+
+    fn with_defaults(mut command: Command, flags: &str) -> Gateway {
         for (name, value) in [
             ("--listen", "127.0.0.1:0"),
             ("--metrics-port", "0"),

@@ -7,7 +7,7 @@ use http::{Request, Version};
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use idem_harness::nodes::Node;
+use idem_harness::nodes::{Node, options};
 use idem_harness::site::Site;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -107,7 +107,7 @@ fn the_gateway_verifies_the_backend_and_logs_in_to_the_store_over_tls() {
         .map(|path| path.display());
         Gateway::with_flags(&format!(
             "--upstream https://{} --store rediss://gateway:CHANGE-gateway@{} --upstream-ca-cert-file {} --store-ca-cert-file {} \
-             --store-cert-file {} --store-key-file {}",
+             --store-cert-file {} --store-key-file {} --key-prefix shop:",
             server.address, store.address, files[0], files[1], files[2], files[3]
         ))
     };
@@ -135,4 +135,27 @@ fn the_gateway_verifies_the_backend_and_logs_in_to_the_store_over_tls() {
         ("shop.example".into(), "pay".into(), "paid".into())
     );
     assert!(gateway.call(&request).is_replay());
+}
+
+/// The same CA signs the certificates of applications, so only the name tells them from a server.
+#[test]
+fn the_certificate_of_an_application_does_not_pass_for_the_stores() {
+    let (backend, site) = (Scripted::start(), Site::create());
+    let application = site.authority.issue_for("payments", &["payments.example"]);
+    let impostor = Node::primary(options().tls_links(&application).tls_only(site.identity.tls()));
+    let [ca, cert, key] =
+        [&site.identity.ca, &site.identity.cert, &site.identity.key].map(|path| path.display());
+    for topology in ["", "--cluster-name idem", "--store-shards"] {
+        let gateway = Gateway::with_flags(&format!(
+            "--upstream http://{} --store rediss://{} {topology} --store-ca-cert-file {ca} --store-cert-file {cert} --store-key-file {key}",
+            backend.address, impostor.address
+        ));
+        gateway
+            .call(&Message::post("/", "k", ""))
+            .assert_problem(503, "did not run");
+        idem_harness::wait::wait_until("the log has the reason", || {
+            gateway.log().contains("is not valid for 127.0.0.1")
+        });
+    }
+    backend.assert_idle();
 }
