@@ -120,14 +120,25 @@ fn deployment(machines: &mut Machines) -> String {
         .to_owned()
 }
 
-/// A backend that reports each request.
+/// A backend that reports each payment, and takes each caller for the same customer.
 fn backend(address: &str) -> Receiver<()> {
     let (listener, (effect, effects)) = (TcpListener::bind(address).unwrap(), channel());
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let (mut request, mut byte) = (Vec::new(), [0]);
-            while !request.ends_with(b"cents=500") && stream.read_exact(&mut byte).is_ok() {
+            let is_login =
+                |request: &[u8]| request.starts_with(b"GET /whoami ") && request.ends_with(b"\r\n\r\n");
+            while !request.ends_with(b"cents=500")
+                && !is_login(&request)
+                && stream.read_exact(&mut byte).is_ok()
+            {
                 request.extend(byte);
+            }
+            if is_login(&request) {
+                stream
+                    .write_all(b"HTTP/1.1 204 No Content\r\nX-Principal: ada\r\nConnection: close\r\n\r\n")
+                    .ok();
+                continue;
             }
             effect.send(()).ok();
             stream
