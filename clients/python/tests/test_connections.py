@@ -47,8 +47,17 @@ def test_credentials_pass_through_and_stay_out_of_errors(redis_url):
         assert "cret" not in str(raised.value)
 
 
-@pytest.mark.parametrize("url", VECTORS["passwords"]["urls"])
+MISPLACED_PASSWORDS = [
+    "redis://127.0.0.1,password=Zq9x",
+    "redis://127.0.0.1&password=Zq9x",
+    "redis://app%3AZq9x%40127.0.0.1:1",
+    "redis://127.0.0.1:1?password=Zq9x&Kp2w=1",
+]
+
+
+@pytest.mark.parametrize("url", VECTORS["passwords"]["urls"] + MISPLACED_PASSWORDS)
 def test_no_error_contains_a_password(executor, url, caplog, recwarn):
+    caplog.set_level("DEBUG")
     for store in (url, [url, url]):
         with pytest.raises((ValueError, StoreError)) as raised:
             executor(store, retry_for=0).run_once("k", never)

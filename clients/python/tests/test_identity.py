@@ -1,12 +1,13 @@
-"""An address is not an identity: deployment ids, swapped addresses and absolute host names."""
+"""An address is not an identity: deployment ids, swapped addresses and the names in certificates."""
 
 import socket
 import subprocess
 
 import pytest
 import redis
+import redis.asyncio
 from asgi_client import call, check, layer
-from support import Server, free_port, never, until
+from support import ROOT, Server, free_port, never, until
 from test_shards import PATIENT, pair, redirects, shards, start_shard  # noqa: F401
 
 import idemd
@@ -109,3 +110,54 @@ def test_an_absolute_name_matches_a_wildcard_certificate(tmp_path, leads_to, req
     host = "127.0.0.1" if sharded else "a.idem.test."
     store = Store(f"rediss://{host}:{port}", shards=sharded, ssl_ca_certs=certificate)
     assert Executor(store, prefix="t:").run_once("k", lambda: 1) == 1
+
+
+@pytest.fixture(scope="module")
+def impostor(tmp_path_factory):
+    """Returns a shard's TLS port and CA. Its certificate covers 127.0.0.1, but not the name that it announces."""
+    site, port = tmp_path_factory.mktemp("site"), free_port()
+    subprocess.run([ROOT / "testsuite/clients/make-site", site, "127.0.0.1"], check=True)
+    options = ["--tls-port", str(port), "--tls-cert-file", site / "node.crt", "--tls-key-file", site / "node.key"]
+    options += ["--tls-ca-cert-file", site / "ca.crt", "--tls-auth-clients", "no", "--tls-replication", "yes"]
+    options += ["--announce", f"b.idem.test.:{port}@{free_port()}", "--cluster-enabled", "yes"]
+    node = Server(site / "data", *options)
+    try:
+        shards("create", f"127.0.0.1:{port}", "--tls", "--cacert", site / "ca.crt")
+        yield port, str(site / "ca.crt")
+    finally:
+        node.stop()
+
+
+@pytest.mark.parametrize(
+    ("mode", "host", "refused"),
+    [
+        ("server", "127.0.0.2", "127.0.0.2"),
+        ("server", "a.idem.test.", "a.idem.test"),
+        ("cluster", "127.0.0.2", "127.0.0.2"),
+        ("shards", "127.0.0.2", "127.0.0.2"),
+        ("shards", "127.0.0.1", "b.idem.test"),
+        ("client", "127.0.0.2", "127.0.0.2"),
+        ("client", "127.0.0.1", "b.idem.test"),
+    ],
+)
+def test_a_certificate_for_another_name_is_refused(executor, impostor, leads_to, mode, host, refused):
+    """The seed 127.0.0.1 passes the check, and then names a primary that does not."""
+    port, ca = impostor
+    url = f"rediss://{host}:{port}"
+    if mode == "client":
+        store = Store(redis.asyncio.RedisCluster.from_url(url, ssl_ca_certs=ca))
+    else:
+        store = Store([url] if mode == "cluster" else url, shards=mode == "shards", ssl_ca_certs=ca)
+    with pytest.raises(StoreError, match=f"certificate is not valid for '{refused}'"):
+        executor(store, retry_for=0).run_once("k", never)
+
+
+@pytest.mark.parametrize("sharded", [False, True])
+@pytest.mark.parametrize(
+    ("query", "options"),
+    [("", {"ssl_check_hostname": False}), ("?ssl_check_hostname=false", {}), ("?ssl_cert_reqs=none", {})],
+)
+def test_an_application_can_turn_off_the_check_of_the_name(impostor, leads_to, sharded, query, options):
+    port, ca = impostor
+    store = Store(f"rediss://127.0.0.2:{port}{query}", shards=sharded, ssl_ca_certs=ca, **options)
+    assert Executor(store, prefix="t:", **PATIENT).run_once("other", lambda: 1) == 1

@@ -16,13 +16,21 @@ Address: TypeAlias = tuple[str, int]
 Remap: TypeAlias = Callable[[Address], Address] | None
 
 
-class TlsConnection(redis.SSLConnection):
-    def _wrap_socket_with_ssl(self, sock: Any) -> Any:
+class _TcpConnection(redis.Connection):
+    def _connect(self) -> Any:
+        sock = super()._connect()  # type: ignore[no-untyped-call]
         # DNS needs the trailing dot of an absolute name, but no certificate has that dot.
+        self.host = self.host.removesuffix(".")
+        return sock
+
+
+class TlsConnection(redis.SSLConnection, _TcpConnection):
+    """`SSLConnection` gets its socket from `_TcpConnection`, and then checks the certificate against `host`."""
+
+    def _connect(self) -> Any:
         host = self.host
-        self.host = host.removesuffix(".")
         try:
-            return super()._wrap_socket_with_ssl(sock)  # type: ignore[no-untyped-call]
+            return super()._connect()  # type: ignore[no-untyped-call]
         finally:
             self.host = host
 

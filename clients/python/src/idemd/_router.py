@@ -107,4 +107,7 @@ def client_settings(client: Any) -> list[dict[str, Any]]:
     if given.get("ssl") or issubclass(given.get("connection_class", object), tls_classes):
         options |= {name: value for name, value in given.items() if name.startswith("ssl_")}
         options["connection_class"] = redis.SSLConnection
+        if redis.VERSION < (6,):
+            # This version fills in False, so the value is not the application's choice.
+            options.pop("ssl_check_hostname", None)
     return [options | {"host": host, "port": port} for host, port in seeds_of(client)]

@@ -7,6 +7,7 @@ for its own record. `redis.Redis` also does not report whether a failed command 
 import os
 import re
 import socket
+import ssl
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -41,6 +42,8 @@ SERVER_TIMEOUT = 6.0
 CLUSTER_TIMEOUT = 2.5
 FROZEN_PAUSE = 2 * LOOKUP_TIMEOUT
 REDIRECTS_MAX = 5
+# A name, an IPv4 address, or an IPv6 address with an optional zone.
+HOST = re.compile(r"[\w.-]+|[0-9a-fA-F:.]+(%[\w.-]+)?")
 
 
 class Store:
@@ -52,7 +55,8 @@ class Store:
     With `shards`, the URLs name some nodes of the shards, and the first URL's login applies to all nodes.
     A `RedisCluster` also means shards. The store copies its addresses, login and TLS options, and never uses it.
     The store uses only nodes with the id `deployment`. Without it, the store pins the id of its first connection.
-    `options` are arguments for redis-py's connections, such as `password` or `ssl_ca_certs`.
+    `options` are arguments for redis-py's connections, such as `password` or `ssl_ca_certs`. With TLS, each node's
+    certificate must have the node's name, unless `ssl_check_hostname` is false.
 
     Construction opens no connection. Threads and forked processes can share a store.
     """
@@ -71,7 +75,7 @@ class Store:
         if isinstance(url, ClusterClient):
             shards, settings, remap = True, client_settings(url), remap_of(url)
         elif isinstance(url, Sequence) and url:
-            settings = [_parse(each) for each in ([url] if isinstance(url, str) else url)]
+            settings = [_parse(each, index) for index, each in enumerate([url] if isinstance(url, str) else url)]
         else:
             raise InvalidError("expected a URL, a list of URLs or a RedisCluster; idemd opens its own connections")
         for name in ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile"):
@@ -293,6 +297,10 @@ class _Node:
         self._options = defaults | options | parsed
         self._options["socket_timeout"] = timeout = self._options.get("socket_timeout") or timeout
         self._class = self._options.pop("connection_class", redis.Connection)
+        if issubclass(self._class, redis.SSLConnection):
+            # By default, redis-py 5 takes any certificate of the CA for the server's, even that of an application.
+            verifies = self._options.get("ssl_cert_reqs", "required") not in (None, "none", ssl.CERT_NONE)
+            self._options.setdefault("ssl_check_hostname", verifies)
         if self._class is redis.SSLConnection:
             self._class = TlsConnection
         on_connect = partial(identity.on_connect, self._options.get("redis_connect_func"))
@@ -336,14 +344,21 @@ class _Node:
             connection.disconnect()
 
 
-def _parse(url: str) -> dict[str, Any]:
+def _parse(url: str, index: int) -> dict[str, Any]:
     """No error quotes the URL, or has the parser's error as its context: any part can belong to a password."""
     if re.search(r"://[^/?#]*[/?#].*@", url, re.DOTALL):
-        raise InvalidError("a store URL has an @ after its host; percent-encode the password")
-    with suppress(ValueError):
-        return dict(redis.connection.parse_url(url))  # type: ignore[no-untyped-call]
+        raise InvalidError(f"store URL {index + 1} has an @ after its host; percent-encode the password")
+    with suppress(ValueError, TypeError, RedisError):
+        parsed = dict(redis.connection.parse_url(url))  # type: ignore[no-untyped-call]
+        # Later errors would quote an unknown option and the host, and a misplaced password can end up in both.
+        options = dict(parsed)
+        connection_class = options.pop("connection_class", redis.Connection)
+        connection_class(**options)
+        if HOST.fullmatch(parsed.get("host", "localhost")):
+            return parsed
     raise InvalidError(
-        "a store URL is invalid; expected redis[s]://user:password@host:port; percent-encode the password"
+        f"store URL {index + 1} is not redis[s]://user:password@host:port, or has an invalid option; "
+        "percent-encode the password"
     )
 
 
