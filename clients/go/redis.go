@@ -135,6 +135,9 @@ func open(config storeConfig, urls []string, options []StoreOption) (*RedisStore
 // An unescaped /, ? or # would move a part of the password into the address.
 var urlPattern = regexp.MustCompile(`^rediss?://[^/?#]+(/\d{0,4})?$`)
 
+// Errors name the host, and net/url would take "host,password=secret" for one.
+var hostPattern = regexp.MustCompile(`^([\w.-]+|\[.+\])(:\d*)?$`)
+
 // parseURLs drops the errors of net/url, because they quote the password.
 func (s *storeConfig) parseURLs(urls []string) *Error {
 	if len(urls) == 0 {
@@ -143,7 +146,7 @@ func (s *storeConfig) parseURLs(urls []string) *Error {
 	var first *url.URL
 	for i, text := range urls {
 		u, err := url.Parse(text)
-		if err != nil || !urlPattern.MatchString(text) || u.Hostname() == "" {
+		if err != nil || !urlPattern.MatchString(text) || !hostPattern.MatchString(u.Host) {
 			return invalid("URL %d is not redis[s]://[user:password@]host[:port][/database]; percent-encode the password, or use WithLogin", i+1)
 		}
 		first = cmp.Or(first, u)

@@ -31,9 +31,9 @@ func connected(t *testing.T, store *RedisStore, options ...Option) *Executor {
 }
 
 // newSite returns a server configuration with TLS and the documented users, and the options of the user payments.
-func newSite(t *testing.T) (config string, options []StoreOption) {
+func newSite(t *testing.T, certifiedIP string) (config string, options []StoreOption) {
 	dir, roots := t.TempDir(), x509.NewCertPool()
-	h.Must(exec.Command(h.Path("testsuite/clients/make-site"), dir, h.Host).Output())
+	h.Must(exec.Command(h.Path("testsuite/clients/make-site"), dir, certifiedIP).Output())
 	roots.AppendCertsFromPEM(h.Must(os.ReadFile(dir + "/ca.crt")))
 	return dir + "/idemd.toml", []StoreOption{patient, WithLogin("payments", "CHANGE-payments"), WithTLS(&tls.Config{RootCAs: roots})}
 }
@@ -62,7 +62,7 @@ func TestDuplicatesRunOnceOnBoundedConnections(t *testing.T) {
 
 func TestFirstCallAfterARestartSucceeds(t *testing.T) {
 	t.Parallel()
-	config, options := newSite(t)
+	config, options := newSite(t, h.Host)
 	address := h.Address()
 	server := h.Node(t, "--config", config, "--tls-port", h.Port(address)).Ready()
 	_, err := Open(server.URL(), options...)
@@ -138,9 +138,34 @@ func TestSilentNodesBlockNeitherCallersNorClose(t *testing.T) {
 	is(t, h.Leaks(before), nil)
 }
 
+func TestCertificateForAnotherNameIsRefused(t *testing.T) {
+	t.Parallel()
+	config, options := newSite(t, "192.0.2.1")
+	address := h.Address()
+	h.Node(t, "--config", config, "--tls-port", h.Port(address)).Ready()
+	urls := []string{"rediss://" + address}
+	for _, store := range []*RedisStore{h.Must(Open(urls[0], options...)), h.Must(OpenCluster("idem", urls, options...)), h.Must(OpenShards(urls, options...))} {
+		e := connected(t, store, WithRetryFor(0))
+		// The server ends a handshake after 5 s, so a stall can cause another error.
+		h.Until(t, func() bool {
+			return strings.Contains(try(e, "k", mustNotRun).Error(), "valid for 192.0.2.1, not "+h.Host)
+		})
+	}
+	unchecked := h.Must(Open(urls[0], append(options, WithTLS(&tls.Config{InsecureSkipVerify: true}))...))
+	is(t, try(connected(t, unchecked, WithRetryFor(h.Patience)), "k", returning(7)), nil)
+}
+
+func TestPasswordInThePlaceOfTheHostIsNotRepeated(t *testing.T) {
+	for _, host := range []string{"a,password=Zq9x", "a&password=Zq9x", "app%3AZq9x%40a:1", "app:Zq9x:1"} {
+		_, err := Open("redis://" + host)
+		is(t, err, ErrInvalid)
+		h.Equal(t, strings.Contains(fmt.Sprintf("%+v %#v", err, err), "Zq9x"), false)
+	}
+}
+
 func TestClusterWithTLSAndIdentity(t *testing.T) {
 	t.Parallel()
-	config, options := newSite(t)
+	config, options := newSite(t, h.Host)
 	addresses := []string{h.Address(), h.Address(), h.Address()}
 	var urls []string
 	nodes := map[string]*h.Process{}
@@ -188,7 +213,7 @@ func TestClusterWithTLSAndIdentity(t *testing.T) {
 
 func TestShardsWithTheDocumentedUser(t *testing.T) {
 	t.Parallel()
-	config, options := newSite(t)
+	config, options := newSite(t, h.Host)
 	address := h.Address()
 	server := h.Node(t, "--config", config, "--tls-port", h.Port(address), "--cluster-enabled", "yes").Ready()
 	h.Until(t, func() bool {

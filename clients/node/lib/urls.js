@@ -5,11 +5,13 @@ const { InvalidError } = require("./errors.js");
 
 /** An unescaped `/`, `?` or `#` would move a part of the password into the address. */
 const SHAPE = /^rediss?:\/\/[^/?#]+(\/\d{0,4})?$/;
+/** Errors name the host, and `new URL` would take `host,password=secret` for one. */
+const HOST = /^([\w.-]+|\[.+\])$/;
 
 function parseUrl(text, index) {
   try {
     const url = new URL(text);
-    if (typeof text === "string" && SHAPE.test(text) && url.hostname !== "") {
+    if (typeof text === "string" && SHAPE.test(text) && HOST.test(url.hostname)) {
       const [username, password] = [url.username, url.password].map(decodeURIComponent);
       const shared = { isTls: url.protocol === "rediss:", username, password, database: Number(url.pathname.slice(1)) };
       return { address: `${url.hostname}:${url.port || 6379}`, shared };

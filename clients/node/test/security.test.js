@@ -38,6 +38,29 @@ scenario("an error does not contain the password", async ({ store }) => {
   assert.doesNotMatch(inspect(error, { depth: null }), /CHANGE/);
 });
 
+test("a password in the place of the host is not repeated", () => {
+  for (const host of ["a,password=Zq9x", "a&password=Zq9x", "app%3AZq9x%40a:1", "app:Zq9x:1"]) {
+    assert.throws(() => new RedisStore(`redis://${host}`), (error) => error.kind === "invalid" && !/Zq9x/i.test(inspect(error)));
+  }
+});
+
+test("a certificate for another name is refused", async () => {
+  const site = mkdtempSync(join(tmpdir(), "site-"));
+  execFileSync(treePath("testsuite/clients/make-site"), [site, "192.0.2.1"], { stdio: "pipe" });
+  const impostor = new Server(tester);
+  await impostor.start(["--config", join(site, "idemd.toml"), "--tls-port", impostor.port + 1000, "--appendfsync", "everysec"]);
+  const lookup = (_name, { all }, done) => setImmediate(done, null, all ? [{ address: impostor.host, family: 4 }] : impostor.host, 4);
+  const tls = { ca: readFileSync(join(site, "ca.crt")), lookup };
+  const run = (host, options) => {
+    const store = new RedisStore(`rediss://${host}:${impostor.port + 1000}`, { username, password, tls, ...options });
+    return new Executor(store, { prefix: "payments:", retryForMs: 0 }).runOnce("k", () => 1);
+  };
+  for (const host of [impostor.host, "idem.test"]) {
+    for (const mode of [{}, { clusterName: "idem" }, { shards: true }]) await assert.rejects(run(host, mode), /does not match certificate/);
+  }
+  assert.equal(await run(impostor.host, { tls: { ...tls, checkServerIdentity() {} } }), 1);
+});
+
 scenario("an error names the next step", async ({ store }) => {
   const run = (target) => new Executor(target, { prefix: "other:" }).runOnce("k", mustNotRun);
   await assert.rejects(run(store), /NOPERM.*key pattern that covers the prefix/);
