@@ -189,6 +189,29 @@ class ConfigurationTest {
     }
 
     @Test
+    void aBundleRefusesACertificateForAnotherHost(@TempDir Path site) throws Exception {
+        var makeSite = new ProcessBuilder(Idemd.REPOSITORY + "/testsuite/clients/make-site", "" + site, "192.0.2.1");
+        assertThat(makeSite.start().waitFor()).isZero();
+        try (var server = Idemd.server(
+                "--tls-cert-file",
+                site + "/node.crt",
+                "--tls-key-file",
+                site + "/node.key",
+                "--tls-auth-clients",
+                "no")) {
+            on("rediss://" + server.nodes().get(0).tlsAddress())
+                    .withConfiguration(AutoConfigurations.of(SslAutoConfiguration.class))
+                    .withPropertyValues(
+                            "idemd.ssl.bundle=own",
+                            "spring.ssl.bundle.pem.own.truststore.certificate=" + site + "/ca.crt")
+                    .run(context -> Idemd.await(
+                            "the JVM rejects the name",
+                            () -> trace(catchThrowable(context.getBean(Store.class)::ping))
+                                    .contains("subject alternative names")));
+        }
+    }
+
+    @Test
     void aKeyFileOrAKeyRingBeanEncrypts(@TempDir Path directory) throws IOException {
         String keys =
                 "{'fingerprint_secret':'%s','current':'a','keys':{'a':'%s'}}".formatted("1".repeat(64), "2".repeat(64));
