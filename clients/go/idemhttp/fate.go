@@ -36,6 +36,9 @@ func (e ending) fate() fate {
 	// A handler for net/http cannot throw, and usually reports its cancelled call to the provider with a 500.
 	case mayHeal && (e.isThrown || e.isRepeatable || e.isLate):
 		return fatePending
+	// A driver can report the cancellation with an error of its own, which the application may render as 400.
+	case e.isLate && e.isThrown && e.status != http.StatusPaymentRequired:
+		return fatePending
 	// A stored "sold out" or a redirect to a login would hide the earlier charge.
 	case e.isTakeover && e.status >= 300 && e.status != http.StatusPaymentRequired:
 		return fatePending

@@ -9,6 +9,7 @@ func TestFate(t *testing.T) {
 		{}:                                     "pccccccccc",
 		{isThrown: true}:                       "pppcccpcpp",
 		{isLate: true}:                         "pcccccpcpp",
+		{isLate: true, isThrown: true}:         "ppppcppppp",
 		{isRepeatable: true}:                   "pcccccpcpp",
 		{isRepeatable: true, isTakeover: true}: "pcppcppppp",
 		{isRepeatable: true, isTakeover: true, isThrown: true}:    "ppppcppppp",

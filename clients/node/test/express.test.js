@@ -228,6 +228,15 @@ both("a handler that fails after its hold stays pending, and causes a warning", 
   }
 });
 
+both("a cancellation that is rendered as a refusal stays pending", async (start) => {
+  const handler = ({ idempotency: { signal } }) => new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+  const renderAs400 = (_error, _req, res, _next) => res.sendStatus(400);
+  const app = await start(echo, { holdMs: 300, inside: [handler, renderAs400] });
+  await until(async () => /before the hold ended/.test((await app.post()).text));
+  await app.idempotent.idle();
+  assert.equal(await app.state(), "pending");
+});
+
 both("a refusal that is too large keeps its status and the outer headers only", async (start) => {
   const outer = (_req, res, next) => (res.set("x-outer", "1"), next());
   const refusals = [

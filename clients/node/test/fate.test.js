@@ -21,6 +21,8 @@ const TABLE = [
   [[302, 303, 399], {}, "complete complete pending"],
   [[408, 429, 500, 503], { isLate: true }, "pending pending pending"],
   [[503], { isLate: true, hasNoEffect: true }, "pending pending pending"],
+  [[400, 403, 499], { isLate: true, isThrown: true }, "pending pending pending"],
+  [[402], { isLate: true, isThrown: true }, "complete complete complete"],
   [[200, 402], { isLate: true }, "complete complete complete"],
   [[402], { isThrown: true }, "complete complete complete"],
 ];

@@ -225,6 +225,19 @@ def test_an_async_endpoint_is_cancelled_when_its_hold_ends(framework, finishes, 
         assert caplog.text.count(Problem.HOLD_ENDED.detail) == 1
 
 
+@pytest.mark.parametrize("framework", [FastAPI, Starlette])
+def test_a_cancellation_that_is_rendered_as_a_refusal_stays_pending(framework):
+    async def pay(request: Request):
+        try:
+            await asyncio.Event().wait()
+        except asyncio.CancelledError as error:
+            raise HTTPException(400) from error
+
+    app = with_a_short_hold(framework, pay)
+    assert call(app).status == 400
+    check(call(app), Problem.PENDING)
+
+
 @pytest.mark.parametrize(("framework", "busy_seconds"), [(FastAPI, 0.3), (FastAPI, 0.6), (Starlette, 0.6)])
 def test_a_def_endpoint_does_not_start_late_in_its_hold(framework, busy_seconds):
     """All threads are busy. At a provider without keys, a late start would charge beside the takeover."""

@@ -173,13 +173,17 @@ def test_the_table_of_results(shop, handler, status, record):
         ("is_repeatable was_raised", [400, 402, 403], Fate.PENDING),
         ("is_repeatable is_takeover", [201, 402], Fate.PENDING),
         ("is_repeatable is_takeover was_raised", [402], Fate.PENDING),
+        ("was_cancelled", [201, 303, 400, 402, 403], Fate.PENDING),
+        ("was_cancelled was_raised", [402], Fate.PENDING),
         ("had_no_effect", [], Fate.ABORT),
+        ("had_no_effect was_cancelled", [], Fate.PENDING),
         ("had_no_effect is_repeatable was_raised", [], Fate.ABORT),
         ("had_no_effect is_repeatable is_takeover", [], Fate.PENDING),
     ],
 )
 def test_the_fate_of_a_response(facts, completed, others):
-    flags = {name: name in facts for name in ("had_no_effect", "was_raised", "is_repeatable", "is_takeover")}
+    names = ("had_no_effect", "was_raised", "was_cancelled", "is_repeatable", "is_takeover")
+    flags = {name: name in facts for name in names}
     for status in (None, 201, 303, 400, 402, 403, 408, 429, 500):
         assert fate_of(status, **flags) is (Fate.COMPLETE if status in completed else others), status
 

@@ -12,6 +12,8 @@ function fateOf({ status, hasNoEffect, isThrown, isRepeatable, isTakeover, isLat
   if (status === undefined || (isThrown && !isClientError)) return "pending";
   // These statuses can be those of a provider, which may have charged. After the hold, they may only report the signal.
   if ((status === 408 || status === 429 || status >= 500) && (isThrown || isRepeatable || isLate)) return "pending";
+  // An application that renders every error as 400 would turn the signal into a refusal.
+  if (isLate && isThrown && status !== 402) return "pending";
   // A stored "sold out" or a redirect to a login would hide the charge of the earlier attempt.
   if (isTakeover && status >= 300 && status !== 402) return "pending";
   return "complete";

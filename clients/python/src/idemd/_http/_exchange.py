@@ -47,6 +47,8 @@ class Exchange:
         self.failed = False
         """The response renders an error of the handler, or of a later commit or serializer."""
         self.had_no_effect = False
+        self.was_cancelled = False
+        """The end of the hold has cancelled the handler."""
         self.outcome: str | None = None
         self._started_ns = time_ns()
 
@@ -158,6 +160,7 @@ class Exchange:
             status,
             had_no_effect=self.had_no_effect or status in self._policy._released,
             was_raised=self.failed,
+            was_cancelled=self.was_cancelled,
             is_repeatable=self._policy.repeatable,
             is_takeover=self._attempt.is_takeover,
         )

@@ -118,6 +118,7 @@ class Call:
         """A cancellation would not stop a thread. It would only close the thread's session, and lose its response."""
         self._hold_ended = True
         if not self._is_in_thread:
+            self.exchange.was_cancelled = True
             self._task.cancel()
 
     async def _wait(self) -> None:

@@ -30,6 +30,10 @@ enum Fate {
         if (isTransient && (isThrown || run != Run.ORDINARY)) {
             return PENDING;
         }
+        // An application that renders every error as 400 would turn the interrupt into a refusal.
+        if (run == Run.LATE && isThrown && status != 402) {
+            return PENDING;
+        }
         // A stored "sold out" or a redirect to a login would hide the charge of the earlier attempt.
         return run == Run.TAKEOVER && status >= 300 && status != 402 ? PENDING : COMPLETE;
     }

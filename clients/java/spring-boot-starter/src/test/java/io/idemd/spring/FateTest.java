@@ -14,7 +14,7 @@ class FateTest {
             200 303 408 429 500 | true   | false    | PENDING  | PENDING    | PENDING  | PENDING
             408 429 500 599     | false  | false    | COMPLETE | PENDING    | PENDING  | PENDING
             400 401 403 409 499 | false  | false    | COMPLETE | COMPLETE   | COMPLETE | PENDING
-            400 401 403 409 499 | true   | false    | COMPLETE | COMPLETE   | COMPLETE | PENDING
+            400 401 403 409 499 | true   | false    | COMPLETE | COMPLETE   | PENDING  | PENDING
             302 303             | false  | false    | COMPLETE | COMPLETE   | COMPLETE | PENDING
             200 402             | false  | false    | COMPLETE | COMPLETE   | COMPLETE | COMPLETE
             402                 | true   | false    | COMPLETE | COMPLETE   | COMPLETE | COMPLETE

@@ -220,6 +220,17 @@ class ResponsesTest {
             return ResponseEntity.status(status).build();
         }
 
+        @PostMapping("/interrupted")
+        @Idempotent(name = "interrupted", hold = "1s")
+        public ResponseEntity<Void> sleepThroughTheHold() {
+            try {
+                Thread.sleep(Long.MAX_VALUE);
+                return ResponseEntity.ok().build();
+            } catch (InterruptedException e) {
+                throw new ResponseStatusException(HttpStatus.BAD_REQUEST, "failed", e);
+            }
+        }
+
         @PostMapping("/uncovered")
         public void stream(HttpServletResponse response) throws IOException {
             response.getWriter().println("first");
@@ -559,6 +570,12 @@ class ResponsesTest {
     void aServerErrorAfterTheInterruptIsNoResult() throws Exception {
         assertThat(send("/late?status=500").statusCode()).isEqualTo(500);
         assertThat(send("/late?status=500").statusCode()).isEqualTo(409);
+    }
+
+    @Test
+    void anInterruptThatIsRenderedAsARefusalIsNoResult() throws Exception {
+        assertThat(send("/interrupted").statusCode()).isEqualTo(400);
+        assertThat(send("/interrupted").statusCode()).isEqualTo(409);
     }
 
     @Test
