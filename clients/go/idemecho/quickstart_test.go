@@ -21,7 +21,7 @@ func authorize(next echo.HandlerFunc) echo.HandlerFunc {
 }
 
 func newApp(store idemd.Store, createOrder echo.HandlerFunc) (http.Handler, error) {
-	e, config := echo.New(), idemhttp.Config{Repeatable: true}
+	e, config := echo.New(), idemhttp.Config{KeyPrefix: "payments:", Repeatable: true}
 
 	principal := func(c echo.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.Get("user").(string)} }
 	scope := func(echo.Context) string { return "the only tenant" }

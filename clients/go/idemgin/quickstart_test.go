@@ -14,7 +14,7 @@ import (
 )
 
 func newApp(store idemd.Store, createOrder gin.HandlerFunc) (http.Handler, error) {
-	router, config := gin.New(), idemhttp.Config{Repeatable: true}
+	router, config := gin.New(), idemhttp.Config{KeyPrefix: "payments:", Repeatable: true}
 	authorize := func(c *gin.Context) { c.Set("user", "ada") }
 
 	principal := func(c *gin.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.GetString("user")} }

@@ -27,7 +27,7 @@ func Example() {
 		return idemhttp.Principal{Subject: user}
 	}
 	scope := func(*http.Request) string { return "the only tenant" }
-	once, err := idemhttp.New(&idemd.MemoryStore{}, "shop", principal, scope, idemhttp.Config{})
+	once, err := idemhttp.New(&idemd.MemoryStore{}, "shop", principal, scope, idemhttp.Config{KeyPrefix: "payments:"})
 	if err != nil {
 		log.Fatal(err)
 	}

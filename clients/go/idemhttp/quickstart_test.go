@@ -66,7 +66,7 @@ func (s *Shop) createOrder(w http.ResponseWriter, r *http.Request) {
 func newApp(store idemd.Store, shop *Shop) (http.Handler, error) {
 	principal := func(r *http.Request) idemhttp.Principal { return idemhttp.Principal{Subject: userOf(r)} }
 	scope := func(*http.Request) string { return "the only tenant" }
-	config := idemhttp.Config{Repeatable: true, Hold: 30 * time.Second, ReplayHeaders: []string{"Location"}}
+	config := idemhttp.Config{KeyPrefix: "payments:", Repeatable: true, Hold: 30 * time.Second, ReplayHeaders: []string{"Location"}}
 	once, err := idemhttp.New(store, "shop", principal, scope, config)
 	if err != nil {
 		return nil, err

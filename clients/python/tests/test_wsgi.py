@@ -19,7 +19,7 @@ from idemd._http._problems import Problem
 from idemd.flask import Principal, storage_key
 
 CSRF = {"Cookie": f"csrftoken={'a' * 32}", "X-CSRFToken": "a" * 32}
-KEY = storage_key("shop", Principal("Bearer", "https://login.example", "ada"), "default", "k")
+KEY = storage_key("shop", Principal("Bearer", "https://login.example", "ada"), "default", "k", "payments:")
 COMMANDS = {
     "django": "gunicorn --no-control-socket django_site:app --bind 127.0.0.1:{}",
     "flask": "gunicorn --no-control-socket flask_site:app --bind 127.0.0.1:{}",

@@ -64,7 +64,7 @@ class ReadmeTest {
                 shop.destroyForcibly();
             }
             assertThat(Files.readString(output)).contains(block("text")).doesNotContain("not eligible");
-            assertThat(server.primary().ask("IDEM shop:charge:17 INSPECT")).contains("completed");
+            assertThat(server.primary().ask("IDEM payments:charge:17 INSPECT")).contains("completed");
         }
     }
 
