@@ -8,10 +8,12 @@ permissions:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+  advisories:
+    uses: ./.github/workflows/advisories.yml
   platforms:
     uses: ./.github/workflows/platforms.yml
   package:
-    needs: ci
+    needs: [ci, advisories]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The Debian package needs this image's glibc, or a later one.
