@@ -144,6 +144,7 @@ issue_certificates() {
     local n
     on 4 "$(block addresses; block certificates; block client-certificates); cp backup/* gateway/gateway.* ."
     for n in 1 2 3; do cp "$work/4/root/10.0.0.$n/"* "$work/$n/root/"; done
+    cp "$work/4/root/ada/"* "$work/1/root/"
 }
 
 cluster() {

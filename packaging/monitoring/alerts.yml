@@ -53,7 +53,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} has {{ $value }} operations{{ with $labels.prefix }} with the prefix {{ . }}{{ end }} whose workers died or outlived their hold."
-          description: Run `idemctl status ADDR --user operator`, and follow "Operations are stuck" in runbook.md.
+          description: Run `idemctl status ADDR --user NAME`, and follow "Operations are stuck" in runbook.md.
 
       - alert: IdemPrefixNearLimit
         expr: max by (job, prefix) (idem_prefix_pending_operations / (idem_prefix_pending_limit > 0)) > 0.85
@@ -74,7 +74,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has an abandoned operation without KEEP, which can run again in {{ $value | humanizeDuration }}."
-          description: Resolve it now, or gain time with `idemctl resolve ADDR --user operator --prefix '' --keep 1d`.
+          description: Resolve it now, or gain time with `idemctl resolve ADDR --user NAME --prefix '' --keep 1d`.
 
       # A restart resets the counter, and a restore is a restart. `increase` can miss the doubts before the first scrape.
       - alert: IdemOperationsInDoubt
@@ -82,7 +82,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} gets operations whose records may have expired or been lost."
-          description: Run `idemctl horizon ADDR --user operator`, and follow "After a restore" in runbook.md.
+          description: Run `idemctl horizon ADDR --user NAME`, and follow "After a restore" in runbook.md.
 
       # Records that expire during a downtime are counted before the first scrape, so `increase` can miss them.
       - alert: IdemPendingOperationsExpired

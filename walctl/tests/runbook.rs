@@ -17,7 +17,7 @@ const DATA: &str = "/var/lib/idemd";
 
 #[test]
 fn every_runbook_command_prints_the_documented_output() {
-    check_page("docs/guides/runbook.md", 5);
+    check_page("docs/guides/runbook.md", 3);
 }
 
 #[test]

@@ -261,13 +261,9 @@ fn the_manual_lists_every_unhealthy_state() {
         .collect();
     assert!(healths.len() >= 9, "{healths:?}");
     let states = ClusterState::ALL.map(ClusterState::name);
-    let words = states
-        .into_iter()
-        .chain(["waits-for-member"])
-        .chain(healths.into_iter().filter(|word| !states.contains(word)));
     let cases = cases();
-    let rows = words.filter(|word| *word != "ok").map(|word| {
-        let (_, status) = cases.iter().find(|(name, _)| name == word).expect(word);
+    let row = |word: &str| {
+        let (_, status) = cases.iter().find(|(name, _)| *name == word).expect(word);
         let kind = word.replace("waits-for-member", "electing");
         let problem = status
             .problems
@@ -279,7 +275,13 @@ fn the_manual_lists_every_unhealthy_state() {
             "{word}"
         );
         [format!("`{kind}`"), problem.cause.clone(), problem.next.clone()]
-    });
+    };
+    // The manual leaves the next step of these to `status`.
+    for health in healths.into_iter().filter(|word| *word != "ok") {
+        row(health);
+    }
+    let words = states.into_iter().chain(["waits-for-member"]);
+    let rows = words.filter(|word| *word != "ok").map(row);
     check_table(
         "guides/cluster.md",
         "problems",

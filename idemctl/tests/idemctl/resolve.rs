@@ -276,7 +276,13 @@ fn an_empty_body_needs_a_flag_or_a_status_without_a_body() {
 fn a_program_gets_the_whole_key_whatever_the_prefix_and_never_a_lookalike() {
     let node = server();
     let long = format!("a:b:{}", "1".repeat(200_000));
-    abandon(&node, ["a:b:1", "a:b:1\n", "a:b:\x001", &long]);
+    abandon(&node, ["a:b:1", "a:b:1\n", "a:b:\x001"]);
+    // Only an older version has accepted such a key.
+    let mut client = node.client();
+    let record = client.ask("GET a:b:1").as_bytes().unwrap().to_vec();
+    client
+        .call(&[b"SET", long.as_bytes(), &record, b"EX", b"600"])
+        .unwrap();
     install(
         &node.dir.path().join("ask"),
         "echo done; printf '\"%s\"' $IDEM_KEY",

@@ -31,6 +31,7 @@ fn deploy(nodes: &[u8], configure: impl Fn(u8) -> String) -> Machines {
             + &block("client-certificates")
             + "cp backup/* gateway/gateway.* ."),
     );
+    machines.copy(OUTSIDE, "ada/*", 1);
     machines.on(1, &(block("init") + &block("users")));
     machines.copy(1, "replica.password gateway.password", OUTSIDE);
     for &n in nodes {
@@ -186,10 +187,10 @@ fn a_cluster_is_deployed_backed_up_and_restored() {
     wait_for_backup(&mut machines, &variables);
     let report = restore(&mut machines, &CLUSTER, &variables);
     let new = report.deployment.clone();
-    // The check needs no file of the working directory but the password.
+    // An operator needs no file of a node.
     machines.on(
         1,
-        &format!("rm node.* ca.crt\n{}{}", block("addresses"), block("connect")),
+        &format!("rm node.*\n{}{}", block("addresses"), block("connect")),
     );
     assert!(operate(&mut machines, "idemctl inspect $A:6380 $login drill:1").contains("receipt"));
     machines.on(OUTSIDE, &format!("ID={new}\n{}", block("restore-gateway")));
