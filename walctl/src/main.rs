@@ -55,7 +55,7 @@ use exit::{Error, Exit, Result};
 use output::{Output, note};
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let cli = match Cli::try_parse().map_err(idem_options::without_secrets) {
         Ok(cli) => cli,
         Err(error) => {
             // clap would exit with 2, which here means a torn tail.

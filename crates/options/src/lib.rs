@@ -1,9 +1,11 @@
-//! The handling of options that all programs share: their files, and `--generate`. Each program defines its own options.
+//! The handling of options that all programs share: their files, their errors, and `--generate`. Each program defines its own options.
 
 #![forbid(unsafe_code)]
 
 pub mod file;
 mod generate;
+mod secrets;
 pub mod toml;
 
 pub use generate::{GENERATE_WORDS, generate};
+pub use secrets::{shown, without_secrets};

@@ -6,11 +6,11 @@ mod values;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, Parser};
 use idem_options::toml::{self, Entry, Words};
-use idem_options::{file, generate};
+use idem_options::{file, generate, without_secrets};
 
 pub(crate) use self::options::Options;
 pub(crate) use self::values::{CreatedAt, PrincipalSource, Scope};
@@ -23,16 +23,7 @@ pub(crate) enum Invocation {
 
 /// `arguments` begin with the program's name. clap also reports `--help` and `--version` as errors.
 pub(crate) fn parse(arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
-    read(arguments).map_err(|mut error| {
-        // clap quotes what it rejects, and a URL may have a password or a token.
-        let may_be_url = |text: String| text.contains(['@', '?']) || text.contains("://");
-        for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue] {
-            if error.get(kind).is_some_and(|text| may_be_url(text.to_string())) {
-                error.insert(kind, ContextValue::String("(not shown)".to_owned()));
-            }
-        }
-        error
-    })
+    read(arguments).map_err(without_secrets)
 }
 
 fn read(mut arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
@@ -101,8 +92,8 @@ fn check(options: &Options) -> Result<(), &'static str> {
     }
     if options.created_at.is_some() && options.takes_any_login() {
         return Err(
-            "--created-at needs --keep-unresolved and excludes --principal credential=NAME, because a false token with an \
-             old key would leave a record that never expires; use --principal auth-url=URL",
+            "--created-at excludes --principal credential=NAME, because a false token with an old key would leave a record \
+             that never expires; use --principal auth-url=URL",
         );
     }
     let keeps = options.keep_unresolved.unwrap_or(options.repeatable);

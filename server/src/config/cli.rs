@@ -141,7 +141,7 @@ impl Flags {
             specific
                 .or_else(|| config_file_error(arguments.get(1)?))
                 .filter(|_| error.kind() == ErrorKind::UnknownArgument)
-                .unwrap_or(error)
+                .unwrap_or_else(|| idem_options::without_secrets(error))
         })?;
         Ok(Flags { matches })
     }

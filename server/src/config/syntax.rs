@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use idem_options::shown;
 use idem_replica::Address;
 use jiff::civil::Date;
 
@@ -268,16 +269,18 @@ pub(super) fn date(text: &str) -> Result<Date, String> {
 }
 
 pub(super) fn ip_address(text: &str) -> Result<IpAddr, String> {
-    text.parse().map_err(|_| format!("`{text}` is not an IP address"))
+    text.parse()
+        .map_err(|_| format!("`{}` is not an IP address", shown(text)))
 }
 
 pub(super) fn address(text: &str) -> Result<Address, String> {
-    text.parse().map_err(|error| format!("`{text}`: {error}"))
+    text.parse()
+        .map_err(|error| format!("`{}`: {error}", shown(text)))
 }
 
 pub(super) fn host(text: &str) -> Result<String, String> {
     if !text.is_empty() {
-        Address::new(text, "1").map_err(|error| format!("`{text}`: {error}"))?;
+        Address::new(text, "1").map_err(|error| format!("`{}`: {error}", shown(text)))?;
     }
     Ok(text.to_owned())
 }

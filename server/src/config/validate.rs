@@ -28,6 +28,12 @@ pub fn check(options: &Options) -> Result<(), ConfigError> {
                 .to_owned(),
         ));
     }
+    if !options.bind.is_loopback() && options.requirepass.expose().starts_with("CHANGE-") {
+        return Err(ConfigError::new(
+            "requirepass is a placeholder, and other machines can reach this server (bind); use the output of `openssl rand -hex 32`"
+                .to_owned(),
+        ));
+    }
     if options.needs_password() && !options.has_users() {
         return Err(ConfigError::new(format!(
             "bind ({}): other machines could reach this server without a password. Set users-file or requirepass, bind to a \

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use idem_engine::Durability;
+use idem_options::shown;
 use idem_transport::{Address, ClientAuth, NodeAddress};
 use idem_wal::thread::Policy;
 use tracing::level_filters::LevelFilter;
@@ -56,7 +57,7 @@ pub struct Announced(pub(super) Address, pub(super) Option<u16>);
 impl Announced {
     pub(super) fn parse(text: &str) -> Result<Announced, String> {
         let (client, peer_port) =
-            NodeAddress::split(text.trim()).map_err(|error| format!("`{text}`: {error}"))?;
+            NodeAddress::split(text.trim()).map_err(|error| format!("`{}`: {error}", shown(text)))?;
         Ok(Announced(client, peer_port))
     }
 }
@@ -69,7 +70,11 @@ impl fmt::Display for Announced {
 }
 
 pub(super) fn parse_nodes(text: &str) -> Result<Vec<NodeAddress>, String> {
-    let parse = |text: &str| text.trim().parse().map_err(|error| format!("`{text}`: {error}"));
+    let parse = |text: &str| {
+        text.trim()
+            .parse()
+            .map_err(|error| format!("`{}`: {error}", shown(text)))
+    };
     text.split_terminator(',').map(parse).collect()
 }
 

@@ -5,6 +5,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::Idemd;
+use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 
 use super::support::{USERS, ask, check, log_in, prepare, start, users_file};
@@ -121,6 +122,29 @@ fn requirepass_protects_the_default_user_and_is_never_shown() {
         !shown.contains("hunter") && !node.server().stderr().contains("hunter"),
         "{shown}"
     );
+}
+
+#[test]
+fn no_error_of_an_option_repeats_a_password_and_requirepass_takes_no_placeholder() {
+    let dir = TestDir::new("options", 1);
+    let url = "redis://u:hunter2@127.0.0.1:1";
+    let cases = [
+        "replicaof",
+        "cluster-nodes",
+        "announce",
+        "bind",
+        "replica-announce-ip",
+    ]
+    .map(|name| (name, url));
+    for (name, value) in cases.into_iter().chain([("requirepass", "CHANGE-hunter2")]) {
+        let options = options().option("bind", "0.0.0.0").option(name, value);
+        let failure = Idemd::try_start(&dir.data(), &options).unwrap_err();
+        assert!(
+            failure.stderr.contains(name) && !failure.stderr.contains("hunter2"),
+            "{}",
+            failure.stderr
+        );
+    }
 }
 
 #[test]
