@@ -10,7 +10,7 @@ use idem_protocol::resp::encode::Reply;
 
 use super::call::{Call, Decided};
 use super::idem::inspection;
-use super::scan::{Filter, filter};
+use super::scan::{Filter, filter, step};
 use crate::keyspace::{PendingRef, cursor_of, position_of};
 use crate::view::View;
 
@@ -42,10 +42,10 @@ pub(super) fn decide<'c: 'k, 'k>(
                 || filter.comparisons() >= COMPARISONS_ENOUGH;
             // A cursor cannot point between two records with one position.
             if has_enough && last_position != Some(pending.position) {
-                return filter.step(cursor_of(pending.position), Reply::Array(found));
+                return Ok(step(cursor_of(pending.position), Reply::Array(found)));
             }
             last_position = Some(pending.position);
-            if !(filter.matches(pending.key) && is_wanted(pending, &filter, view)) {
+            if !(filter.try_match(pending.key)? && is_wanted(pending, &filter, view)) {
                 continue;
             }
             let mut fields = vec![(Reply::text("key"), Reply::Bulk(pending.key))];
@@ -54,7 +54,7 @@ pub(super) fn decide<'c: 'k, 'k>(
             key_bytes += pending.key.len();
         }
     }
-    filter.step(next.map_or(0, cursor_of), Reply::Array(found))
+    Ok(step(next.map_or(0, cursor_of), Reply::Array(found)))
 }
 
 fn is_wanted(pending: PendingRef<'_>, filter: &Filter<'_>, view: &mut View<'_>) -> bool {

@@ -33,60 +33,52 @@ const COMPARISONS_MAX: usize = 16 << 20;
 
 pub(super) struct Filter<'c> {
     pattern: Option<Glob>,
-    /// `None` once the comparisons have exceeded their limit.
-    comparisons_left: Option<usize>,
+    comparisons_left: usize,
     type_name: Option<&'c [u8]>,
     pub(super) count: usize,
     pub(super) only_abandoned: bool,
 }
 
 impl Filter<'_> {
-    /// No name matches after the comparisons have exceeded their limit, so the step must end with [`Filter::step`].
-    pub(super) fn matches(&mut self, name: &[u8]) -> bool {
+    /// Fails if the step's comparisons exceed their limit.
+    pub(super) fn try_match(&mut self, name: &[u8]) -> Result<bool, Text> {
         let Some(pattern) = &self.pattern else {
-            return true;
+            return Ok(true);
         };
-        let verdict = self
-            .comparisons_left
-            .as_mut()
-            .and_then(|left| pattern.matches_within(name, left));
-        if verdict.is_none() {
-            self.comparisons_left = None;
-        }
-        verdict == Some(true)
+        pattern.matches_within(name, &mut self.comparisons_left).ok_or_else(|| {
+            format!(
+                "ERR MATCH would compare more than {COMPARISONS_MAX} bytes in one step; lower COUNT, or use a pattern whose \
+                 only star is at its end"
+            )
+            .into()
+        })
     }
 
     /// The bytes that MATCH has compared so far.
     pub(super) fn comparisons(&self) -> usize {
-        COMPARISONS_MAX - self.comparisons_left.unwrap_or(0)
-    }
-
-    /// The reply to a step, or an error if a name was not judged.
-    pub(super) fn step<'c, 'k>(&self, next: u64, found: Reply<'k>) -> Decided<'c, 'k> {
-        if self.comparisons_left.is_none() {
-            return Err(format!(
-                "ERR MATCH would compare more than {COMPARISONS_MAX} bytes in one step; lower COUNT, or use a pattern whose \
-                 only star is at its end"
-            )
-            .into());
-        }
-        Ok(step(next, found))
+        COMPARISONS_MAX - self.comparisons_left
     }
 }
 
 pub(super) fn scan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
     let mut filter = filter(call, 2)?;
-    let mut keys = Vec::new();
+    let mut visited = Vec::new();
     let next = view.scan(call.db, cursor, filter.count, None, &mut |key, entry| {
         let of_type = filter
             .type_name
             .is_none_or(|wanted| is(wanted, type_name(&entry.value)));
-        if of_type && filter.matches(key) {
-            keys.push(key);
+        if of_type {
+            visited.push(key);
         }
     });
-    filter.step(next, Reply::Bulks(keys.into()))
+    let mut keys = Vec::new();
+    for key in visited {
+        if filter.try_match(key)? {
+            keys.push(key);
+        }
+    }
+    Ok(step(next, Reply::Bulks(keys.into())))
 }
 
 /// As in Redis, a small hash is returned in one step regardless of COUNT.
@@ -97,13 +89,15 @@ pub(super) fn hscan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<
         return Ok(step(0, Reply::Array(Vec::new())));
     };
     let mut filter = filter(call, 3)?;
+    let mut visited = Vec::new();
+    let next = visit_fields(hash, cursor, filter.count, &mut |pair| visited.push(pair));
     let mut found = Vec::new();
-    let next = visit_fields(hash, cursor, filter.count, &mut |(field, value)| {
-        if filter.matches(field) {
+    for (field, value) in visited {
+        if filter.try_match(field)? {
             found.extend([field, value]);
         }
-    });
-    filter.step(next, Reply::Bulks(found.into()))
+    }
+    Ok(step(next, Reply::Bulks(found.into())))
 }
 
 /// Visits about `count` fields from `cursor`. Returns the next cursor, or 0 at the end.
@@ -135,7 +129,7 @@ fn visit_fields<'k>(
     cursor_of(position)
 }
 
-fn step<'c, 'k>(next: u64, found: Reply<'k>) -> Decision<'c, 'k> {
+pub(super) fn step<'c, 'k>(next: u64, found: Reply<'k>) -> Decision<'c, 'k> {
     Decision::reply(Reply::Array(vec![
         Reply::Owned(next.to_string().into_bytes()),
         found,
@@ -147,7 +141,7 @@ pub(super) fn filter<'c>(call: Call<'c>, mut at: usize) -> Result<Filter<'c>, Te
     let command = call.route.spec.id;
     let mut filter = Filter {
         pattern: None,
-        comparisons_left: Some(COMPARISONS_MAX),
+        comparisons_left: COMPARISONS_MAX,
         type_name: None,
         count: COUNT_DEFAULT,
         only_abandoned: false,
