@@ -9,6 +9,7 @@ use idem_client::redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, FromRedisValue, IntoConnectionInfo,
     RedisConnectionInfo, RedisError, RedisResult, TlsCertificates, cmd,
 };
+use idem_protocol::names::TOOL_NAME;
 use idem_transport::Address;
 
 use crate::exit::{Error, Result};
@@ -68,7 +69,7 @@ impl Dialer {
                 .await?;
             // The server logs each write of a connection with this name. Unlike CLIENT SETNAME, HELLO needs no rule.
             cmd("HELLO")
-                .arg(&["2", "SETNAME", "idemctl"])
+                .arg(&["2", "SETNAME", TOOL_NAME])
                 .exec_async(&mut connection)
                 .await?;
             let reply = first.query_async(&mut connection).await?;

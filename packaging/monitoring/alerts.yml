@@ -96,7 +96,7 @@ groups:
         expr: max by (job) (increase(idem_destroyed_records_total[10m]) > 0 or (idem_destroyed_records_total > 0 and idem_uptime_seconds < 600))
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} has lost operations to DEL, SET, EXPIRE or a flush, so they can run again."
+          summary: "{{ $labels.job }} has lost operations to DEL, SET, EXPIRE, PERSIST or a flush, so they can run again."
           description: Find the user and the keys with "destroyed" in the server's log, and bring the records back with `walctl merge`. See recovery.md.
 
       - alert: IdemRefusedCompletions
@@ -203,7 +203,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} rejects writes at maxmemory."
-          description: Raise maxmemory with CONFIG SET, because deleting records lets operations run twice. idem_prefix_memory_bytes names the team.
+          description: Follow "Memory is full" in runbook.md. idem_prefix_memory_bytes names the team.
 
       - alert: IdemEvictions
         expr: increase(idem_evicted_keys_total[10m]) > 0
@@ -218,7 +218,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is at or near maxclients."
-          description: Find leaked connections with CLIENT LIST, or raise maxclients.
+          description: As an operator, find the user with CLIENT LIST. `ACL SETUSER NAME off` stops its leak. Otherwise raise maxclients.
 
       - alert: IdemClockAhead
         expr: idem_clock_ahead_seconds > 60

@@ -21,7 +21,7 @@ pub struct Counters {
     idem: [u64; IDEM_METRICS],
     /// Pending records that have reached their deadline.
     pub idem_expired_pending: u64,
-    /// IDEM records that an ordinary command has removed, or whose retention it has shortened.
+    /// Operations whose records an ordinary command has removed or weakened. No reset hides them from the alert.
     pub idem_destroyed: u64,
 }
 

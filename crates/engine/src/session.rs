@@ -16,7 +16,7 @@ pub struct Session {
     /// The connection has Pub/Sub subscriptions. The server maintains this for PING and [`eligible`](crate::group::eligible).
     pub subscribed: bool,
     /// The connection has named itself as an operator's tool, so each of its IDEM writes goes into the audit trail.
-    pub is_audited: bool,
+    pub is_tool: bool,
     pub(crate) transaction: Option<Box<Transaction>>,
     pub(crate) watched: Watched,
     /// The reads that the next command needs.

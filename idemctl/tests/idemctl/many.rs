@@ -29,6 +29,7 @@ fn the_server_logs_each_key_that_idemctl_resolves() {
     check(&idemctl(&node, "resolve ADDR --prefix p: --abort --yes"), 0, "");
     check(&idemctl(&node, "resolve ADDR running --abort --force"), 0, "");
     node.wait_for_log(r#"action="IDEM ABORT" db=0 object="running""#);
+    assert_eq!(node.server().stderr().matches("by force").count(), 1);
     assert_eq!(node.server().stderr().matches(r#"object="p:"#).count(), 2500);
 }
 

@@ -65,6 +65,7 @@ fn the_start_of_an_outage_frees_the_backlog_and_no_lost_operation() {
     new.ask(&format!("HORIZON RAISE {}", down_ms + 600_000));
     check(&lower(down_ms, "--yes"), 1, "still served at");
     check(&lower(down_ms + 601_000, "--yes"), 0, "restore");
+    new.wait_for_log(r#"action="HORIZON DOWNSINCE""#);
     assert!(new.number("idem_horizon_ms") >= down_ms + 660_000);
     for key in &backlog {
         assert_eq!(deliver(&new, key, down_ms + HOUR_MS), "[acquired]");

@@ -17,6 +17,8 @@ fn bad_arguments_exit_with_1_and_name_the_problem() {
         ("status", "<ADDR>"),
         ("status ADDR", "Connection refused"),
         ("status redis://ada:secret@host:1", "not a URL"),
+        ("redis://ada:secret@host:1", "(not shown)"),
+        ("status host:1 redis://ada:secret@host:1", "(not shown)"),
         ("status ADDR --user ada", "needs a password"),
         ("status ADDR --tls --cacert absent.crt", "absent.crt"),
         ("console ADDR", "Connection refused"),

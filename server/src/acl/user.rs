@@ -200,30 +200,28 @@ impl User {
 
     /// Whether `ACL LIST` would show the user all password digests.
     pub(crate) fn may_list_users(&self) -> bool {
-        let spec = command::spec(CommandId::Acl);
-        self.commands.contains(Route {
-            spec,
-            subcommand: spec.subcommand(b"list"),
-        })
+        self.may_run(CommandId::Acl, Some("list"))
     }
 
-    /// Whether the user may connect above `maxclients`: it can close other clients. Applications share `default`.
+    /// Whether the user may connect above `maxclients`, because it could raise that limit. Applications share `default`.
     pub(crate) fn is_operator(&self) -> bool {
-        let spec = command::spec(CommandId::Client);
-        let kill = Route {
-            spec,
-            subcommand: spec.subcommand(b"kill"),
-        };
-        self.is_enabled && self.name != DEFAULT_USER && self.commands.contains(kill)
+        self.is_enabled && self.name != DEFAULT_USER && self.may_run(CommandId::Config, Some("set"))
     }
 
     /// Whether the user is on, and has `+idemrepl`.
     pub(crate) fn may_link(&self) -> bool {
-        self.is_enabled
-            && self.commands.contains(Route {
-                spec: command::spec(CommandId::Idemrepl),
-                subcommand: None,
-            })
+        self.is_enabled && self.may_run(CommandId::Idemrepl, None)
+    }
+
+    /// Whether the user has `+idemscan`.
+    pub(crate) fn may_scan(&self) -> bool {
+        self.may_run(CommandId::Idemscan, None)
+    }
+
+    fn may_run(&self, id: CommandId, subcommand: Option<&str>) -> bool {
+        let spec = command::spec(id);
+        let subcommand = subcommand.and_then(|name| spec.subcommand(name.as_bytes()));
+        self.commands.contains(Route { spec, subcommand })
     }
 
     pub(crate) fn flags(&self) -> impl Iterator<Item = &'static str> {

@@ -1,6 +1,6 @@
 //! All users of a server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::passwords::Digest;
@@ -51,6 +51,17 @@ impl Users {
     /// Whether the user exists, is on, and has `+idemrepl`.
     pub(crate) fn may_link(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(|user| user.may_link())
+    }
+
+    /// The names of the users that were added, changed or removed.
+    pub(crate) fn changed_since<'u>(&'u self, old: &'u Users) -> Vec<&'u str> {
+        let line = |users: &Users, name: &str| users.0.get(name).map(|user| user.line());
+        let names = BTreeSet::from_iter(self.0.keys().chain(old.0.keys()).map(String::as_str));
+        Vec::from_iter(
+            names
+                .into_iter()
+                .filter(|name| line(self, name) != line(old, name)),
+        )
     }
 
     /// Adds or replaces a user.

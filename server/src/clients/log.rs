@@ -10,7 +10,7 @@ const WINDOW: Duration = Duration::from_secs(1);
 
 /// Admits a fixed number of lines per second and counts the suppressed ones. The caller supplies the time.
 #[derive(Debug)]
-pub(super) struct Throttle {
+struct Throttle {
     lines_max: u32,
     /// The start of the current window. The first line after its end starts a new window.
     began: Option<Instant>,
@@ -20,7 +20,7 @@ pub(super) struct Throttle {
 
 impl Throttle {
     /// Admits `lines_max` lines per second, at least 1.
-    pub(super) const fn new(lines_max: u32) -> Throttle {
+    const fn new(lines_max: u32) -> Throttle {
         Throttle {
             lines_max,
             began: None,
@@ -30,7 +30,7 @@ impl Throttle {
     }
 
     /// Returns whether a line may be written now. Counts the line as suppressed otherwise.
-    pub(super) fn admits(&mut self, now: Instant) -> bool {
+    fn admits(&mut self, now: Instant) -> bool {
         if self.is_over(now) {
             self.began = Some(now);
             self.lines = 0;
@@ -45,16 +45,16 @@ impl Throttle {
     }
 
     /// Returns and resets the count of suppressed lines. Returns `None` if the count is 0 or the window is still open.
-    pub(super) fn take_suppressed(&mut self, now: Instant) -> Option<u64> {
+    fn take_suppressed(&mut self, now: Instant) -> Option<u64> {
         if self.is_over(now) { self.take_all() } else { None }
     }
 
     /// Returns and resets the count of suppressed lines, even if the window is still open.
-    pub(super) fn take_all(&mut self) -> Option<u64> {
+    fn take_all(&mut self) -> Option<u64> {
         Some(std::mem::take(&mut self.suppressed)).filter(|suppressed| *suppressed > 0)
     }
 
-    pub(super) fn is_over(&self, now: Instant) -> bool {
+    fn is_over(&self, now: Instant) -> bool {
         self.began
             .is_none_or(|began| now.saturating_duration_since(began) >= WINDOW)
     }

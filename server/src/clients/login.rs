@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use super::permits::SMALL_POOL_MAX;
 use crate::acl::{DEFAULT_USER, User};
 
 /// A client that must log in is dropped after this time.
@@ -17,7 +18,7 @@ const GRACE: Duration = Duration::from_secs(1);
 const FLOOD_COUNT: usize = 32;
 
 /// The operators that may stay above `maxclients`. The other reserved permits remain free for refusals.
-const RESERVED_LOGINS_MAX: usize = 16;
+const RESERVED_LOGINS_MAX: usize = SMALL_POOL_MAX / 2;
 
 /// The user of one client. Initially there is no user, and the client can only log in.
 #[derive(Debug, Default)]
@@ -121,9 +122,16 @@ impl Logins {
         }
     }
 
-    /// The client that must give up its reserved permit when none is free.
-    pub(crate) fn oldest_reserved(&self) -> Option<u64> {
-        self.pending_reserved.first().map(|(_, id)| *id)
+    /// Whether a client above `maxclients` has yet to log in. Its permit then becomes free within [`GRACE`].
+    pub(crate) fn has_pending_reserved(&self) -> bool {
+        !self.pending_reserved.is_empty()
+    }
+
+    /// The client that must give up its reserved permit. Without the grace, an application that reconnects in a loop would
+    /// displace each operator in the middle of its TLS handshake.
+    pub(crate) fn displaceable_reserved(&self) -> Option<u64> {
+        let (since, id) = self.pending_reserved.first()?;
+        (since.elapsed() >= GRACE).then_some(*id)
     }
 
     /// The client that must make room for a new connection, if any.

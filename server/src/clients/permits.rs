@@ -31,8 +31,8 @@ const RESERVED: usize = 64;
 const FOR_RESULTS: usize = 64;
 const SMALL_LIMIT: usize = 256;
 
-/// Maximum lingering sockets, and maximum sockets above `maxclients`.
-const CLOSING_MAX: usize = 32;
+/// The size of each of the two small pools: the lingering sockets, and those above `maxclients`.
+pub(super) const SMALL_POOL_MAX: usize = 32;
 
 /// The size of each pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,17 +51,17 @@ impl Bounds {
         let room =
             descriptors.saturating_sub(RESERVED + descriptors.saturating_sub(SMALL_LIMIT).min(FOR_RESULTS));
         // With few descriptors, served clients get at least half.
-        let closing = (room / 4).min(CLOSING_MAX);
+        let small = (room / 4).min(SMALL_POOL_MAX);
         Bounds {
-            served: maxclients.min(room - 2 * closing).max(1),
-            lingering: closing,
-            reserved: closing,
+            served: maxclients.min(room - 2 * small).max(1),
+            lingering: small,
+            reserved: small,
         }
     }
 
     /// The total descriptors that the process needs for `maxclients`.
     pub fn descriptors_for(maxclients: usize) -> usize {
-        maxclients.saturating_add(2 * CLOSING_MAX + RESERVED + FOR_RESULTS)
+        maxclients.saturating_add(2 * SMALL_POOL_MAX + RESERVED + FOR_RESULTS)
     }
 }
 
@@ -194,7 +194,7 @@ impl Permits {
 
 #[cfg(test)]
 mod tests {
-    use super::{Bounds, CLOSING_MAX, Pool, RESERVED};
+    use super::{Bounds, Pool, RESERVED, SMALL_POOL_MAX};
 
     #[test]
     fn sockets_never_use_reserved_descriptors() {
@@ -220,7 +220,7 @@ mod tests {
             let bounds = Bounds::within(enough, maxclients);
             assert_eq!(
                 (bounds.served, bounds.lingering, bounds.reserved),
-                (maxclients, CLOSING_MAX, bounds.lingering)
+                (maxclients, SMALL_POOL_MAX, bounds.lingering)
             );
             assert_eq!(Bounds::within(usize::MAX, maxclients).served, maxclients);
         }

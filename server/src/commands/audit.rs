@@ -4,13 +4,13 @@ use idem_engine::{AuditedWrite, Request};
 use idem_protocol::command::args::is;
 use idem_protocol::command::{Categories, CommandId, SubcommandId};
 use idem_protocol::escape::escape;
+use idem_protocol::names::TOOL_NAME;
 
 use super::context::Context;
+use crate::acl::Users;
 use crate::clients::{Action, Actor, Client};
+use crate::core::State;
 use crate::stats::slowlog;
-
-/// The name that idemctl gives its connections.
-pub(super) const TOOL_NAME: &str = "idemctl";
 
 /// A line shows this much of each argument or key. A limit on the whole line would let one argument hide the next.
 const ARGUMENT_BYTES_MAX: usize = 256;
@@ -19,7 +19,7 @@ const ARGUMENT_BYTES_MAX: usize = 256;
 const ARGUMENTS_MAX: usize = 1027;
 
 /// Whether a server command belongs in the trail. The list names the exceptions, so that a new admin command is audited.
-pub(super) fn is_audited(request: Request<'_>) -> bool {
+fn is_audited(request: Request<'_>) -> bool {
     use SubcommandId::{
         AclDryrun, AclGetuser, AclList, AclLog, AclUsers, ClientList, ConfigGet, SlowlogGet, SlowlogLen,
     };
@@ -37,47 +37,81 @@ pub(super) fn is_audited(request: Request<'_>) -> bool {
     request.route.categories().contains(Categories::ADMIN) && !only_reads
 }
 
-pub(super) fn actor(client: &Client) -> Actor {
+fn actor(client: &Client) -> Actor {
     Actor {
         user: client.login.user_name(),
         address: client.address,
-        is_tool: client.state.borrow().name == TOOL_NAME,
+    }
+}
+
+/// Whether the client calls itself idemctl. Any client can, and only causes more lines about itself.
+pub(super) fn is_tool(client: &Client) -> bool {
+    client.state.borrow().name == TOOL_NAME
+}
+
+/// What a line needs to know from before its command, which can change the users, and remove its own.
+pub(super) struct Before {
+    actor: Actor,
+    /// Only for ACL LOAD, whose arguments do not say what it changes.
+    users: Option<Users>,
+}
+
+impl Before {
+    /// `None` for a command that has no line.
+    pub(super) fn of(request: Request<'_>, context: &Context<'_>) -> Option<Before> {
+        let is_load = request.subcommand() == Some(SubcommandId::AclLoad);
+        is_audited(request).then(|| Before {
+            actor: actor(context.client),
+            users: is_load.then(|| context.state.acl.users.clone()),
+        })
     }
 }
 
 /// Logs a server command that was accepted. One that replies later, such as FAILOVER, can still fail.
-pub(super) fn log_command(actor: &Actor, request: Request<'_>, context: &mut Context<'_>) {
-    let audit = &mut context.state.audit;
+pub(super) fn log_command(before: &Before, request: Request<'_>, context: &mut Context<'_>) {
+    let State { audit, acl, .. } = &mut *context.state;
     if request.route.spec.id == CommandId::Idemrepl {
-        return audit.write(actor, Action::LINK, || "all data".to_owned());
+        return audit.write(&before.actor, Action::LINK, || "all data".to_owned());
     }
     let action = Action {
         name: request.route.full_name(),
         effect: "an admin command was accepted",
         db: None,
+        is_limited: false,
     };
-    audit.write(actor, action, || arguments(request));
+    let object = || match &before.users {
+        Some(old) => escape(acl.users.changed_since(old).join(" ").as_bytes()),
+        None => arguments(request),
+    };
+    audit.write(&before.actor, action, object);
 }
 
 /// Logs a write that the engine has reported.
 pub(super) fn log_write(write: AuditedWrite<'_>, context: &mut Context<'_>) {
-    let effect = match (write.key, write.destroyed) {
-        (None, 0) => "an admin command was accepted",
-        (None, _) => "a flush has destroyed operations",
-        (Some(_), 1..) => "an operation was destroyed",
-        (Some(_), 0) if !write.is_resolution => "an operation was written",
-        (Some(_), 0) if write.request.subcommand() == Some(SubcommandId::IdemAbort) => {
-            "an abandoned operation was aborted"
+    let effect = match (write.key, write.request.subcommand()) {
+        (None, _) if write.destroyed > 0 => "a flush has destroyed operations",
+        (None, _) => "an admin command was accepted",
+        _ if write.destroyed > 0 => "an operation was destroyed",
+        (_, Some(SubcommandId::IdemAbort)) if write.is_resolution => "an abandoned operation was aborted",
+        (_, Some(SubcommandId::IdemComplete)) if write.is_resolution => {
+            "an abandoned operation was completed"
         }
-        (Some(_), 0) => "an abandoned operation was completed",
+        (_, Some(SubcommandId::IdemAbort | SubcommandId::IdemComplete)) => {
+            "an operation was resolved by force"
+        }
+        _ => "an operation was written",
     };
+    // idemctl needs IDEMSCAN to resolve many keys. An application lacks it, so the name alone cannot lift the limit.
+    let client = context.client;
+    let is_bulk_tool = is_tool(client) && client.login.user().is_some_and(|user| user.may_scan());
     let action = Action {
         name: write.request.route.full_name(),
         effect,
         db: Some(write.db),
+        is_limited: write.key.is_some() && !is_bulk_tool,
     };
     let object = || write.key.map_or_else(|| arguments(write.request), excerpt);
-    context.state.audit.write(&actor(context.client), action, object);
+    context.state.audit.write(&actor(client), action, object);
 }
 
 /// The arguments after the command's name and its subcommand.

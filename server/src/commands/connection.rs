@@ -1,7 +1,7 @@
 //! `AUTH`, `DEPLOYMENT`, `HELLO`, `QUIT` and `RESET`.
 
 use idem_engine::request::excerpt;
-use idem_engine::{Request, Session};
+use idem_engine::{Request, Session, limits};
 use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors;
 use idem_protocol::resp::Protocol;
@@ -37,6 +37,8 @@ pub(super) fn auth<'a>(
     context: &mut Context<'_>,
     session: &Session,
 ) -> CommandResult<'a> {
+    // Hashing a password of megabytes would block the other clients.
+    limits::names(request.args)?;
     let (name, password) = match request.args.len() {
         2 if context.state.acl.users.automatic().is_some() => return Err(NO_PASSWORD.into()),
         2 => (DEFAULT_USER.as_bytes(), request.arg(1)),
@@ -70,6 +72,7 @@ pub(super) fn hello<'a>(
     session: &mut Session,
     is_replica: bool,
 ) -> CommandResult<'a> {
+    limits::names(request.args)?;
     let client = context.client;
     let mut protocol = session.protocol;
     if let Some(version) = request.args.get(1) {

@@ -138,16 +138,15 @@ fn run_server_command(
         }
         _ => {}
     }
-    // The command can remove its own user.
-    let actor = audit::is_audited(request).then(|| audit::actor(context.client));
+    let before = audit::Before::of(request, context);
     let reply = dispatch(request, context, session, node).unwrap_or_else(Reply::Error);
     let is_accepted = !matches!(reply, Reply::Error(_));
     node.finish_server_command(session, request.route, &reply, out);
     drop(reply);
-    if let Some(actor) = actor.filter(|_| is_accepted) {
-        audit::log_command(&actor, request, context);
+    if let Some(before) = before.filter(|_| is_accepted) {
+        audit::log_command(&before, request, context);
     }
-    session.is_audited = context.client.state.borrow().name == audit::TOOL_NAME;
+    session.is_tool = audit::is_tool(context.client);
     // Only the slow log reveals keys and values. It can list a write that is not on disk yet.
     match request.subcommand() {
         Some(SubcommandId::SlowlogGet) => node.appended(),

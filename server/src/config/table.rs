@@ -210,7 +210,7 @@ options! {
     "idem-evictable" "YES|NO", default "no", MUTABLE
         => idem_evictable: bool as Switch;
 
-    /// Maximum number of connected clients; further connections get an error and are closed
+    /// Maximum number of connected clients; beyond it, only operators can connect
     "maxclients" "COUNT", default "10000", MUTABLE
         => maxclients: usize as Number(1, 1_000_000);
 

@@ -23,6 +23,9 @@ use crate::os::unix_socket::SocketFile;
 /// would otherwise spin.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
+/// A connection that finds all permits taken looks again after this time.
+const PERMIT_CHECK_EVERY: Duration = Duration::from_millis(1);
+
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(300);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(100);
@@ -108,13 +111,18 @@ async fn place(shared: &Rc<Shared>, stream: AsyncStream, address: SocketAddr) {
         };
         displace(shared, oldest).await;
     }
+    // Meanwhile, further connections wait in the kernel's queue, in their order of arrival.
+    while !shared.permits.can_serve()
+        && !shared.permits.can_reserve()
+        && shared.core.borrow().state.clients.logins.has_pending_reserved()
+    {
+        displace(shared, |state| state.clients.logins.displaceable_reserved()).await;
+        tokio::time::sleep(PERMIT_CHECK_EVERY).await;
+    }
     let stream = match shared.permits.serve(stream) {
         Ok(socket) => return admit(shared, socket, address, Pool::Served),
         Err(stream) => stream,
     };
-    if !shared.permits.can_reserve() {
-        displace(shared, |state| state.clients.logins.oldest_reserved()).await;
-    }
     let has_operator = shared
         .core
         .borrow()

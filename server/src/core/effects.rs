@@ -305,7 +305,6 @@ impl Serving<'_> {
         let actor = Actor {
             user: "(node)".to_owned(),
             address,
-            is_tool: false,
         };
         self.state.audit.write(&actor, Action::LINK, || object.to_owned());
     }

@@ -139,7 +139,7 @@ impl Core {
             let state = &mut self.state;
             state.clients.sweep(now, state.config.options().timeout);
             state.client_log.report(now);
-            state.audit.report(now);
+            state.audit.report();
         }
     }
 

@@ -91,7 +91,7 @@ pub(super) async fn stop(core_loop: &mut CoreLoop) -> Exit {
         .drop_all(DropReason::Stopping);
     turn_until(core_loop, DROP_WITHIN, false, has_no_clients).await;
     core_loop.shared().core.borrow_mut().state.client_log.report_all();
-    core_loop.shared().core.borrow_mut().state.audit.report_all();
+    core_loop.shared().core.borrow_mut().state.audit.report();
 
     turn_until(core_loop, REPLICATE_WITHIN, false, |core| {
         !core.state.shutdown.waits_for_nodes() || core.state.role.are_replicas_at(core.node.appended())

@@ -294,6 +294,11 @@ impl Keyspace {
         others + self.catalog.items(Bucket::of_database(db))
     }
 
+    /// The same without the released records.
+    pub(crate) fn operations_in(&self, db: u8) -> u64 {
+        self.idem_records_in(db) - self.database(db).map_or(0, Database::idem_released_records)
+    }
+
     /// The time before which the log may be incomplete, with its cause.
     pub fn horizon(&self) -> Option<Horizon> {
         self.horizon

@@ -6,15 +6,15 @@
 //! * an admin command or a flush;
 //! * an ordinary command, such as DEL, SET or EXPIRE, that finds an IDEM record under its key or leaves one there;
 //! * a COMPLETE or ABORT after the hold, which a resolver sends in the name of a dead worker;
-//! * any IDEM write of an [operator's tool](Session::is_audited), because `resolve --force` looks like a worker.
+//! * any IDEM write of an [operator's tool](Session::is_tool), because `resolve --force` looks like a worker.
 //!
 //! The report follows the reservation, so the write cannot be refused any more. It precedes `apply`, so the old record is
 //! still there. It is made from the log record, so no command has to think of it.
 
-use idem_protocol::UnixMs;
 use idem_protocol::command::CommandId;
-use idem_protocol::idem::IdemRecord;
+use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::Record;
+use idem_protocol::{Deadline, UnixMs};
 
 use super::Node;
 use super::host::Host;
@@ -22,7 +22,7 @@ use crate::decide::call::Call;
 use crate::decision::Effects;
 use crate::request::Request;
 use crate::session::Session;
-use crate::view::{Content, Found, View};
+use crate::view::{Found, View};
 
 /// One write for the audit trail.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ pub struct AuditedWrite<'a> {
     pub db: u8,
     /// The operation's key, or `None` for a flush or a change of the horizon.
     pub key: Option<&'a [u8]>,
-    /// The IDEM records that the write removes, or whose retention it shortens. Their operations can run again.
+    /// The operations that can run again, or earlier than before, because the write removes or weakens their records.
     pub destroyed: u64,
     /// The write completes or aborts an abandoned operation.
     pub is_resolution: bool,
@@ -50,7 +50,7 @@ impl Node {
         now: UnixMs,
         host: &mut dyn Host,
     ) {
-        if call.route.spec.id != CommandId::Idem || effects.resolved.is_some() || session.is_audited {
+        if call.route.spec.id != CommandId::Idem || effects.resolved.is_some() || session.is_tool {
             self.report_writes(session, call, effects, now, host);
         }
     }
@@ -81,8 +81,11 @@ impl Node {
         match call.route.spec.id {
             CommandId::Idem | CommandId::Idemmerge => report(Some(call.arg(1)), 0),
             CommandId::Horizon => report(None, 0),
-            CommandId::Flushdb => report(None, self.keyspace.idem_records_in(call.db)),
-            CommandId::Flushall => report(None, self.keyspace.idem_records()),
+            CommandId::Flushdb => report(None, self.keyspace.operations_in(call.db)),
+            CommandId::Flushall => report(
+                None,
+                (0..=u8::MAX).map(|db| self.keyspace.operations_in(db)).sum(),
+            ),
             _ => {
                 let mut view = self.view(session, now);
                 let mut examine = |(db, part)| {
@@ -100,32 +103,69 @@ impl Node {
     }
 }
 
-/// Whether the record of an ordinary command destroys an operation, or `None` if it touches none.
+/// Whether the record of an ordinary command destroys an operation, or `None` if it touches no IDEM record.
 fn effect_on_operation(db: u8, record: &Record<'_>, view: &mut View<'_>) -> Option<bool> {
-    // A tombstone only accompanies the record that edits its key.
-    let key = record
-        .key()
-        .filter(|_| !matches!(record, Record::Tombstone { .. }))?;
-    let old = view
-        .peek(db, key)
-        .filter(is_operation)
-        .map(|found| found.deadline);
+    let key = match record {
+        // A tombstone only accompanies the record that edits its key.
+        Record::Tombstone { .. } => return None,
+        _ => record.key()?,
+    };
+    let old = view.peek(db, key).and_then(Protection::of_found);
     let new = match *record {
-        Record::IdempotencyPut { deadline, .. } => Some(deadline),
-        Record::StringPut { deadline, value, .. } => IdemRecord::decode_stored(value).ok().map(|_| deadline),
-        Record::DeadlinePut { deadline, .. } => old.map(|_| deadline),
+        Record::IdempotencyPut { record, deadline, .. } => Some(Protection::new(record.state, deadline)),
+        Record::StringPut { value, deadline, .. } => Protection::of_value(value, deadline),
+        Record::DeadlinePut { deadline, .. } => old.map(|old| Protection { deadline, ..old }),
         _ => None,
     };
     match (old, new) {
         (None, None) => None,
         (None, Some(_)) => Some(false),
-        (Some(_), None) => Some(true),
-        // A record without a deadline gets only errors, so giving it one is a repair.
-        (Some(old), Some(new)) => Some(new.is_some() && new.get() < old.get()),
+        (Some(old), None) => Some(old.strength > Strength::Released),
+        (Some(old), Some(new)) => Some(old.strength > Strength::Released && !new.covers(old)),
     }
 }
 
-fn is_operation(found: &Found<'_>) -> bool {
-    found.item.is_some()
-        || matches!(found.value, Content::String(value) if IdemRecord::decode_stored(value).is_ok())
+/// How well an IDEM record keeps its operation from running again.
+#[derive(Clone, Copy)]
+struct Protection {
+    strength: Strength,
+    deadline: Deadline,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Strength {
+    /// The next attempt may run anyway.
+    Released,
+    /// An ABORT can free the key.
+    Pending,
+    Completed,
+}
+
+impl Protection {
+    fn new(state: IdemState, deadline: Deadline) -> Protection {
+        let strength = match state {
+            IdemState::Completed => Strength::Completed,
+            state if state.is_pending() => Strength::Pending,
+            _ => Strength::Released,
+        };
+        Protection { strength, deadline }
+    }
+
+    fn of_value(value: &[u8], deadline: Deadline) -> Option<Protection> {
+        let record = IdemRecord::decode_stored(value).ok()?;
+        Some(Protection::new(record.state, deadline))
+    }
+
+    fn of_found(found: Found<'_>) -> Option<Protection> {
+        match found.item {
+            // The command may not have loaded the value.
+            Some(_) => Some(Protection::new(IdemState::Completed, found.deadline)),
+            None => Protection::of_value(found.value.string().ok()?, found.deadline),
+        }
+    }
+
+    /// A missing deadline counts as the earliest. The record is unusable then, and the next EXPIRE could end it at once.
+    fn covers(self, old: Protection) -> bool {
+        self.strength >= old.strength && self.deadline.get() >= old.deadline.get()
+    }
 }

@@ -283,7 +283,9 @@ impl Node {
 
     /// Resets all counters to zero.
     pub fn reset_counters(&mut self) {
+        let destroyed = self.counters.idem_destroyed;
         self.counters = Counters::default();
+        self.counters.idem_destroyed = destroyed;
         self.command_stats = CommandStats::default();
         self.prefix_activities = Activities::new(self.keyspace.prefixes());
     }

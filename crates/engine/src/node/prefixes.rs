@@ -50,12 +50,13 @@ impl Node {
     }
 
     /// The error at `maxmemory`. The team that gets it has rarely caused it, so it names the prefix with the most memory.
+    /// That text has no quotes, because clients cut an error at its first one.
     #[cold]
     pub(super) fn no_memory(&self) -> Text {
         match self.prefix_figures().max_by_key(|figures| figures.memory.bytes) {
             Some(PrefixFigures { prefix, memory, .. }) if memory.records > 0 => format!(
-                "{NO_MEMORY} The key prefix {} uses the most: {} bytes in {} records.",
-                prefix.name, memory.bytes, memory.records
+                "OOM command not allowed when used memory > maxmemory. The key prefix {} uses the most: {} of {} bytes.",
+                prefix.name, memory.bytes, self.keyspace.memory_bytes()
             )
             .into(),
             _ => NO_MEMORY.into(),

@@ -175,7 +175,7 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
     page.field("idem_destroyed_records", counters.idem_destroyed)
         .counter(
             "idem_destroyed_records_total",
-            "Records that an ordinary command removed or made expire earlier.",
+            "Operations that an ordinary command has destroyed.",
         );
     page.field("idem_expired_pending_records", counters.idem_expired_pending)
         .counter(

@@ -104,7 +104,10 @@ fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 10] {
         (
             "memory_bytes",
             figures.memory.bytes,
-            Metric::gauge("idem_prefix_memory_bytes", "Their size."),
+            Metric::gauge(
+                "idem_prefix_memory_bytes",
+                "The size of its keys and values in memory.",
+            ),
         ),
         (
             "written_bytes",

@@ -2,12 +2,13 @@
 
 use idem_protocol::command::{self, Categories};
 use idem_testsuite::cluster::Cluster;
-use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::nodes::{Node, options, send};
 use idem_testsuite::process::Client;
+use idem_testsuite::shards::Shards;
 use idem_testsuite::wait::wait_until;
 use serde_json::Value;
 
-use super::support::{USERS, ask, check, every_call, log_in, prepare};
+use super::support::{USERS, ask, check, every_call, log_in, prepare, users_file};
 
 /// A node whose log has only errors and the trail, as JSON.
 fn start() -> Node {
@@ -99,7 +100,7 @@ const CHANGES: [&str; 22] = [
     "slaveof no one",
 ];
 
-/// These need a cluster, shards, an outage or a record, or end the connection. `is_audited` has the same rule for the server's.
+/// These need a cluster, shards, an outage or a record, or end the connection. idemctl's test of an outage has DOWNSINCE.
 const CHANGES_IN_OTHER_TESTS: [&str; 11] = [
     "failover",
     "horizon|downsince",
@@ -169,6 +170,32 @@ fn a_cluster_logs_its_links_and_its_changes() {
     old.wait_for_log("audit: a replication link was opened user=(node) address=127.0.0.1:");
     cluster.move_primary();
     old.wait_for_log(r#"action="FAILOVER""#);
+    let new = &cluster[cluster.primary()];
+    for (action, object) in [
+        ("NODES REMOVE", "0".repeat(32)),
+        ("NODES ADD", "127.0.0.1:1".to_owned()),
+    ] {
+        let mut client = new.client();
+        send(&mut client, &format!("{action} {object}"));
+        new.wait_for_log(&format!(r#"action="{action}" object="{object}""#));
+    }
+}
+
+#[test]
+fn shards_log_their_changes() {
+    let shards = Shards::start(&[1, 1], &options());
+    shards.create(&[0]);
+    shards.add(1);
+    shards.move_slots(0, 1, "0");
+    shards[0]
+        .primary()
+        .ask(&format!("SHARDS ADOPT {}", shards[1].id()));
+    for action in ["CREATE", "MERGE", "MOVE", "ADOPT"] {
+        wait_until(action, || {
+            let words = format!(r#"action="SHARDS {action}""#);
+            (0..2).any(|shard| shards[shard].primary().server().stderr().contains(&words))
+        });
+    }
 }
 
 #[test]
@@ -198,6 +225,11 @@ fn a_line_has_the_rights_and_the_old_user_but_no_secret() {
         check(&mut admin, "AUTH u hunter1; ACL DELUSER u", "OK; :1")
     });
     assert_eq!(lines[0]["user"], "u");
+    std::fs::write(users_file(&node), USERS.replace("user app", "user eve")).unwrap();
+    assert_eq!(
+        summary(&node, &mut log_in(&node, "admin"), "ACL LOAD"),
+        ["ACL LOAD app eve: an admin command was accepted"]
+    );
     assert!(!node.server().stderr().contains("hunter"));
 }
 
@@ -213,7 +245,7 @@ fn an_ordinary_write_to_an_operation_has_a_line_wherever_the_record_is() {
         ("EXPIRE KEY 0", "EXPIRE", destroyed),
         ("PEXPIRE KEY 5000", "PEXPIRE", destroyed),
         ("EXPIRE KEY 9999", "EXPIRE", written),
-        ("PERSIST KEY", "PERSIST", written),
+        ("PERSIST KEY", "PERSIST", destroyed),
     ];
     let node = start();
     let mut admin = log_in(&node, "admin");
@@ -245,6 +277,7 @@ fn an_ordinary_write_to_an_operation_has_a_line_wherever_the_record_is() {
         count += u64::from(message == destroyed);
         assert_eq!(node.number("idem_destroyed_records"), count);
     }
+    node.ask("CONFIG RESETSTAT");
     let left = node.number("idem_records");
     assert_eq!(
         summary(&node, &mut admin, "FLUSHALL"),
@@ -278,25 +311,73 @@ fn a_copied_record_and_a_merged_one_have_a_line() {
 }
 
 #[test]
-fn a_flood_is_summed_up_and_hides_no_other_action() {
-    const KEYS: u64 = 3000;
+fn a_weaker_record_destroys_an_operation_and_a_released_one_has_nothing_to_lose() {
     let node = start();
-    let [mut admin, mut tool] = ["admin", "app"].map(|user| log_in(&node, user));
-    let keys = Vec::from_iter((0..KEYS).map(|number| format!("payments:{number}")));
-    let for_each =
-        |command: &str| Vec::from_iter(keys.iter().map(|key| command.replace("KEY", key))).join("; ");
-    ask(&mut tool, "HELLO 2 SETNAME idemctl");
-    let lines = lines_of(&node, || {
-        _ = ask(&mut tool, &for_each("IDEM KEY BEGIN f o 600000"))
+    let mut admin = log_in(&node, "admin");
+    let states = ["released", "pending", "completed"];
+    ask(
+        &mut admin,
+        "IDEM pending BEGIN f o 600000; IDEM completed BEGIN f o 600000; IDEM completed COMPLETE f o r",
+    );
+    wait_until("the hold ends", || {
+        ask(&mut admin, "IDEM released BEGIN f o 600000 HOLD 1 KEEP").contains("abandoned")
     });
-    assert_eq!(lines.len(), keys.len(), "idemctl has no rate limit");
+    ask(&mut admin, "IDEM released ABORT f o");
+    let records = states.map(|key| admin.ask(&format!("GET {key}")).as_bytes().unwrap().to_vec());
+    let mut expected = 0;
+    for old in 0..states.len() {
+        for new in 0..states.len() {
+            let key = format!("{old}-{new}");
+            admin
+                .call(&[b"SET", key.as_bytes(), &records[old], b"EX", b"600"])
+                .unwrap();
+            admin
+                .call(&[b"SET", key.as_bytes(), &records[new], b"KEEPTTL"])
+                .unwrap();
+            expected += u64::from(new < old);
+            assert_eq!(node.number("idem_destroyed_records"), expected, "{key}");
+        }
+    }
+    // Of the twelve keys, four are released.
+    ask(&mut admin, "DEL released; FLUSHDB");
+    assert_eq!(node.number("idem_destroyed_records"), expected + 8);
+}
+
+#[test]
+fn a_flood_is_summed_up_and_hides_no_other_action() {
+    let node = start();
+    let mut admin = log_in(&node, "admin");
+    let keys = Vec::from_iter((0..3000).map(|number| format!("payments:{number}")));
+    let begins = Vec::from_iter(keys.iter().map(|key| format!("IDEM {key} BEGIN f o 600000")));
+    // The limit is renewed only between two commands.
+    let transaction = format!("HELLO 2 SETNAME idemctl; MULTI; {}; EXEC", begins.join("; "));
+    let counts = |user: &str, action: &str| {
+        let sums = || {
+            Vec::from_iter(
+                trail(&node)
+                    .into_iter()
+                    .filter(|line| line["user"] == user && line["action"] == action),
+            )
+        };
+        wait_until("the sum is logged", || {
+            sums().last().is_some_and(|line| line["count"].is_u64())
+        });
+        (
+            sums().len() - 1,
+            sums().last().unwrap()["count"].as_u64().unwrap(),
+        )
+    };
+    ask(&mut admin, "ACL SETUSER app +@transaction");
+    ask(&mut log_in(&node, "app"), &transaction);
+    assert_eq!(
+        counts("app", "IDEM BEGIN"),
+        (1000, 2000),
+        "an application cannot lift its limit by a name"
+    );
 
     ask(&mut admin, &format!("DEL {}; FLUSHDB", keys.join(" ")));
+    assert_eq!(counts("admin", "DEL"), (1000, 2000));
     node.wait_for_log(r#""action":"FLUSHDB""#);
-    wait_until("the lines and their sums account for all keys", || {
-        let lines = trail(&node)
-            .into_iter()
-            .filter(|line| line["action"] == "DEL" && line["user"] == "admin");
-        lines.map(|line| line["count"].as_u64().unwrap_or(1)).sum::<u64>() == KEYS
-    });
+
+    assert_eq!(lines_of(&node, || _ = ask(&mut admin, &transaction)).len(), 3000);
 }

@@ -12,7 +12,7 @@ use super::support::{USERS, ask, assert_closed, check, log_in, prepare};
 
 fn start(options: &[(&str, &str)]) -> Node {
     let mut node = prepare(&format!(
-        "{USERS}user mail on >CHANGE-mail +idem +idemscan +ping ~mail:*\n"
+        "{USERS}user mail on >CHANGE-mail +idem +idemscan +@connection ~mail:*\n"
     ));
     node.options = node.options.clone().login("admin", "CHANGE-admin");
     for (name, value) in options {
@@ -68,7 +68,7 @@ fn the_figures_and_the_error_name_a_team_whose_released_records_fill_the_memory(
     let mut replies = (1..100).map(|order| ask(&mut app, &format!("IDEM payments:{order} BEGIN f o 600000")));
     let refusal = replies.find(|reply| reply.starts_with("-OOM")).unwrap();
     assert!(
-        refusal.contains("'maxmemory'. The key prefix mail: uses the most"),
+        refusal.contains("maxmemory. The key prefix mail: uses the most"),
         "{refusal}"
     );
     let figures = node.info("idem_prefix1");
@@ -93,7 +93,7 @@ fn an_operator_connects_while_one_user_holds_all_connections() {
     });
     let connect = || Client::connect(node.address).unwrap();
     // Sockets that never log in must not take the reserve either.
-    let _silent = Vec::from_iter((0..100).map(|_| connect()));
+    let _silent = Vec::from_iter((0..40).map(|_| connect()));
     for first in [
         "AUTH mail CHANGE-mail",
         "HELLO 2 AUTH mail CHANGE-mail",
@@ -119,6 +119,23 @@ fn an_operator_connects_while_one_user_holds_all_connections() {
     check(&mut connect(), "AUTH app CHANGE-app", "OK");
 }
 
+#[test]
+fn a_storm_of_new_connections_does_not_displace_an_operator_in_its_login() {
+    let node = start(&[]);
+    let mut only = log_in(&node, "admin");
+    check(&mut only, "CONFIG SET maxclients 1", "OK");
+    let connect = || Client::connect(node.address).unwrap();
+    // A stall of the machine can use up the operator's second of grace, so it may try again.
+    wait_until("the operator has logged in", || {
+        let mut operator = connect();
+        let _storm = Vec::from_iter((0..64).map(|_| connect()));
+        wait_until("the reserve is full", || only.info("connected_clients") > 32);
+        operator
+            .call(&[b"AUTH", b"admin", b"CHANGE-admin"])
+            .is_ok_and(|reply| text(&reply) == "OK")
+    });
+}
+
 /// The hello of an observer with an address of `address_bytes`, and a history of `epochs`.
 fn hello(address_bytes: usize, epochs: usize) -> Vec<u8> {
     let length = |count: usize| u32::try_from(count).unwrap().to_le_bytes().to_vec();
@@ -137,7 +154,7 @@ fn hello(address_bytes: usize, epochs: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_link_with_an_oversized_field_ends_and_leaves_nothing() {
+fn a_link_with_an_oversized_field_ends_at_its_hello() {
     let node = start(&[]);
     node.ask("ACL SETUSER backup on >b +idemrepl");
     let mut app = log_in(&node, "app");

@@ -8,7 +8,6 @@ use idem_testsuite::rng::Rng;
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::wait_until;
 
-#[track_caller]
 #[test]
 fn a_replica_copies_and_follows_with_only_the_right_to_replicate() {
     let site = Site::create();
