@@ -26,6 +26,13 @@ use crate::upstream::{BUFFER_BYTES, Relayed, Upstream, relay};
 const ORIGINAL_METHOD: HeaderName = HeaderName::from_static("x-original-method");
 const ORIGINAL_URI: HeaderName = HeaderName::from_static("x-original-uri");
 
+/// The answers of the auth-url that go to the client. Any caller can provoke the last one, so it must not fire an alert.
+const REFUSALS: [StatusCode; 3] = [
+    StatusCode::UNAUTHORIZED,
+    StatusCode::FORBIDDEN,
+    StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
+];
+
 /// A request extension for the layer. It replies 401 without a principal, and 500 for an empty scope.
 #[derive(Clone)]
 pub(crate) struct Caller {
@@ -158,7 +165,7 @@ impl Callers {
         let deadline = Instant::now() + self.response_timeout;
         match timeout_at(deadline, server.send(question)).await {
             Ok(Ok(answer)) if answer.status().is_success() => return Ok(answer.into_parts().0.headers),
-            Ok(Ok(answer)) if matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+            Ok(Ok(answer)) if REFUSALS.contains(&answer.status()) => {
                 let mut refusal = relay(buffer(answer, deadline).await);
                 // The backend's own refusal would have had CORS headers, but an auth-url rarely sets them.
                 if !refusal.headers().contains_key(ACCESS_CONTROL_ALLOW_ORIGIN) {

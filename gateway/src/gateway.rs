@@ -84,12 +84,13 @@ impl Gateway {
         let body = Upload::upload(body, parts.version);
         let request = Request::from_parts(parts, body);
         if is_covered {
-            let permit = self.permits.covered(peer)?;
+            let permit = self.permits.covered(&peer.permits)?;
+            let _waiting = peer.permits.awaits_response.try_acquire();
             // Without the box, every request would carry this larger future.
             let reply = Box::pin(self.covered.handle(request, host, peer)).await;
             Ok(reply.map(|body| permit.attach(body)))
         } else {
-            let permit = self.permits.passing(peer)?;
+            let permit = self.permits.passing(&peer.permits)?;
             self.passthrough.forward(request, websocket, permit).await
         }
     }

@@ -1,7 +1,6 @@
 //! Turns the head of a client's request into the head that the gateway forwards.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use http::header::{
     CONNECTION, COOKIE, HOST, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE,
@@ -10,8 +9,8 @@ use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Version};
 use idem_http::{GATEWAY_NAME, OperationKey};
-use tokio::sync::Semaphore;
 
+use crate::permits::ConnectionPermits;
 use crate::reply::Problem;
 
 /// The backend trusts this header, so only the gateway sets it.
@@ -32,10 +31,7 @@ pub(crate) struct Peer {
     protocol: HeaderValue,
     /// The peer is one of `--trusted-proxies`.
     pub(crate) is_trusted: bool,
-    /// One covered request of this connection needs no shared permit, so other clients cannot block it.
-    pub(crate) own_covered: Arc<Semaphore>,
-    /// One request of this connection that passes through may take a reserved permit.
-    pub(crate) own_passing: Arc<Semaphore>,
+    pub(crate) permits: ConnectionPermits,
 }
 
 impl Peer {
@@ -47,8 +43,7 @@ impl Peer {
                 .expect("an IP address is a valid header value"),
             protocol: HeaderValue::from_static(if is_tls { "https" } else { "http" }),
             is_trusted,
-            own_covered: Arc::new(Semaphore::new(1)),
-            own_passing: Arc::new(Semaphore::new(1)),
+            permits: ConnectionPermits::new(),
         }
     }
 }

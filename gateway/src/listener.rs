@@ -194,7 +194,7 @@ impl Listener {
         // Closing the connection also ends an uncovered request at the backend. A covered one runs on in any case.
         let mut has_left = pin!(async {
             input.ended().await;
-            drop(connection.peer.own_covered.acquire().await);
+            drop(connection.peer.permits.awaits_response.acquire().await);
             sleep(HALF_CLOSED_TIME).await;
         });
         // hyper has no timeout before the first byte, for an idle HTTP/2 connection, or for a closed flow-control window.

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::headers::Peer;
 use crate::limits::Limits;
 use crate::reply::{Body, BoxError, Problem, boxed};
 
@@ -18,6 +17,26 @@ pub(crate) struct Permits {
     passing_shared: Arc<Semaphore>,
     /// A few HTTP/2 connections can take all shared permits, but only one of these each.
     passing_reserved: Arc<Semaphore>,
+}
+
+/// The permits of one client connection, which other clients cannot take.
+pub(crate) struct ConnectionPermits {
+    /// One covered request needs no shared permit.
+    covered: Arc<Semaphore>,
+    /// One request that passes through may take a reserved permit.
+    passing: Arc<Semaphore>,
+    /// Taken until a covered request has the head of its response. A client that has half-closed still waits for that.
+    pub(crate) awaits_response: Semaphore,
+}
+
+impl ConnectionPermits {
+    pub(crate) fn new() -> ConnectionPermits {
+        ConnectionPermits {
+            covered: Arc::new(Semaphore::new(1)),
+            passing: Arc::new(Semaphore::new(1)),
+            awaits_response: Semaphore::new(1),
+        }
+    }
 }
 
 impl Permits {
@@ -30,14 +49,14 @@ impl Permits {
         }
     }
 
-    pub(crate) fn covered(&self, peer: &Peer) -> Result<Permit, Problem> {
-        Permit::take([&peer.own_covered])
+    pub(crate) fn covered(&self, own: &ConnectionPermits) -> Result<Permit, Problem> {
+        Permit::take([&own.covered])
             .or_else(|| Permit::take([&self.covered_shared]))
             .ok_or(Problem::Overloaded)
     }
 
-    pub(crate) fn passing(&self, peer: &Peer) -> Result<Permit, Problem> {
-        Permit::take([&peer.own_passing, &self.passing_reserved])
+    pub(crate) fn passing(&self, own: &ConnectionPermits) -> Result<Permit, Problem> {
+        Permit::take([&own.passing, &self.passing_reserved])
             .or_else(|| Permit::take([&self.passing_shared]))
             .ok_or(Problem::TooManyPassing)
     }

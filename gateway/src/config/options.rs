@@ -123,7 +123,7 @@ pub(crate) struct Options {
     /// A request waits this long for the store before it gets 503 [default: 15000 for a cluster or shards, otherwise 0]
     #[arg(long = "retry-for-ms", value_name = "MS", value_parser = milliseconds(0))]
     pub(crate) retry_for: Option<Duration>,
-    /// The backend has this long for a whole covered response, and for the headers of any other. An upload may stall this long
+    /// The backend has this long for a whole covered response, and for the headers of any other. An upload may stall this long, at most client-timeout-ms
     #[arg(long = "response-timeout-ms", value_name = "MS", default_value = "30000", value_parser = milliseconds(1))]
     pub(crate) response_timeout: Duration,
     /// Connecting may take this long, and at most half of response-timeout-ms and of hold-ms

@@ -57,6 +57,7 @@ fn an_invalid_option_is_named() {
         ("--upstream http://Zq9x:12#Kp2w@a", "without a user"),
         ("--principal header=http://app:Zq9x@a", "a header name"),
         ("--store redis://a,password=Zq9x", "invalid character"),
+        ("--upstream a:1,password=Zq9x", "without a user"),
         ("--store redis://a?protocol=3?pass=Zq9x", "protocol"),
         ("--scope X-Tenant", "fixed=TEXT"),
         ("--skip /a?b", "without ?"),

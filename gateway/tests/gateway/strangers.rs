@@ -26,6 +26,7 @@ fn whoami(request: &Message) -> Vec<u8> {
         "redirected" => response(302, "location: /login\r\n", ""),
         "nameless" => response(200, "", ""),
         "echoed" => response(200, request.head().split_once("\r\n").unwrap().1, ""),
+        "oversized" => response(431, "", ""),
         "failing" => response(500, ada, ""),
         "cut" => "HTTP/1.1 200 OK\r\nconnection: close\r\nx-principal: ada".to_owned(),
         "silent" => String::new(),
@@ -45,6 +46,7 @@ fn with_an_auth_url_a_stranger_leaves_no_record() {
         ("redirected", 503),
         ("nameless", 401),
         ("echoed", 401),
+        ("oversized", 431),
         ("failing", 503),
         ("cut", 503),
     ];
@@ -188,10 +190,20 @@ fn with_a_credential_a_large_refusal_passes_unchanged_and_is_stored_short() {
 #[test]
 fn with_a_credential_a_refusal_that_never_ends_completes_its_key() {
     let store = limited_store();
-    let gateway = Gateway::start(&store, serve(provoked), "--response-timeout-ms 3000");
+    let gateway = Gateway::start(
+        &store,
+        serve(provoked),
+        "--response-timeout-ms 3000 --max-connections 2",
+    );
     let (request, mut client) = (Message::post("/endless", "k", ""), gateway.connect());
     client.write(request.encode()).unwrap();
     assert_eq!(client.read_head().unwrap().status(), 404);
     assert_eq!(client.read_chunk().unwrap(), "a");
     assert_shortened(&gateway.call(&request), 404);
+
+    // A client that has left must not keep its connection while the backend is silent.
+    drop(client);
+    for mut client in [gateway.connect(), gateway.connect()].into_iter().rev() {
+        assert_shortened(&client.call(&request).unwrap(), 404);
+    }
 }
