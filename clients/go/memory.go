@@ -109,6 +109,9 @@ func (m *MemoryStore) run(words []string) (any, error) {
 	isPending := isOwn && !r.completed
 	switch action {
 	case "BEGIN":
+		if len(key) > 4096 {
+			return nil, errors.New("a new key must have at most 4096 bytes")
+		}
 		return m.begin(key, fingerprint, owner, args)
 	case "EXTEND":
 		return m.extend(r, isPending, strings.ToLower(args[0]), args[1])

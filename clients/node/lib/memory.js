@@ -60,6 +60,7 @@ class MemoryStore {
 
     const [fingerprint, owner, ...rest] = args;
     for (const [field, { length }] of Object.entries({ fingerprint, owner })) if (length < 1 || length > 128) refuse(`${field} must have 1 to 128 bytes`);
+    if (action === "BEGIN" && key.length > 4096) refuse("a new key must have at most 4096 bytes");
     if (action === "BEGIN") return toReply(this.#begin(key, fingerprint, owner, this.#beginOptions(...rest)));
     const own = record?.fingerprint === fingerprint && record.owner === owner ? record : undefined;
     const pending = own?.result === undefined ? own : undefined;

@@ -8,6 +8,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use idem_protocol::idem::NEW_KEY_BYTES_MAX;
 use idem_protocol::idem::keep::{self, KeptBegin};
 use idem_protocol::idem::transition::{self, Abort, BeginFlags, Complete, Extend, Extension, Pending};
 use idem_protocol::idem::{IdemRecord, IdemState, fencing_token};
@@ -147,6 +148,11 @@ impl Store for MemoryStore {
         options: BeginOptions,
     ) -> Result<Begin, Error> {
         validate::attempt(key, fingerprint, owner)?;
+        if key.len() > NEW_KEY_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "a new key must have at most {NEW_KEY_BYTES_MAX} bytes"
+            )));
+        }
         let ttl_ms = validate::retention_ms(ttl, self.max_retention)?;
         let hold_ms = options
             .hold

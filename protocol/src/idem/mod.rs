@@ -9,7 +9,7 @@ pub mod transition;
 
 pub use fence::{FenceError, fencing_token};
 pub use record::{
-    FORMAT_VERSION, HEADER_BYTES, IdemError, IdemRecord, MAGIC, RESULT_BYTES_MAX, TOKEN_BYTES_MAX,
-    TTL_MS_CEILING, TTL_MS_MAX,
+    FORMAT_VERSION, HEADER_BYTES, IdemError, IdemRecord, MAGIC, NEW_KEY_BYTES_MAX, RESULT_BYTES_MAX,
+    TOKEN_BYTES_MAX, TTL_MS_CEILING, TTL_MS_MAX,
 };
 pub use state::{IdemState, Kept, Origin};

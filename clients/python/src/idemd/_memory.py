@@ -81,6 +81,8 @@ class MemoryStore:
         repeat_ms: int | None = None,
     ) -> Begin:
         _check_tokens(fingerprint, owner)
+        if len(key) > 4096:
+            raise StoreError("a new key must have at most 4096 bytes", transient=False)
         _check_time("ttl_ms", ttl_ms, self._max_ttl_ms)
         if hold_ms is not None:
             _check_time("hold_ms", hold_ms, ttl_ms)

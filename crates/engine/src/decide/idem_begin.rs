@@ -3,7 +3,7 @@
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::idem::keep::{self, KeptBegin};
 use idem_protocol::idem::transition::{self, Begin, BeginFlags, Pending};
-use idem_protocol::idem::{IdemRecord, IdemState, Kept, fencing_token};
+use idem_protocol::idem::{IdemRecord, IdemState, Kept, NEW_KEY_BYTES_MAX, fencing_token};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
@@ -18,10 +18,6 @@ use crate::view::View;
 /// The index of the first option, and the number of arguments with all options.
 const FIRST_OPTION: usize = 6;
 const ARGUMENTS_MAX: usize = 15;
-
-/// The limit of a prefix counts records, so it bounds their memory only if a record is small. A longer key that an older
-/// version has stored still gets its answers.
-const NEW_KEY_BYTES_MAX: usize = 4096;
 
 #[derive(Clone, Copy, Default)]
 struct Options {

@@ -183,6 +183,7 @@ public final class MemoryStore extends Store {
     }
 
     private List<?> begin(String key, Begin begin) {
+        require(key.length() <= 4096, "a new key must have at most 4096 bytes");
         Entry entry = entries.get(key);
         if (entry == null) {
             return create(key, begin);
