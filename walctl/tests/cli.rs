@@ -42,6 +42,9 @@ fn usage_errors_exit_with_1() {
         &["verify", "a", "b"],
         &["--generate", "pie"],
         &["verify", "--key", "k", "a"],
+        &["fetch", "redis://u:hunter2@a:1", "--into", "b"],
+        &["merge", "a", "--to", "redis://u:hunter2@a:1"],
+        &["redis://u:hunter2@a:1"],
     ] {
         let output = walctl(arguments);
         assert_eq!(
@@ -49,7 +52,7 @@ fn usage_errors_exit_with_1() {
             (1, String::new()),
             "{arguments:?}"
         );
-        assert!(!stderr(&output).is_empty());
+        assert!(!stderr(&output).is_empty() && !stderr(&output).contains("hunter2"));
     }
 }
 

@@ -1,7 +1,7 @@
 //! `AUTH`, `DEPLOYMENT`, `HELLO`, `QUIT` and `RESET`.
 
 use idem_engine::request::excerpt;
-use idem_engine::{Request, Session, limits};
+use idem_engine::{Request, Session};
 use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors;
 use idem_protocol::resp::Protocol;
@@ -31,14 +31,21 @@ pub(super) fn deployment<'a>(context: &Context<'_>) -> CommandResult<'a> {
     Ok(Reply::Owned(id.to_string().into_bytes()))
 }
 
+/// The limits from before a login. Hashing a password of megabytes would block the other clients.
+fn check_size(request: Request<'_>) -> Result<(), &'static str> {
+    if request.args.len() > 10 || request.args.iter().any(|argument| argument.len() > 16 << 10) {
+        return Err("ERR syntax error: a login has at most 10 words of 16384 bytes");
+    }
+    Ok(())
+}
+
 /// `AUTH [user] password`.
 pub(super) fn auth<'a>(
     request: Request<'a>,
     context: &mut Context<'_>,
     session: &Session,
 ) -> CommandResult<'a> {
-    // Hashing a password of megabytes would block the other clients.
-    limits::names(request.args)?;
+    check_size(request)?;
     let (name, password) = match request.args.len() {
         2 if context.state.acl.users.automatic().is_some() => return Err(NO_PASSWORD.into()),
         2 => (DEFAULT_USER.as_bytes(), request.arg(1)),
@@ -72,7 +79,7 @@ pub(super) fn hello<'a>(
     session: &mut Session,
     is_replica: bool,
 ) -> CommandResult<'a> {
-    limits::names(request.args)?;
+    check_size(request)?;
     let client = context.client;
     let mut protocol = session.protocol;
     if let Some(version) = request.args.get(1) {

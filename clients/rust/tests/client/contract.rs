@@ -152,6 +152,8 @@ fn is_expected(error: &Error, text: &str) -> bool {
     assert!(!error.may_have_run(), "{error}");
     match error.kind() {
         ErrorKind::InvalidArgument => text.starts_with("-ERR"),
+        // Only the server knows whether a long key is new.
+        ErrorKind::Server => text == "-ERR …key…4096" && error.to_string().contains("4096"),
         ErrorKind::WrongType => text.starts_with("-WRONGTYPE"),
         _ => false,
     }

@@ -40,6 +40,11 @@ fn changes_reach_open_connections() {
         check(&mut node.client(), "AUTH u CHANGE-u", "-WRONGPASS");
     }
 
+    let long = format!("AUTH u {}", "x".repeat(20_000));
+    for login in [long, format!("HELLO 2{}", " SETNAME x".repeat(5))] {
+        check(&mut admin, &login, "-ERR syntax error: a login has at most");
+    }
+
     // A revoked SELECT must not redirect the write.
     let mut queued = log_in(&node, "admin");
     ask(&mut queued, "MULTI; SELECT 1; SET k v; DEL k");
