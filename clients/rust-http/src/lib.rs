@@ -11,6 +11,7 @@
 //! fn routes<S: Store>(store: S) -> Result<Router, ConfigError> {
 //!     let principal = |request: &Parts| request.extensions.get::<Principal>().cloned();
 //!     let once = IdempotencyLayer::builder(store, "shop", principal, |_| "default".to_owned()) // namespace, principal, scope
+//!         .key_prefix("payments:")
 //!         .repeatable(true)
 //!         .hold(Duration::from_secs(30))
 //!         .replay_headers([LOCATION])
