@@ -1,6 +1,7 @@
 """URLs, socket options and clusters."""
 
 import itertools
+import re
 import shutil
 import signal
 import socket
@@ -19,7 +20,7 @@ from idemd import Executed, Executor, Store, StoreError, _store
 
 
 def test_construction_checks_the_options_without_connecting():
-    exec(example("connections.py", "").replace("ca.crt", __file__), {"password": "p/w"})
+    exec(re.sub(r"\w+\.(crt|key)", lambda _: __file__, example("connections.py", "")), {"password": "p/w"})
     for store in [redis.Redis(), [], "localhost:6379", "redis://a?no_such_option=1"]:
         with pytest.raises((TypeError, ValueError)):
             Executor(store, prefix="t:")
