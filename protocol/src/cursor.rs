@@ -2,6 +2,9 @@
 
 use crate::{Epoch, Lsn, NodeId, UnixMs};
 
+/// The maximum size of a peer's text. The longest one is the address of a cluster node with those of its voters.
+pub const TEXT_BYTES_MAX: usize = 5 << 10;
+
 /// The input ended, or a length points past its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{needed} bytes needed at offset {offset}, {left} left")]

@@ -2,7 +2,7 @@
 
 use super::message::{Hello, HelloEpoch, LinkKind, Message};
 use crate::ClusterId;
-use crate::cursor::{Cursor, Short, put_epoch, put_string, u32_at};
+use crate::cursor::{Cursor, Short, TEXT_BYTES_MAX, put_epoch, put_string, u32_at};
 use crate::results::FileId;
 use std::ops::RangeInclusive;
 
@@ -11,8 +11,6 @@ pub const LOG_DATA_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of any message's type and body.
 pub const MESSAGE_BYTES_MAX: usize = LOG_DATA_BYTES_MAX + 64;
 
-/// The maximum size of a text. The longest one is the address of a cluster node with those of its voters.
-pub const TEXT_BYTES_MAX: usize = 5 << 10;
 /// The maximum epochs in a [`Hello`]. A log remembers no more.
 pub const HISTORY_MAX: usize = 1024;
 

@@ -6,7 +6,5 @@
 mod codec;
 mod message;
 
-pub use codec::{
-    HISTORY_MAX, LOG_DATA_BYTES_MAX, MESSAGE_BYTES_MAX, ReplError, TEXT_BYTES_MAX, decode, encode,
-};
+pub use codec::{HISTORY_MAX, LOG_DATA_BYTES_MAX, MESSAGE_BYTES_MAX, ReplError, decode, encode};
 pub use message::{Hello, HelloEpoch, LinkKind, Message};

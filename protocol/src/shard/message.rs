@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::codec::{ShardError, read_all, read_flag, read_id, read_option, require};
 use super::{MoveId, Ownership, ShardId};
-use crate::repl::TEXT_BYTES_MAX;
+use crate::cursor::TEXT_BYTES_MAX;
 use crate::{NodeId, UnixMs};
 
 /// The size of a message's length.

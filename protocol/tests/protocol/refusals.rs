@@ -4,6 +4,7 @@ use crate::support::formats::{FORMATS, fix_record_crc};
 use crate::support::golden::bytes;
 use crate::support::owned::Owned;
 use crate::support::values;
+use idem_protocol::cursor::TEXT_BYTES_MAX;
 use idem_protocol::idem::{IdemError, IdemRecord, IdemState};
 use idem_protocol::limit::LimitRecord;
 use idem_protocol::snapshot::SnapshotTrailer;
@@ -279,9 +280,9 @@ fn rejects_invalid_link_messages_after_five_bytes() {
 
 #[test]
 fn a_long_text_is_truncated_so_that_the_peer_accepts_it() {
-    let (reason, mut bytes) = ("€".repeat(repl::TEXT_BYTES_MAX), Vec::new());
+    let (reason, mut bytes) = ("€".repeat(TEXT_BYTES_MAX), Vec::new());
     repl::encode(&repl::Message::FullResync { reason }, &mut bytes);
-    let reason = "€".repeat(repl::TEXT_BYTES_MAX / 3);
+    let reason = "€".repeat(TEXT_BYTES_MAX / 3);
     assert_eq!(
         repl::decode(&bytes),
         Ok(Some((repl::Message::FullResync { reason }, bytes.len())))

@@ -280,7 +280,7 @@ impl<'a> EntryRef<'a> {
 
     /// The size of the cell, and of the fields of a hash.
     #[inline]
-    pub(crate) fn memory_bytes(&self) -> u64 {
+    pub(super) fn memory_bytes(&self) -> u64 {
         let heap_bytes = match self.is_hash().then(|| self.value()) {
             Some(ValueRef::Hash(hash)) => hash.heap_bytes(),
             _ => 0,
@@ -305,13 +305,13 @@ impl<'a> EntryRef<'a> {
 
     /// Whether the value is a released IDEM record. The flags rule that out for nearly every other entry.
     #[inline]
-    pub(crate) fn is_released(&self) -> bool {
+    pub(super) fn is_released(&self) -> bool {
         self.cell[FLAGS_AT] & (FLAG_IDEM | FLAG_PENDING | FLAG_ITEM) == FLAG_IDEM
             && self.idem_state().is_some_and(IdemState::is_released)
     }
 
     /// Whether a BEGIN in doubt has written the value.
-    pub(crate) fn is_forgotten(&self) -> bool {
+    pub(super) fn is_forgotten(&self) -> bool {
         self.idem_state().is_some_and(IdemState::is_forgotten)
     }
 

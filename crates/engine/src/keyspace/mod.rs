@@ -38,6 +38,7 @@ mod lazy_free;
 mod memory;
 mod ownership;
 mod pending;
+mod prefix_counts;
 mod prefixes;
 mod ring;
 mod scan;

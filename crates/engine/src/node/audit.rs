@@ -17,27 +17,11 @@ use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
 
 use super::Node;
-use super::host::Host;
+use super::host::{AuditedWrite, Host};
 use crate::decide::call::Call;
 use crate::decision::Effects;
-use crate::request::Request;
 use crate::session::Session;
 use crate::view::{Found, View};
-
-/// One write for the audit trail.
-#[derive(Clone, Copy, Debug)]
-pub struct AuditedWrite<'a> {
-    /// The command.
-    pub request: Request<'a>,
-    /// The selected database.
-    pub db: u8,
-    /// The operation's key, or `None` for a flush or a change of the horizon.
-    pub key: Option<&'a [u8]>,
-    /// The operations that can run again, or earlier than before, because the write removes or weakens their records.
-    pub destroyed: u64,
-    /// The write completes or aborts an abandoned operation.
-    pub is_resolution: bool,
-}
 
 impl Node {
     /// Reports the record of `effects`, unless it is a worker's.

@@ -2,7 +2,6 @@
 
 use idem_protocol::command::errors;
 
-use super::audit::AuditedWrite;
 use crate::request::Request;
 use crate::session::Session;
 
@@ -23,6 +22,21 @@ pub trait Host {
 
     /// Reports a write for the audit trail. Its record is not on disk yet.
     fn audit(&mut self, _write: AuditedWrite<'_>) {}
+}
+
+/// One write for the audit trail.
+#[derive(Clone, Copy, Debug)]
+pub struct AuditedWrite<'a> {
+    /// The command.
+    pub request: Request<'a>,
+    /// The selected database.
+    pub db: u8,
+    /// The operation's key, or `None` for a flush or a change of the horizon.
+    pub key: Option<&'a [u8]>,
+    /// The operations that can run again, or earlier than before, because the write removes or weakens their records.
+    pub destroyed: u64,
+    /// The write completes or aborts an abandoned operation.
+    pub is_resolution: bool,
 }
 
 /// A host that permits everything, for running a node on its own.

@@ -37,9 +37,8 @@ use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
 pub use crate::barrier::Durability;
-pub use audit::AuditedWrite;
 pub use execute::Retry;
-pub use host::{Host, NoHost};
+pub use host::{AuditedWrite, Host, NoHost};
 pub use prefixes::PrefixFigures;
 pub use role::NotReplicated;
 pub use shard::NotImported;

@@ -16,6 +16,6 @@ mod trie;
 
 pub(crate) use self::activity::Activities;
 pub use self::activity::Activity;
-pub(crate) use self::counts::{Counts, CountsByPrefix, is_step};
+pub(crate) use self::counts::is_step;
 pub use self::counts::{MemoryCounts, PendingCounts};
 pub use self::list::{KeyPrefix, KeyPrefixes};

@@ -3,7 +3,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use idem_protocol::repl::{HISTORY_MAX, TEXT_BYTES_MAX};
+use idem_protocol::cursor::TEXT_BYTES_MAX;
+use idem_protocol::repl::HISTORY_MAX;
 use idem_testsuite::nodes::{Node, text};
 use idem_testsuite::process::Client;
 use idem_testsuite::wait::wait_until;

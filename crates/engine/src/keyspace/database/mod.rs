@@ -8,11 +8,12 @@ use super::arena::Handle;
 use super::entry::{Content, Entries, EntryRef};
 use super::hash_value::HashValue;
 use super::lazy_free::FlushedDatabase;
+use super::prefix_counts::{Counts, CountsByPrefix};
 use super::slot::{Slot, upper};
 use super::slot_counts::SlotCounts;
 use super::table::{Ordered, Table};
 use super::wheel::{Location, Wheel};
-use crate::prefixes::{Counts, CountsByPrefix, KeyPrefixes};
+use crate::prefixes::KeyPrefixes;
 
 #[derive(Debug, Default)]
 pub(super) struct Database {
