@@ -185,6 +185,11 @@ fn refused_flags() {
         &["--proto-max-bulk-len", "1kb"],
     );
     check_refused(None, &["--maxclients", "0"], &["--maxclients"]);
+    check_refused(
+        None,
+        &["redis://u:hunter2@a:1"],
+        &["unexpected argument '(not shown)'"],
+    );
     check_refused(None, &["--timeout", "-1"], &["--timeout"]);
     check_refused(
         None,

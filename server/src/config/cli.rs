@@ -116,6 +116,7 @@ fn split_address_error(words: &[OsString]) -> Option<clap::Error> {
 /// The error for `idemd FILE`, which is how `redis-server` takes its configuration.
 fn config_file_error(first: &OsString) -> Option<clap::Error> {
     let file = first.to_str().filter(|word| !word.starts_with('-'))?;
+    let file = idem_options::shown(file);
     let message = format!("unexpected argument '{file}'; for a configuration file, write `--config {file}`");
     Some(command().error(ErrorKind::UnknownArgument, message))
 }
