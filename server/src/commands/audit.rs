@@ -126,11 +126,11 @@ fn arguments(request: Request<'_>) -> String {
 }
 
 /// The slow log hides all arguments of ACL, because a mistyped call can have a password anywhere. The trail has only
-/// accepted calls, and must show which rights a user has got.
+/// accepted calls, and must show which rights a user has got. A call that lacks the name has its password in that place.
 fn is_secret(request: Request<'_>, index: usize) -> bool {
     match request.subcommand() {
         Some(SubcommandId::AclSetuser) => {
-            index > 2 && matches!(request.arg(index), [b'>' | b'<' | b'#' | b'!', ..])
+            matches!(request.arg(index), [b'>' | b'<' | b'#' | b'!', ..])
         }
         Some(SubcommandId::ConfigSet) => slowlog::is_secret(request.args, index),
         _ => false,

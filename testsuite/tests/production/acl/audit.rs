@@ -230,6 +230,11 @@ fn a_line_has_the_rights_and_the_old_user_but_no_secret() {
         summary(&node, &mut log_in(&node, "admin"), "ACL LOAD"),
         ["ACL LOAD app eve: an admin command was accepted"]
     );
+    // Without a name, the server takes the password for one.
+    assert_eq!(
+        summary(&node, &mut log_in(&node, "admin"), "ACL SETUSER >hunter4 on"),
+        ["ACL SETUSER (redacted) on: an admin command was accepted"]
+    );
     assert!(!node.server().stderr().contains("hunter"));
 }
 
