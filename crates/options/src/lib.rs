@@ -6,6 +6,7 @@ pub mod file;
 mod generate;
 mod secrets;
 pub mod toml;
+pub mod watch;
 
 pub use generate::{GENERATE_WORDS, generate};
 pub use secrets::{shown, without_secrets};
