@@ -9,7 +9,7 @@ installation() {
     on 1 "$(block install)"
     unit_has ActiveState=inactive
     # Unknown settings are only warnings, so the output must be empty too.
-    on 1 'systemd-analyze verify /usr/lib/systemd/system/idem*[^@].service idemd-backup@any.service 2>&1 | tee warnings; test ! -s warnings'
+    on 1 'systemd-analyze verify /usr/lib/systemd/system/idem*[^@].service idemd-backup@any.service idemd-verify@any.timer 2>&1 | tee warnings; test ! -s warnings'
     on 1 'man -w idemd idem-gateway idemctl idemctl-resolve idemctl-nodes-add walctl walctl-restore; for tool in idemctl walctl; do source /usr/share/bash-completion/completions/$tool; done'
     prints /etc/idemd/idemd.toml on 1 cat /var/lib/dpkg/info/idemd.conffiles
     on 1 '! systemctl start idemd'
@@ -113,6 +113,7 @@ backup_and_restore() {
     on 1 "$variables; $(block backup-start)"
     wait_until on 1 "$variables; $(block backup-check)"
     prints idemd on 1 stat -c %U /var/backups/idemd/payments/current/control
+    on 1 'systemctl is-active idemd-verify@payments.timer; systemctl start idemd-verify@payments'
     lose_disk 1
     log=$(restore_on 1)
     on 1 "$variables LOG=$log; $(block backup-new-log)"

@@ -321,6 +321,19 @@ groups:
           summary: "{{ $labels.instance }} has a certificate that expires within 14 days."
           description: Replace the certificate and key files, then send SIGHUP.
 
+  # The job of a backup's --metrics-port must begin with `idem-backup`.
+  - name: idem-backup
+    interval: 15s
+    rules:
+      # The age is +Inf until a process has completed a copy, so a restart does not end this alert.
+      - alert: IdemUploadStale
+        expr: up{job=~"idem-backup.*"} == 0 or idem_upload_age_seconds > 2 * idem_upload_interval_seconds + 60
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has no current copy in object storage, so the loss of its region would forget operations."
+          description: Read the log of walctl fetch. It retries by itself, and the first upload of a large backup can take hours.
+
   # The job of a gateway must begin with `idem-gateway`. IdemCertificateExpiring covers its certificates too.
   - name: idem-gateway
     interval: 15s

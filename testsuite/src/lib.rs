@@ -33,6 +33,6 @@ pub mod trace;
 pub mod transactions;
 
 pub use idem_harness::{
-    callers, certificates, clients, cluster, contract, docs, env, files, ledger, nodes, process, require,
-    rng, shards, site, testdir, wait, walctl,
+    callers, certificates, clients, cluster, contract, docs, env, files, http, ledger, nodes, process,
+    progress, require, rng, shards, site, testdir, wait, walctl,
 };

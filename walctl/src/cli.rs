@@ -54,6 +54,8 @@ pub(crate) enum Command {
     Replay(cmd::replay::Args),
     /// Make a data directory from a backup, or from an earlier point in time.
     Restore(cmd::restore::Args),
+    /// Restore before a node's start, unless its cluster exists. For init containers.
+    Bootstrap(cmd::bootstrap::Args),
     /// Add the IDEM records of a directory or a backup to running servers.
     Merge(cmd::merge::Args),
     /// Mend the damaged directory of a stopped server, or begin a new cluster with its last directory.

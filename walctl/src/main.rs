@@ -23,6 +23,7 @@
 
 #![forbid(unsafe_code)]
 
+mod bucket;
 mod cli;
 mod cmd;
 mod compare;
@@ -91,6 +92,7 @@ fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
         Some(Command::Snapshot(args)) => cmd::snapshot::run(args, out),
         Some(Command::Replay(args)) => cmd::replay::run(args, out),
         Some(Command::Restore(args)) => cmd::restore::run(args, out),
+        Some(Command::Bootstrap(args)) => cmd::bootstrap::run(args, out),
         Some(Command::Merge(args)) => cmd::merge::run(args, out),
         Some(Command::Repair(args)) => cmd::repair::run(args, out),
         Some(Command::Prune(args)) => cmd::prune::run(args, out),

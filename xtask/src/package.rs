@@ -157,10 +157,11 @@ fn stage_static(profile: &str, dir: &Path) -> Result<(), Failure> {
 
 /// Builds the programs, and puts them into `dir` with their man pages and completions.
 fn stage(flags: &[&str], dir: &Path) -> Result<(), Failure> {
-    let [idemd, walctl] = build(flags, &["idem-server", "walctl"], ["idemd", "walctl"])?;
+    let [idemd] = build(flags, &["idem-server"], ["idemd"])?;
     // Cargo unifies features per invocation. A separate build keeps the clients' features out of the server.
-    let clients = ["idem-gateway", "idemctl"];
-    let [gateway, idemctl] = build(flags, &clients, clients)?;
+    let clients = ["walctl", "idem-gateway", "idemctl"];
+    let flags = [flags, &["--features", "walctl/object-storage"]].concat();
+    let [walctl, gateway, idemctl] = build(&flags, &clients, clients)?;
     for child in ["man", "completions"] {
         fs::create_dir_all(dir.join(child)).map_err(Failure::io(dir.display()))?;
     }

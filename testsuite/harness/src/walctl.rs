@@ -50,11 +50,13 @@ pub fn dump(dir: &Path, args: &[&str]) -> Output {
 
 /// `walctl COMMAND SOURCE --json …`. The source is a directory, or an address for `fetch`.
 pub fn run(command: &str, source: impl AsRef<OsStr>, args: &[&str]) -> Output {
-    let output = Command::new(binaries::walctl())
-        .arg(command)
-        .arg(source)
-        .arg("--json")
-        .args(args)
+    let mut walctl = Command::new(binaries::walctl());
+    output(walctl.arg(command).arg(source).arg("--json").args(args))
+}
+
+/// Runs a prepared walctl, which must print only JSON.
+pub fn output(walctl: &mut Command) -> Output {
+    let output = walctl
         .output()
         .unwrap_or_else(|error| panic!("walctl failed to start: {error}"));
     let stdout = String::from_utf8_lossy(&output.stdout);

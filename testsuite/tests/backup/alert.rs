@@ -1,4 +1,4 @@
-//! The rule `IdemBackupStale`, evaluated by promtool.
+//! The rules `IdemBackupStale` and `IdemUploadStale`, evaluated by promtool.
 
 use std::fs;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use idem_testsuite::process::program;
 use idem_testsuite::require;
 use idem_testsuite::testdir::TestDir;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Each case has the ages of two nodes, one sample a minute, and whether the alert fires at the minutes 9, 13, 16 and 29.
 /// Another job always has a good backup.
@@ -51,17 +51,37 @@ fn the_alert_fires_until_a_backup_confirms_a_recent_state() {
         ),
     ];
     let tests = cases.map(|(name, a, b, fires)| {
-        let nodes = [("idemd-1", "a", a.trim()), ("idemd-1", "b", b.trim()), ("idemd-2", "c", "0x30")];
+        let nodes = [
+            ("idemd-1", "a", a.trim()),
+            ("idemd-1", "b", b.trim()),
+            ("idemd-2", "c", "0x30"),
+        ];
         let series = nodes.into_iter().flat_map(|(job, instance, ages)| {
             let labels = format!("{{job=\"{job}\",instance=\"{instance}\"}}");
-            [("up", "1x30"), ("idem_backup_age_seconds", ages)].map(|(metric, values)| json!({ "series": format!("{metric}{labels}"), "values": values }))
+            [("up", "1x30"), ("idem_backup_age_seconds", ages)]
+                .map(|(metric, values)| json!({ "series": format!("{metric}{labels}"), "values": values }))
         });
-        let checks = ["9m", "13m", "16m", "29m"].into_iter().zip(fires).map(|(time, count)| {
-            let expr = r#"count(ALERTS{alertname="IdemBackupStale",alertstate="firing"}) or vector(0)"#;
-            json!({ "expr": expr, "eval_time": time, "exp_samples": [{ "labels": "{}", "value": count }] })
-        });
-        json!({ "name": name, "interval": "1m", "input_series": Vec::from_iter(series), "promql_expr_test": Vec::from_iter(checks) })
+        let expected = ["9m", "13m", "16m", "29m"].into_iter().zip(fires);
+        test_case(name, "IdemBackupStale", &Vec::from_iter(series), expected)
     });
+    run_tests(&tests);
+}
+
+/// `expected` has times, and the number of alerts that fire then.
+fn test_case(
+    name: &str,
+    alert: &str,
+    series: &[Value],
+    expected: impl Iterator<Item = (&'static str, u8)>,
+) -> Value {
+    let checks = expected.map(|(time, count)| {
+        let expr = format!(r#"count(ALERTS{{alertname="{alert}",alertstate="firing"}}) or vector(0)"#);
+        json!({ "expr": expr, "eval_time": time, "exp_samples": [{ "labels": "{}", "value": count }] })
+    });
+    json!({ "name": name, "interval": "1m", "input_series": series, "promql_expr_test": Vec::from_iter(checks) })
+}
+
+fn run_tests(tests: &[Value]) {
     let dir = TestDir::new("backup-alert", 1);
     let (path, rules) = (
         dir.path().join("tests.yml"),
@@ -74,4 +94,33 @@ fn the_alert_fires_until_a_backup_confirms_a_recent_state() {
     .unwrap();
     let output = program::run(Command::new("promtool").args(["test", "rules"]).arg(path), b"");
     assert_eq!(output.code, Some(0), "{}{}", output.stdout, output.stderr);
+}
+
+/// Each case has one sample a minute, and whether `IdemUploadStale` fires at the minutes 15 and 35.
+#[test]
+#[ignore = "needs promtool"]
+fn the_alert_for_uploads_fires_until_a_recent_copy_is_complete() {
+    require::program("promtool");
+    let never = "+Inf ".repeat(40);
+    let cases = [
+        ("regular uploads", "1x40", "0+60x5 ".repeat(7), [0, 0]),
+        ("a backup without uploads", "1x40", "_x40".to_owned(), [0, 0]),
+        ("they stop", "1x40", "0+60x40".to_owned(), [0, 1]),
+        ("no upload ever", "1x40", never, [1, 1]),
+        ("a late first upload", "1x40", "+Inf ".repeat(20) + "0x20", [1, 0]),
+        (
+            "the process keeps exiting",
+            &"0 1 ".repeat(20),
+            "stale +Inf ".repeat(20),
+            [1, 1],
+        ),
+    ];
+    let tests = cases.map(|(name, up, ages, fires)| {
+        let series = [("up", up), ("idem_upload_age_seconds", &ages), ("idem_upload_interval_seconds", "300x40")];
+        let series = series.map(|(metric, values)| {
+            json!({ "series": format!(r#"{metric}{{job="idem-backup",instance="a"}}"#), "values": values.trim() })
+        });
+        test_case(name, "IdemUploadStale", &series, ["15m", "35m"].into_iter().zip(fires))
+    });
+    run_tests(&tests);
 }

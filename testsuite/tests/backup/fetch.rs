@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 
 use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::files;
+use idem_testsuite::http::Connection;
 use idem_testsuite::nodes::{Node, assert_same_directories, digest, options, outrun_the_log, write_kib};
 use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::{IoBytes, binaries};
@@ -26,11 +27,19 @@ pub(super) struct Fetch {
 
 impl Fetch {
     pub(super) fn start(addresses: &[SocketAddr], dir: &Path, flags: &str) -> Fetch {
+        Fetch::start_with(Command::new(binaries::walctl()), addresses, dir, flags)
+    }
+
+    pub(super) fn start_with(
+        mut command: Command,
+        addresses: &[SocketAddr],
+        dir: &Path,
+        flags: &str,
+    ) -> Fetch {
         let (addresses, log) = (
             Vec::from_iter(addresses.iter().map(SocketAddr::to_string)),
             dir.with_extension("log"),
         );
-        let mut command = Command::new(binaries::walctl());
         command
             .args(["fetch", &addresses.join(","), "--into"])
             .arg(dir)
@@ -48,6 +57,22 @@ impl Fetch {
 
     pub(super) fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap()
+    }
+
+    /// The flags must have `--metrics-port 0`.
+    pub(super) fn metric(&self, name: &str) -> f64 {
+        let log = self.log();
+        let port = log
+            .lines()
+            .find_map(|line| line.split_once("serving metrics on 0.0.0.0:"));
+        let address = SocketAddr::from(([127, 0, 0, 1], port.unwrap().1.parse().unwrap()));
+        let mut connection = Connection::open(address).unwrap();
+        connection.write("GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        let page = String::from_utf8(connection.read_until_closed()).unwrap();
+        let value = page
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        value.unwrap().parse().unwrap()
     }
 
     #[track_caller]
@@ -156,17 +181,28 @@ fn a_running_backup_takes_a_new_password_and_exits_without_one() {
     let (primary, file) = (Node::primary(site.options()), site.dir.path().join("password"));
     fs::write(&file, "CHANGE-replica").unwrap();
     let flags = format!(
-        "--user replica --password-file {} {}",
+        "--metrics-port 0 --user replica --password-file {} {}",
         file.display(),
         site.client_flags().join(" ")
     );
     let fetch = Fetch::start(&[primary.address], &site.dir.path().join("backup"), &flags);
     fetch.assert_follows(&primary);
-    fs::write(&file, "second").unwrap();
-    primary.ask("ACL SETUSER replica resetpass >second; CLIENT KILL USER replica");
+    // A file that is being written does not replace the password.
+    fs::write(&file, "").unwrap();
+    wait_until("the alert is raised", || {
+        fetch.metric("idem_reload_failed") == 1.0
+    });
+    primary.ask("CLIENT KILL USER replica");
     wait_until("the backup reconnects", || {
         fetch.log().matches("following").count() >= 2
     });
+
+    fs::write(&file, "second").unwrap();
+    primary.ask("ACL SETUSER replica resetpass >second; CLIENT KILL USER replica");
+    wait_until("the backup reconnects", || {
+        fetch.log().matches("following").count() >= 3
+    });
+    wait_until("the alert ends", || fetch.metric("idem_reload_failed") == 0.0);
     primary.ask("ACL SETUSER replica resetpass >third; CLIENT KILL USER replica");
     fetch.assert_exits(1, "WRONGPASS");
 }

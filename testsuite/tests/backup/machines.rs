@@ -182,14 +182,11 @@ impl Machines {
                 .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
         };
         let mut line = setting("ExecStart").unwrap().to_owned();
-        if let Some(path) = setting("EnvironmentFile") {
-            for (name, value) in fs::read_to_string(path)
-                .unwrap()
-                .lines()
-                .filter_map(|line| line.split_once('='))
-            {
-                line = line.replace(&format!("${name}"), value);
-            }
+        let environment =
+            setting("EnvironmentFile").map_or(String::new(), |path| fs::read_to_string(path).unwrap());
+        let variables = Vec::from_iter(environment.lines().filter_map(|line| line.split_once('=')));
+        for (name, value) in &variables {
+            line = line.replace(&format!("${name}"), value);
         }
         if unit == "idemd" {
             // The file is a copy of an example, so it has the real paths. Small files keep the test cheap.
@@ -209,6 +206,7 @@ impl Machines {
         let mut command = Command::new(words.next().unwrap());
         command
             .args(words)
+            .envs(variables)
             .stdout(File::create(&ready).unwrap())
             .stderr(log.unwrap());
         self.units

@@ -1,12 +1,15 @@
 //! Backups follow every failover, are loud when they stop, and can be restored with the documented commands.
 
 mod alert;
+mod bootstrap;
+mod bucket;
 mod fetch;
 mod guide;
 mod machines;
 mod new_log;
 mod region;
 mod repair;
+mod s3;
 
 use std::path::Path;
 

@@ -1,5 +1,6 @@
 //! One module per command. Each has its options (`Args`) and a `run` function.
 
+pub(crate) mod bootstrap;
 pub(crate) mod diff;
 pub(crate) mod dump;
 pub(crate) mod fetch;

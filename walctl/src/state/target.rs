@@ -21,7 +21,7 @@ pub(crate) enum Target {
 
 impl Target {
     /// Whether the target includes a record or snapshot with this end and time.
-    pub(super) fn includes(self, end: Lsn, time: UnixMs) -> bool {
+    pub(crate) fn includes(self, end: Lsn, time: UnixMs) -> bool {
         match self {
             Target::End | Target::Repair => true,
             Target::Lsn(limit) => end <= limit,
@@ -41,7 +41,7 @@ impl fmt::Display for Target {
 }
 
 /// The options that select a point in the log.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct Point {
     /// Stop at this lsn, which must be a record boundary.
     #[arg(long, value_name = "LSN", value_parser = parse::lsn)]

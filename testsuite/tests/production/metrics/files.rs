@@ -68,11 +68,11 @@ fn targets(dashboard: &Value) -> impl Iterator<Item = &Value> {
 /// All expressions. The labels of a legend follow its expression.
 fn queries(dashboard: &Value) -> Vec<String> {
     let mut queries = Vec::new();
-    // The gateway's tests check its alerts.
+    // The tests of the gateway and of the backup check their alerts.
     for alert in ALERTS
         .split("- alert: ")
         .skip(1)
-        .filter(|alert| !alert.starts_with("IdemGateway"))
+        .filter(|alert| !alert.starts_with("IdemGateway") && !alert.starts_with("IdemUpload"))
     {
         assert!(alert.contains("description: "), "{alert}");
         let expression = alert.lines().find_map(|line| line.trim().strip_prefix("expr: "));

@@ -8,22 +8,29 @@ mod new_log;
 mod nodes;
 mod offset;
 mod renewal;
+mod status;
+mod uploads;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::builder::ArgPredicate;
 use idem_cli::ConnectArgs;
 use idem_protocol::Lsn;
 use idem_protocol::repl::Hello;
 use idem_replica::{Address, LinkError};
+use idem_transport::Dialer;
 
 use self::backup::{Backup, copy_into, copy_params, damaged_log};
 use self::new_log::{Decision, LogName};
 use self::nodes::Nodes;
 use self::renewal::{Damage, Renewal};
+use self::status::Status;
+use self::uploads::{UploadArgs, Uploads};
 use crate::exit::{Context, Error, Exit, Result};
+use crate::login::WatchedLogin;
 use crate::output::{Output, note, object};
-use crate::{output_guard, parse};
+use crate::{output_guard, parse, progress};
 
 const HELP: &str = "\
 The first run copies the newest snapshot, its result files and the log after it. A later run resumes at the end of DIR. \
@@ -41,13 +48,18 @@ After a restore, a forced failover or a promotion, DIR may be the only copy of s
 the --new-log that names the primary's log. With that flag, it renames DIR to DIR.until-TIME for walctl merge, and begins \
 a new backup. The flag never moves a backup of the log that it names, so it can stay.
 
+With --upload, walctl also sends the new parts of DIR to a folder named after the cluster id, and marks each copy complete \
+last. A failed upload is retried, and never stops the backup. With --until-lsn, walctl uploads once, at the end. The endpoint and \
+the credentials come from the environment: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL, \
+GOOGLE_* or AZURE_*, or the machine's role. walctl needs to list, read, write and delete objects.
+
 Exit codes:
   1  no node answers at the start, the login or TLS fails, or a write fails
   6  the nodes belong to another cluster
   7  the primary lacks records of DIR, or no longer has the log that follows them
 
 Examples:
-  walctl fetch 10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379 --into /backup/idemd --renew-after 1d
+  walctl fetch 10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379 --into /backup/idemd --upload s3://idemd-copies/payments
   walctl fetch idem-1:6380 --into /backup/idemd --user replica --password-file replica.pass \\
       --tls --cacert ca.crt --cert backup.crt --key backup.key";
 
@@ -67,11 +79,18 @@ pub(crate) struct Args {
     #[arg(long, value_name = "LSN", value_parser = parse::lsn)]
     until_lsn: Option<Lsn>,
     /// Replace DIR with a new full copy at this interval, such as 1d. The old copy stays for one more interval.
+    /// The default with --upload is 1d, because copies expire only together with their DIR.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, conflicts_with = "until_lsn")]
+    #[arg(default_value_ifs([("until_lsn", ArgPredicate::IsPresent, None), ("upload", ArgPredicate::IsPresent, Some("1d"))]))]
     renew_after: Option<u64>,
     /// If the primary has this log and DIR has another, keep DIR under a dated name, and begin a new backup. The last one counts.
     #[arg(long, value_name = "CLUSTER_ID", overrides_with = "new_log")]
     new_log: Option<LogName>,
+    #[command(flatten)]
+    upload: UploadArgs,
+    /// Serve /metrics, /healthz and /readyz on this port of all interfaces.
+    #[arg(long, value_name = "PORT")]
+    metrics_port: Option<u16>,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -86,12 +105,26 @@ enum Outcome {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let path = output_guard::check_outside_data_directories(&args.into)?;
+    let mut uploader = args.upload.uploader()?;
+    let login = WatchedLogin::begin(&args.connect)?;
+    let dialer = login.dialer.clone();
+    // The reads of other threads would show a bar that never ends.
+    progress::finish();
+    let uploads = uploader
+        .take_if(|_| args.until_lsn.is_none())
+        .map(|uploader| Uploads::begin(&args.upload, uploader, &path));
+    if let Some(port) = args.metrics_port {
+        Status { login, uploads }.serve(port)?;
+    }
     let end = loop {
-        match follow(args, &path)? {
+        match follow(args, &dialer, &path)? {
             Outcome::Reached(end) => break end,
-            Outcome::Stuck { log, error } => give_way_to_new_log(args, &path, &log, error)?,
+            Outcome::Stuck { log, error } => give_way_to_new_log(args, &dialer, &path, &log, error)?,
         }
     };
+    if let Some(mut uploader) = uploader {
+        uploader.upload(&path)?;
+    }
     let dir = args.into.display();
     if let Some(until) = args.until_lsn.filter(|until| end > *until) {
         note!(
@@ -105,9 +138,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     Ok(Exit::Clean)
 }
 
-fn follow(args: &Args, path: &Path) -> Result<Outcome> {
+fn follow(args: &Args, dialer: &Dialer, path: &Path) -> Result<Outcome> {
     let (dir, until) = (args.into.display(), args.until_lsn.unwrap_or(Lsn::MAX));
-    let mut nodes = Nodes::new(&args.addr, &args.connect)?;
+    let mut nodes = Nodes::new(&args.addr, dialer);
     let mut renewal = args
         .renew_after
         .map(|interval_ms| Renewal::new(path, interval_ms))
@@ -183,9 +216,15 @@ fn make_first_copy(nodes: &mut Nodes<'_>, path: &Path, until: Lsn) -> Result<()>
 }
 
 /// Moves the backup away if `--new-log` allows that. Otherwise fails with the next step.
-fn give_way_to_new_log(args: &Args, path: &Path, backup: &Hello, error: Error) -> Result<()> {
+fn give_way_to_new_log(
+    args: &Args,
+    dialer: &Dialer,
+    path: &Path,
+    backup: &Hello,
+    error: Error,
+) -> Result<()> {
     // An empty node has a provisional cluster id, so only a working primary can name the new log.
-    let link = Nodes::new(&args.addr, &args.connect)?.find_source()?;
+    let link = Nodes::new(&args.addr, dialer).find_source()?;
     let (address, primary) = (link.primary.clone(), link.receiver.primary().clone());
     drop(link);
     let dir = args.into.display();

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use idem_cli::ConnectArgs;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, NodeId};
 use idem_replica::follower::{Follower, FollowerStep};
@@ -14,7 +13,6 @@ use idem_replica::{Address, LinkError, LinkHandle, NodeList};
 use idem_transport::Dialer;
 
 use crate::exit::{Error, Exit, Result};
-use crate::login;
 use crate::output::note;
 
 /// A fetch that has worked outlasts this much rejection. A password file or a host name can change a moment after its node.
@@ -47,20 +45,18 @@ pub(super) struct Nodes<'a> {
     voters: NodeList,
     last_primary: Option<Address>,
     cluster: Option<ClusterId>,
-    login: &'a ConnectArgs,
     dialer: Dialer,
 }
 
 impl<'a> Nodes<'a> {
-    pub(super) fn new(given: &'a [Address], login: &'a ConnectArgs) -> Result<Nodes<'a>> {
-        Ok(Nodes {
+    pub(super) fn new(given: &'a [Address], dialer: &Dialer) -> Nodes<'a> {
+        Nodes {
             given,
             voters: NodeList::default(),
             last_primary: None,
             cluster: None,
-            login,
-            dialer: login::dialer(login)?,
-        })
+            dialer: dialer.clone(),
+        }
     }
 
     /// Finds the primary for a first copy. No local log names the cluster yet, so all given nodes must agree on it.
@@ -144,10 +140,6 @@ impl<'a> Nodes<'a> {
                 ));
             }
             std::thread::sleep(self.voters.retry_delay(began.elapsed()));
-            // A fetch can outlive its password and its certificate.
-            if let Ok(dialer) = login::dialer(self.login) {
-                self.dialer = dialer;
-            }
         }
     }
 

@@ -1,7 +1,10 @@
 //! The flags and the help text.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use idem_wal::recovery::advice::shell_quote;
+
+use crate::bucket;
 use crate::destination::argument;
 use crate::new_directory::Request;
 use crate::state::{Point, Target};
@@ -10,6 +13,9 @@ const HELP: &str = "\
 DIR gets the last state of BACKUP, or the exact state at --to-time or --to-lsn. Restore takes the newest generation of the \
 backup that reaches back to that point. A data directory can be the source too, even while its server runs. It reaches back \
 to the end of its older snapshot.
+
+A URL is that of walctl fetch --upload, or of one cluster id's folder in it; restore never chooses between folders. It downloads \
+one copy into DIR, and checks every object. A missing object gives exit code 5, and a damaged one 4. --dry-run only names the copy.
 
 From a damaged source, restore applies every record up to the first damage, and every readable IDEM record after it. It needs \
 the log from lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the missing range.
@@ -29,12 +35,13 @@ shard. The output ends with the next steps.
 
 Examples:
   walctl restore /var/backups/idemd/payments --into /var/lib/idemd
-  walctl restore /var/backups/idemd/payments --into /srv/new --to-time 2026-01-31T14:05:00+01:00";
+  walctl restore /var/backups/idemd/payments --into /srv/new --to-time 2026-01-31T14:05:00+01:00
+  walctl restore s3://idemd-copies/payments --into /var/lib/idemd";
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// A backup of walctl fetch, its folder, or a data directory. It is never changed.
+    /// A backup of walctl fetch, its folder, its URL, or a data directory. It is never changed.
     pub(super) backup: PathBuf,
     /// The new data directory. It must not exist, or be an empty directory or mount point.
     #[arg(long, value_name = "DIR")]
@@ -60,6 +67,24 @@ pub(crate) struct Args {
 }
 
 impl Args {
+    /// A restore of the last state, which accepts no loss.
+    pub(crate) fn plain(backup: &Path, into: &Path) -> Args {
+        Args {
+            backup: backup.to_owned(),
+            into: into.to_owned(),
+            ..Args::default()
+        }
+    }
+
+    pub(super) fn url(&self) -> Option<&str> {
+        self.backup.to_str().filter(|text| bucket::is_url(text))
+    }
+
+    /// Whether the result files are linked. A download belongs to this restore alone.
+    pub(super) fn links(&self) -> bool {
+        self.link || self.url().is_some()
+    }
+
     pub(super) fn request(&self) -> Request {
         Request {
             target: self.point.target().unwrap_or(Target::Repair),
@@ -70,11 +95,11 @@ impl Args {
 
     /// The command that repeats this run.
     pub(super) fn command(&self) -> String {
-        let mut command = format!(
-            "walctl restore {} --into {}",
-            argument(&self.backup),
-            argument(&self.into)
-        );
+        let backup = match self.url() {
+            Some(_) => shell_quote(&self.backup),
+            None => argument(&self.backup),
+        };
+        let mut command = format!("walctl restore {backup} --into {}", argument(&self.into));
         match self.point.target() {
             Some(Target::Lsn(lsn)) => command += &format!(" --to-lsn {lsn}"),
             Some(time @ Target::Time(_)) => command += &format!(" --to-time {time}"),

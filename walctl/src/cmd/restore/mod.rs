@@ -5,18 +5,21 @@
 
 mod args;
 mod transfer;
+mod url;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use idem_protocol::results::FileId;
 use idem_wal::recovery::unfinished::{self, Step};
 use idem_wal::recovery::{NullSink, Verdict, VerifyOptions, is_unused, verify_log};
+use idem_wal::storage::DiskStorage;
 
 pub(crate) use self::args::Args;
 use self::transfer::Transfer;
+use crate::bucket::Download;
 use crate::destination::{self, Destination};
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::new_directory::report::{self, NextSteps};
@@ -25,32 +28,54 @@ use crate::output::{Output, confirm, note, object};
 use crate::source::Source;
 use crate::{generations, output_guard};
 
+const DRY_RUN_NEXT: &str = "Next: repeat the command without --dry-run.";
+
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    match args.url() {
+        Some(url) => from_bucket(args, url, out),
+        None => from_directory(args, out),
+    }
+}
+
+fn from_directory(args: &Args, out: &mut Output) -> Result<Exit> {
     let (source, skipped) = generations::pick(&args.backup, args.request().target)?;
-    let resolved = output_guard::check(&args.into, source.path())?;
+    check_parent(args, &output_guard::check(&args.into, source.path())?)?;
+    let later_records = skipped.map(|skipped| {
+        format!(
+            "left behind: the later records in {}; walctl merge can add them afterwards",
+            skipped.display()
+        )
+    });
+    // A mistake in the path should not wait for the preview, which can take long.
+    let destination = args.into.exists().then(|| lock_empty(&args.into)).transpose()?;
+    Restore::new(args, &source, later_records, destination).run(out)
+}
+
+fn from_bucket(args: &Args, url: &str, out: &mut Output) -> Result<Exit> {
+    check_parent(args, &output_guard::check_outside_data_directories(&args.into)?)?;
+    let existing = args.into.exists().then(|| lock_empty(&args.into)).transpose()?;
+    Download::with(url, args.request().target, |copy| {
+        if args.dry_run {
+            report::print(copy.summary(), DRY_RUN_NEXT, out)?;
+            return Ok(Exit::Clean);
+        }
+        let destination = match existing {
+            Some(destination) => destination,
+            None => {
+                DiskStorage::create(&args.into).context(args.into.display())?;
+                lock_empty(&args.into)?
+            }
+        };
+        let source = url::download(args, copy, &destination)?;
+        Restore::new(args, &source, copy.later_records(), Some(destination)).run(out)
+    })
+}
+
+fn check_parent(args: &Args, resolved: &Path) -> Result<()> {
     if !resolved.parent().is_some_and(Path::is_dir) {
         return Err(refusal(&args.into, "its parent directory does not exist"));
     }
-    // A mistake in the path should not wait for the preview, which can take long.
-    let mut restore = Restore {
-        args,
-        source: &source,
-        skipped,
-        destination: args.into.exists().then(|| lock_empty(&args.into)).transpose()?,
-        bad_files: BTreeSet::new(),
-    };
-    loop {
-        let attempt = retry_if_overtaken(|| restore.attempt(out));
-        if attempt.is_err() {
-            restore.note_leftover();
-            source.check_not_removed()?;
-        }
-        match attempt? {
-            Attempt::Done => return Ok(Exit::Clean),
-            Attempt::FoundDamage(files) => restore.bad_files.extend(files),
-        }
-        note!("beginning again, to report what the damaged files have lost; the finished copies stay");
-    }
+    Ok(())
 }
 
 enum Attempt {
@@ -62,29 +87,54 @@ enum Attempt {
 struct Restore<'a> {
     args: &'a Args,
     source: &'a Source,
-    /// The newest generation of the backup, if it is not the source.
-    skipped: Option<PathBuf>,
+    /// A sentence about newer generations or copies of the backup.
+    later_records: Option<String>,
     /// `None` until the directory exists.
     destination: Option<Destination>,
     bad_files: BTreeSet<FileId>,
 }
 
-impl Restore<'_> {
+impl<'a> Restore<'a> {
+    fn new(
+        args: &'a Args,
+        source: &'a Source,
+        later_records: Option<String>,
+        destination: Option<Destination>,
+    ) -> Self {
+        Restore {
+            args,
+            source,
+            later_records,
+            destination,
+            bad_files: BTreeSet::new(),
+        }
+    }
+
+    fn run(mut self, out: &mut Output) -> Result<Exit> {
+        loop {
+            let attempt = retry_if_overtaken(|| self.attempt(out));
+            if attempt.is_err() {
+                self.note_leftover();
+                self.source.check_not_removed()?;
+            }
+            match attempt? {
+                Attempt::Done => return Ok(Exit::Clean),
+                Attempt::FoundDamage(files) => self.bad_files.extend(files),
+            }
+            note!("beginning again, to report what the damaged files have lost; the finished copies stay");
+        }
+    }
+
     fn attempt(&mut self, out: &mut Output) -> Result<Attempt> {
         let (args, source) = (self.args, self.source);
         let mut prepared = prepare(&args.request(), source, self.bad_files.clone())?;
-        if let Some(skipped) = &self.skipped {
-            prepared.later_records.push(format!(
-                "left behind: the later records in {}; walctl merge can add them afterwards",
-                skipped.display()
-            ));
-        }
+        prepared.later_records.extend(self.later_records.clone());
         // `--yes` must not accept the files that have just been removed as a loss.
         source.check_not_removed()?;
         report::preview(source, &prepared);
         if args.dry_run {
             let summary = report::summary(&prepared, count_keys(&prepared)?, true, out);
-            report::print(summary, "Next: repeat the command without --dry-run.", out)?;
+            report::print(summary, DRY_RUN_NEXT, out)?;
             return Ok(Attempt::Done);
         }
         if prepared.loses_keys() && !args.yes {
@@ -98,10 +148,15 @@ impl Restore<'_> {
             return Ok(Attempt::FoundDamage(damaged));
         }
         let rebuilt_keys = fill(&destination.storage, &mut prepared)?;
+        url::remove_download(&args.into)?;
         unfinished::finish_restore(&destination.storage).context(args.into.display())?;
 
         note!("restored into {}", args.into.display());
-        let linked_bytes = transfer.linked_bytes;
+        let linked_bytes = if args.url().is_some() {
+            0
+        } else {
+            transfer.linked_bytes
+        };
         if !args.verify && linked_bytes > 0 {
             note!("older result files were linked without a check; walctl verify reads them");
         }

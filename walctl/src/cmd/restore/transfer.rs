@@ -55,13 +55,13 @@ impl<'a> Transfer<'a> {
             linked_bytes: 0,
         };
         // A disk that is too small should stay empty. Links, and the leftovers of an earlier run, change the sum.
-        if !args.link && destination.journal()?.is_none() {
+        if !args.links() && destination.journal()?.is_none() {
             destination.require_space(prepared.new_bytes + total_bytes(&transfer.missing))?;
         }
         unfinished::begin_restore(storage, &args.command(), |name| copied.contains(name)).context(&path)?;
         if !transfer.missing.is_empty() {
             storage.create_dir(Dir::Results).context(&path)?;
-            if args.link {
+            if args.links() {
                 transfer.link_all().context(&path)?;
             }
         }

@@ -1,0 +1,508 @@
+//! `walctl fetch --upload` and `walctl restore URL`, with a real S3 server.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use idem_testsuite::files;
+use idem_testsuite::nodes::{Node, digest, options};
+use idem_testsuite::process::Idemd;
+use idem_testsuite::progress::Progress;
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::walctl::{self, Output};
+
+use super::check;
+use super::fetch::Fetch;
+use super::s3::{S3, URL};
+use crate::results::support::{HOUR_MS, assert_replays, complete, fill_file, unreadable};
+
+const DAY: Duration = Duration::from_hours(24);
+
+/// A server whose backup begins with a snapshot and a result file of the operations 0 to 50.
+struct Site {
+    primary: Node,
+    s3: S3,
+}
+
+impl Site {
+    fn new() -> Site {
+        let primary = Node::primary(options());
+        fill_file(&primary, 0..50);
+        primary.save();
+        Site {
+            primary,
+            s3: S3::start(),
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.s3.dir.path().join(name)
+    }
+
+    /// Brings the backup `name` up to date with `node`, and uploads it once.
+    fn try_upload(&self, node: &Node, name: &str) -> Output {
+        let mut command = self.s3.walctl();
+        command
+            .args(["fetch", "--json", &node.address.to_string(), "--upload", URL])
+            .args(["--until-lsn", &node.info("wal_lsn"), "--into"])
+            .arg(self.path(name));
+        walctl::output(&mut command)
+    }
+
+    /// Returns the lsn at which the copy ends.
+    #[track_caller]
+    fn upload(&self, name: &str) -> u64 {
+        let output = self.try_upload(&self.primary, name);
+        assert_eq!(output.code, 0, "{}", output.stderr);
+        output.last()["lsn"].as_u64().unwrap()
+    }
+
+    /// Restores into the directory `restored`, after removing it.
+    fn restore(&self, url: &str, flags: &str) -> Output {
+        let _ = fs::remove_dir_all(self.path("restored"));
+        self.resume_restore(url, flags)
+    }
+
+    fn resume_restore(&self, url: &str, flags: &str) -> Output {
+        let mut command = self.s3.walctl();
+        command
+            .args(["restore", url, "--json", "--verify", "--into"])
+            .arg(self.path("restored"))
+            .args(flags.split_whitespace());
+        walctl::output(&mut command)
+    }
+
+    /// The restore gives exactly the state of the backup `name` at `lsn`.
+    #[track_caller]
+    fn assert_restores(&self, url: &str, flags: &str, name: &str, lsn: u64) {
+        let output = self.restore(url, flags);
+        assert_eq!(output.code, 0, "{}", output.stderr);
+        assert_eq!(output.last()["lsn"], lsn);
+        let expected = digest(&self.path(name), lsn);
+        assert_eq!(output.last()["digest"].as_str(), Some(expected.trim_matches('"')));
+        assert!(!self.path("restored/download").exists());
+    }
+
+    fn start_restored(&self) -> Node {
+        let mut node = Node::new("restored", options());
+        node.data = self.path("restored");
+        node.start();
+        node
+    }
+
+    fn generations(&self) -> BTreeSet<PathBuf> {
+        let objects = self.s3.objects().into_keys();
+        let folders = objects.map(|key| PathBuf::from_iter(key.components().take(2)));
+        folders.filter(|folder| !folder.ends_with("results")).collect()
+    }
+
+    fn write(&self, numbers: std::ops::Range<u32>) {
+        complete(&mut self.primary.client(), numbers, HOUR_MS);
+    }
+}
+
+fn name(key: &Path) -> &str {
+    key.file_name().unwrap().to_str().unwrap()
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn a_running_backup_under_load_is_restored_at_each_moment_across_renewals() {
+    let site = Site::new();
+    let flags = format!("--upload {URL} --upload-every 100ms --renew-after 1s --metrics-port 0");
+    let fetch = Fetch::start_with(
+        site.s3.walctl(),
+        &[site.primary.address],
+        &site.path("backup"),
+        &flags,
+    );
+    fetch.assert_follows(&site.primary);
+    assert_eq!(site.primary.ask("CONFIG SET result-memory-bytes 1mb"), "OK");
+    let (progress, mut client) = (Progress::default(), site.primary.client());
+    let running = progress.stop_on_drop();
+    let load = std::thread::spawn(move || {
+        for number in (1000..).take_while(|_| progress.is_running()) {
+            complete(&mut client, [number], HOUR_MS);
+            // The pause leaves CPU for the uploads.
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    });
+    let mut moments = Vec::new();
+    for round in 1..=3 {
+        site.write(round * 50..round * 50 + 50);
+        let inspected = walctl::dump(&site.primary.data, &["--key", &format!("op:{}", round * 50 + 49)]);
+        moments.push((round * 50 + 50, inspected.last()["time_ms"].to_string()));
+        site.primary.save();
+        let renewals = fetch.log().matches("renewed").count();
+        wait_until("the backup is renewed", || {
+            fetch.log().matches("renewed").count() > renewals
+        });
+    }
+    drop(running);
+    load.join().unwrap();
+    fetch.assert_follows(&site.primary);
+    wait_until("the metric shows a recent copy", || {
+        fetch.metric("idem_upload_age_seconds") < 60.0
+    });
+
+    // The last records arrive although the primary is gone.
+    site.write(200..210);
+    fetch.assert_follows(&site.primary);
+    let end = site.primary.number("wal_lsn");
+    site.primary.kill();
+    wait_until("the last record is uploaded", || {
+        site.restore(URL, "--dry-run").last()["lsn"].as_u64() >= Some(end)
+    });
+    drop(fetch);
+    assert_eq!(site.restore(URL, "").code, 0);
+    assert_replays(&site.start_restored(), 0..210);
+
+    for (count, time) in moments {
+        let refused = site.restore(URL, &format!("--to-time {time}"));
+        assert!(
+            refused.stderr.contains("left behind") && refused.code == 1,
+            "{refused:?}"
+        );
+        let output = site.resume_restore(URL, &format!("--to-time {time} --yes"));
+        assert_eq!(output.code, 0, "{}", output.stderr);
+        let restored = site.start_restored();
+        assert_replays(&restored, 0..count);
+        assert_eq!(restored.ask(&format!("EXISTS op:{count}")), ":0");
+    }
+    let early = site.restore(URL, "--to-time 1");
+    assert!(
+        early.code == 1 && early.stderr.contains("before the earliest state"),
+        "{early:?}"
+    );
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn the_bytes_of_an_upload_follow_the_new_data() {
+    let sizes = [1000, 10_000].map(|total| {
+        let site = Site::new();
+        // Half of the data is in result files, and half is in the log.
+        for first in (1000..1000 + total / 2).step_by(500) {
+            fill_file(&site.primary, first..first + 500);
+        }
+        site.primary.save();
+        site.upload("backup");
+        site.primary.ask("CONFIG SET result-memory-bytes 0");
+        site.write(100_000..100_000 + total / 2);
+        site.upload("backup");
+
+        let measure = |name| {
+            let before = site.s3.sent_bytes();
+            site.upload(name);
+            site.s3.sent_bytes() - before
+        };
+        let idle = measure("backup");
+        site.write(100..200);
+        let new_data = measure("backup");
+        println!(
+            "{total} results of 1 KiB: {idle} bytes without new data, and {new_data} for 100 new results"
+        );
+        assert!(idle < 10_000, "{idle}");
+
+        // Another generation shares the result files.
+        let results = |site: &Site| {
+            let keys = site
+                .s3
+                .objects()
+                .into_keys()
+                .filter(|key| key.to_string_lossy().contains("/results/"));
+            Vec::from_iter(keys.map(|key| fs::metadata(site.s3.path(key)).unwrap().modified().unwrap()))
+        };
+        let before = results(&site);
+        site.upload("second");
+        assert!(!before.is_empty() && before == results(&site));
+        new_data
+    });
+    assert!(
+        sizes.iter().all(|bytes| (100_000..140_000).contains(bytes)),
+        "{sizes:?}"
+    );
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn an_interrupted_upload_harms_nothing_and_the_next_one_finishes_it() {
+    let site = Site::new();
+    let first = site.upload("backup");
+    let earlier = site.s3.objects();
+    fill_file(&site.primary, 50..100);
+    site.primary.save();
+    site.write(100..150);
+
+    // The new generation has a list, a result file, a snapshot, a segment and a manifest. The cuts end inside each kind.
+    let mut failures = 0;
+    for bytes in [0, 1500, 30_000, 70_000, u64::MAX] {
+        site.s3.cut_after(bytes);
+        let output = site.try_upload(&site.primary, "renewed");
+        site.s3.cut_after(u64::MAX);
+        if output.code == 0 {
+            break;
+        }
+        failures += 1;
+        assert!(output.code == 1 && output.stderr.contains(URL), "{output:?}");
+        assert_eq!(check(&site.path("renewed"), "5m"), 0);
+        site.assert_restores(URL, "", "backup", first);
+    }
+    assert!(failures >= 3, "{failures}");
+    let objects = site.s3.objects();
+    assert!(earlier.iter().all(|(key, bytes)| objects.get(key) == Some(bytes)));
+    site.assert_restores(URL, "", "renewed", site.primary.number("wal_lsn"));
+
+    // A download that is cut leaves a directory on which no server starts.
+    for bytes in [1000, 2500] {
+        site.s3.cut_after(bytes);
+        assert_eq!(site.restore(URL, "").code, 1);
+        assert!(
+            !site.path("restored").exists() || Idemd::try_start(&site.path("restored"), &options()).is_err()
+        );
+        site.s3.cut_after(u64::MAX);
+        assert_eq!(site.resume_restore(URL, "").code, 0);
+        assert_replays(&site.start_restored(), 0..150);
+    }
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn a_refused_login_is_reported_and_the_backup_continues() {
+    let site = Site::new();
+    site.upload("backup");
+    let earlier = site.s3.objects();
+    let stranger = || {
+        let mut command = site.s3.walctl();
+        command.env("AWS_SECRET_ACCESS_KEY", "wrong-secret");
+        command
+    };
+    let flags = format!("--upload {URL} --upload-every 100ms --metrics-port 0");
+    let fetch = Fetch::start_with(stranger(), &[site.primary.address], &site.path("backup"), &flags);
+    wait_until("the upload fails twice", || {
+        fetch.log().matches("the upload has failed").count() >= 2
+    });
+    fetch.assert_follows(&site.primary);
+    assert_eq!(fetch.metric("idem_upload_age_seconds"), f64::INFINITY);
+    assert_eq!(check(&site.path("backup"), "5m"), 0);
+
+    let restore = walctl::output(
+        stranger()
+            .args(["restore", URL, "--into"])
+            .arg(site.path("restored")),
+    );
+    for text in [&fetch.log(), &restore.stderr] {
+        assert!(
+            text.contains("credentials") && text.contains("403") && !text.contains("wrong-secret"),
+            "{text}"
+        );
+    }
+    assert!(restore.code == 1 && !site.path("restored").exists());
+    assert!(site.s3.objects() == earlier);
+
+    for url in [
+        "s3://key:hidden@bucket/path",
+        "redis://:hidden@host",
+        "s3://bucket?hidden",
+        "s3://",
+    ] {
+        let output = site.restore(url, "");
+        assert!(
+            output.code == 1 && output.stderr.contains("s3://BUCKET/PATH"),
+            "{output:?}"
+        );
+        assert!(!output.stderr.contains("hidden"));
+    }
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn each_missing_or_damaged_object_is_named_and_never_restored() {
+    let site = Site::new();
+    let first = site.upload("backup");
+    site.write(50..100);
+    let end = site.upload("backup");
+    let objects = site.s3.objects();
+    let is_manifest = |key: &Path, lsn| {
+        key.parent().unwrap().ends_with("complete") && name(key).contains(&format!("-{lsn}-"))
+    };
+    assert_eq!(objects.len(), 7, "{:?}", objects.keys());
+
+    for (key, contents) in &objects {
+        let path = site.s3.path(key);
+        let is_needed = !name(key).starts_with("needs") && !is_manifest(key, first);
+        let damages: [(i32, &dyn Fn()); 3] = [
+            (5, &|| fs::remove_file(&path).unwrap()),
+            (4, &|| files::flip(&path, contents.len() as u64 / 2)),
+            (4, &|| fs::write(&path, &contents[..contents.len() - 1]).unwrap()),
+        ];
+        for (code, damage) in damages {
+            damage();
+            if !is_needed {
+                site.assert_restores(URL, "", "backup", end);
+            } else if code == 5 && is_manifest(key, end) {
+                site.assert_restores(URL, "", "backup", first);
+            } else {
+                let output = site.restore(URL, "--yes");
+                assert!(
+                    output.code == code && output.stderr.contains(name(key)),
+                    "{key:?}: {output:?}"
+                );
+                assert!(!site.path("restored").exists() || walctl::verify(&site.path("restored")).code == 5);
+            }
+            fs::write(&path, contents).unwrap();
+        }
+    }
+
+    // The earlier copy does not need the last part of the log, and a salvage knows what it lacks.
+    let last_part = objects
+        .keys()
+        .find(|key| name(key).contains(".wal.") && !name(key).contains(".wal.0."))
+        .unwrap();
+    fs::remove_file(site.s3.path(last_part)).unwrap();
+    site.assert_restores(URL, &format!("--to-lsn {first} --yes"), "backup", first);
+    assert_eq!(site.restore(URL, "").code, 5);
+    let download = site.path("restored/download").display().to_string();
+    let refused = site.resume_restore(&download, "--link");
+    assert!(
+        refused.code == 1 && refused.stderr.contains("lost:"),
+        "{refused:?}"
+    );
+    assert_eq!(site.resume_restore(&download, "--link --yes").code, 0);
+    assert_replays(&site.start_restored(), 0..50);
+
+    // The next upload replaces what is missing, even everything.
+    for lost in [last_part.as_path(), Path::new("")] {
+        let _ = fs::remove_dir_all(site.s3.path(lost));
+        site.upload("backup");
+        site.assert_restores(URL, "", "backup", end);
+    }
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn damage_in_the_backup_replaces_no_intact_object() {
+    let site = Site::new();
+    let first = site.upload("backup");
+    let flags = format!("--upload {URL} --upload-every 100ms");
+    let fetch = Fetch::start_with(
+        site.s3.walctl(),
+        &[site.primary.address],
+        &site.path("backup"),
+        &flags,
+    );
+    files::flip(&files::result_files(&site.path("backup"))[0], 100);
+    site.write(50..60);
+    fetch.assert_follows(&site.primary);
+    wait_until("the new records are uploaded", || {
+        site.restore(URL, "--dry-run").last()["lsn"].as_u64() >= Some(site.primary.number("wal_lsn"))
+    });
+    let segment = files::segments(&site.path("backup")).pop().unwrap();
+    files::flip(&segment, 10_000);
+    site.write(60..70);
+    wait_until("the damage is reported", || {
+        fetch.log().contains("is damaged, so it is not uploaded")
+    });
+    drop(fetch);
+    assert!(site.restore(URL, "").last()["lsn"].as_u64() > Some(first));
+    assert_replays(&site.start_restored(), 0..60);
+
+    // A result that only the backup has, and has lost, does not keep the other records from the bucket.
+    files::flip(&segment, 10_000);
+    fs::remove_dir_all(site.s3.path("")).unwrap();
+    site.upload("backup");
+    assert!(
+        !site
+            .s3
+            .objects()
+            .keys()
+            .any(|key| key.to_string_lossy().contains("/results/"))
+    );
+    assert_eq!(site.restore(URL, "").last()["lost_results"], 1);
+    assert_eq!(unreadable(&mut site.start_restored().client(), 0..70), [0].into());
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn a_backup_that_returns_to_a_disk_snapshot_uploads_consistent_copies() {
+    let site = Site::new();
+    site.upload("backup");
+    files::copy(&site.path("backup"), &site.path("snapshot"));
+    for number in 50..53 {
+        site.write(number..number + 1);
+        site.upload("backup");
+    }
+    // This copy has the same node id, but gets the same records in other frames.
+    site.write(53..100);
+    let end = site.upload("snapshot");
+    site.assert_restores(URL, "", "snapshot", end);
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn only_expired_copies_of_the_own_log_are_removed() {
+    let site = Site::new();
+    let stale_end = site.upload("stale");
+    let stale = site.generations();
+    let old_result = site
+        .s3
+        .objects()
+        .into_keys()
+        .find(|key| name(key).contains(".res."))
+        .unwrap();
+    site.primary.ask("FLUSHALL");
+    fill_file(&site.primary, 100..150);
+    site.primary.save();
+    site.upload("second");
+    site.s3.age(6 * DAY);
+    let end = site.upload("third");
+    assert_eq!(site.generations().len(), 3, "a copy stays for seven days");
+    site.s3.age(100 * DAY);
+    let production = site.s3.objects();
+    let folder = format!("{URL}/{}", name(stale.first().unwrap().parent().unwrap()));
+
+    // A drill restores, and uploads with production's URL.
+    site.assert_restores(URL, "", "third", end);
+    assert_eq!(site.try_upload(&site.start_restored(), "drill").code, 0);
+    let refused = site.restore(URL, "--yes");
+    assert!(
+        refused.code == 1 && refused.stderr.contains(&format!("{folder} has copies from")),
+        "{refused:?}"
+    );
+
+    // A backup that has stayed behind uploads its copy anew.
+    fs::remove_dir_all(site.s3.path(stale.first().unwrap())).unwrap();
+    let mut command = site.s3.walctl();
+    command.args([
+        "fetch",
+        "127.0.0.1:1",
+        "--json",
+        "--until-lsn",
+        "0",
+        "--upload",
+        URL,
+        "--into",
+    ]);
+    assert_eq!(
+        walctl::output(command.arg(site.path("stale"))).last()["lsn"],
+        stale_end
+    );
+    let objects = site.s3.objects();
+    assert!(production.keys().all(|key| objects.contains_key(key)));
+    site.assert_restores(&folder, "", "third", end);
+
+    // A current backup removes the others, and the result file that only they need.
+    site.s3.age(100 * DAY);
+    site.write(150..151);
+    let end = site.upload("third");
+    assert_eq!(site.generations().len(), 2, "its own and the drill's");
+    assert!(!site.s3.path(old_result).exists());
+    site.assert_restores(&folder, "", "third", end);
+    assert_replays(&site.start_restored(), 100..151);
+
+    // The last copy stays, however old it is.
+    site.s3.age(1000 * DAY);
+    site.upload("third");
+    site.assert_restores(&folder, "", "third", end);
+}

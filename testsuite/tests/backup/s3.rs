@@ -1,0 +1,145 @@
+//! A real S3 server, and a proxy in front of it that counts bytes and can cut an upload.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use idem_testsuite::nodes::reserve_port;
+use idem_testsuite::process::binaries;
+use idem_testsuite::process::kill::Process;
+use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::{files, require};
+
+pub(super) const URL: &str = "s3://idemd-copies/payments";
+
+pub(super) struct S3 {
+    _server: Process,
+    pub(super) dir: TestDir,
+    proxy: SocketAddr,
+    traffic: Arc<Traffic>,
+}
+
+struct Traffic {
+    /// The bytes of all requests.
+    sent_bytes: AtomicU64,
+    /// The proxy closes each connection that would exceed this total.
+    sent_bytes_max: AtomicU64,
+}
+
+impl S3 {
+    pub(super) fn start() -> S3 {
+        require::program("rclone");
+        let dir = TestDir::in_memory("s3", 1, 1 << 30);
+        fs::create_dir_all(dir.path().join("s3/idemd-copies")).unwrap();
+        let (_reserved, address) = reserve_port();
+        let mut command = Command::new("rclone");
+        // Without a cache, the server notices the files that a test changes.
+        command
+            .args([
+                "serve",
+                "s3",
+                "--quiet",
+                "--dir-cache-time=0s",
+                "--auth-key=tester,long-secret",
+            ])
+            .arg(format!("--addr={address}"))
+            .arg(dir.path().join("s3"));
+        let server = Process::new(command.spawn().unwrap());
+        wait_until("the S3 server listens", || TcpStream::connect(address).is_ok());
+
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let traffic = Arc::new(Traffic {
+            sent_bytes: 0.into(),
+            sent_bytes_max: u64::MAX.into(),
+        });
+        let (proxy, shared) = (listener.local_addr().unwrap(), Arc::clone(&traffic));
+        std::thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let traffic = Arc::clone(&shared);
+                std::thread::spawn(move || relay(client, address, &traffic));
+            }
+        });
+        S3 {
+            _server: server,
+            dir,
+            proxy,
+            traffic,
+        }
+    }
+
+    pub(super) fn env(&self) -> [(&'static str, String); 3] {
+        [
+            (
+                "AWS_ENDPOINT_URL",
+                format!("http://localhost:{}", self.proxy.port()),
+            ),
+            ("AWS_ACCESS_KEY_ID", "tester".to_owned()),
+            ("AWS_SECRET_ACCESS_KEY", "long-secret".to_owned()),
+        ]
+    }
+
+    /// walctl with the bucket's login.
+    pub(super) fn walctl(&self) -> Command {
+        let mut command = Command::new(binaries::walctl());
+        command.env_clear().envs(self.env());
+        command
+    }
+
+    /// The file in which the server keeps an object below [`URL`].
+    pub(super) fn path(&self, key: impl AsRef<Path>) -> PathBuf {
+        self.dir.path().join("s3/idemd-copies/payments").join(key)
+    }
+
+    /// The objects below [`URL`]. No upload may be running.
+    pub(super) fn objects(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+        let root = self.path("");
+        let tree = root.exists().then(|| files::tree(&root)).unwrap_or_default();
+        let relative = |(path, bytes): (PathBuf, _)| (path.strip_prefix(&root).unwrap().to_owned(), bytes);
+        tree.into_iter().map(relative).collect()
+    }
+
+    /// Makes all objects older.
+    pub(super) fn age(&self, by: Duration) {
+        for key in self.objects().keys() {
+            let file = File::open(self.path(key)).unwrap();
+            let modified = file.metadata().unwrap().modified().unwrap();
+            file.set_modified(modified - by).unwrap();
+        }
+    }
+
+    pub(super) fn sent_bytes(&self) -> u64 {
+        self.traffic.sent_bytes.load(Ordering::SeqCst)
+    }
+
+    /// Breaks the network after so many further bytes.
+    pub(super) fn cut_after(&self, bytes: u64) {
+        let limit = self.sent_bytes().saturating_add(bytes);
+        self.traffic.sent_bytes_max.store(limit, Ordering::SeqCst);
+    }
+}
+
+fn relay(mut client: TcpStream, server: SocketAddr, traffic: &Traffic) -> io::Result<()> {
+    let mut server = TcpStream::connect(server)?;
+    server.set_nodelay(true).and(client.set_nodelay(true))?;
+    let (mut responses, mut back) = (server.try_clone()?, client.try_clone()?);
+    std::thread::spawn(move || {
+        let _ = io::copy(&mut responses, &mut back);
+        back.shutdown(Shutdown::Both)
+    });
+    let mut buffer = [0; 4096];
+    while let Ok(count @ 1..) = client.read(&mut buffer) {
+        let total = traffic.sent_bytes.fetch_add(count as u64, Ordering::SeqCst) + count as u64;
+        if total > traffic.sent_bytes_max.load(Ordering::SeqCst) {
+            break;
+        }
+        server.write_all(&buffer[..count])?;
+    }
+    server.shutdown(Shutdown::Both)
+}

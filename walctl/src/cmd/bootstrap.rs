@@ -1,0 +1,169 @@
+//! `walctl bootstrap`: a restore that may run before every start of every node, as an init container does.
+//!
+//! A node whose volume is lost looks like the first node of a restore. If it restored an old backup, it would stop its
+//! cluster's healing, and a single server would forget all operations since. The command therefore restores only if
+//!
+//! 1. this node is the first of its cluster, because only one node may bring data,
+//! 2. its directory has no log,
+//! 3. the operator has asked for a restore today, and
+//! 4. every other node says that it belongs to no cluster.
+//!
+//! A silent node may have a cluster, so the command waits for it. That costs nothing, because a new cluster needs all nodes.
+//! In all other cases, the command succeeds without a change. The server must run with `auto-init` off, so that it then
+//! joins its cluster or waits, and never begins an empty log.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use idem_replica::Address;
+use idem_wal::recovery::is_unused;
+use idem_wal::recovery::unfinished::{Journal, Step};
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+
+use super::restore;
+use crate::exit::{Context, Error, Exit, Result};
+use crate::output::{Output, note};
+use crate::source::Source;
+use crate::verdict;
+
+const HELP: &str = "\
+The Helm chart runs this command before each start of each node. It restores only on the first node, into an empty directory, \
+on the given UTC date, and once all other nodes report on /readyz that they belong to no cluster. Otherwise it exits with 0, \
+and changes nothing. It finishes an interrupted restore on any date. Start the servers with --auto-init no.";
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_BYTES_MAX: u64 = 4096;
+/// The reasons of `/readyz` that only a node of a cluster gives.
+const CLUSTER_WORDS: [&str; 5] = ["electing", "noreplicas", "syncing", "conflict", "removed"];
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// The source, as for walctl restore. Without it, the command waits until another one has restored DIR.
+    backup: Option<PathBuf>,
+    /// The node's data directory.
+    #[arg(long, value_name = "DIR")]
+    into: PathBuf,
+    /// Begin a restore only on this UTC date.
+    #[arg(long, value_name = "YYYY-MM-DD")]
+    date: Date,
+    /// The metrics ports of all nodes, as HOST:PORT with commas.
+    #[arg(long, required = true, value_delimiter = ',')]
+    nodes: Vec<Address>,
+    /// This node's entry of --nodes.
+    #[arg(long, value_name = "HOST:PORT")]
+    node: Address,
+}
+
+enum Decision {
+    Restore,
+    Skip(String),
+    Wait(String),
+}
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    if !args.nodes.contains(&args.node) {
+        return Err(Error::usage(format!("--nodes does not list {}", args.node)));
+    }
+    let mut noted = BTreeSet::new();
+    loop {
+        let reason = match (decide(args)?, &args.backup) {
+            (Decision::Restore, Some(backup)) => {
+                return restore::run(&restore::Args::plain(backup, &args.into), out);
+            }
+            (Decision::Restore, None) => {
+                format!("another walctl has not restored {} yet", args.into.display())
+            }
+            (Decision::Wait(reason), _) => reason,
+            (Decision::Skip(reason), _) => {
+                note!("not restoring, because {reason}");
+                return Ok(Exit::Clean);
+            }
+        };
+        if noted.insert(reason.clone()) {
+            note!("waiting, because {reason}");
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn decide(args: &Args) -> Result<Decision> {
+    let (first, others) = args.nodes.split_first().expect("--nodes is required");
+    if args.node != *first {
+        return Ok(Decision::Skip(format!("this node copies its data from {first}")));
+    }
+    match contents(&args.into)? {
+        Contents::UnfinishedRestore => return Ok(Decision::Restore),
+        Contents::Log => return Ok(Decision::Skip(format!("{} has a log", args.into.display()))),
+        Contents::Nothing => {}
+    }
+    let today = TimeZone::UTC.to_datetime(Timestamp::now()).date();
+    if today != args.date {
+        return Ok(Decision::Skip(format!(
+            "the restore is for {}, and the UTC date is {today}",
+            args.date
+        )));
+    }
+    let mut decision = Decision::Restore;
+    for node in others {
+        match belongs_to_cluster(node) {
+            Ok(false) => {}
+            Ok(true) => return Ok(Decision::Skip(format!("{node} belongs to a cluster"))),
+            Err(error) => decision = Decision::Wait(format!("{node} may belong to a cluster: {error}")),
+        }
+    }
+    Ok(decision)
+}
+
+enum Contents {
+    Nothing,
+    UnfinishedRestore,
+    Log,
+}
+
+/// Takes no lock, because another walctl may be restoring.
+fn contents(dir: &Path) -> Result<Contents> {
+    if !dir.try_exists().context(dir.display())? {
+        return Ok(Contents::Nothing);
+    }
+    let source = Source::of_any_version(dir)?;
+    // A restore writes its journal first and removes it last, so the journal is read last. A snapshot spares the scan.
+    let has_log = !source.snapshots()?.is_empty() || !is_unused(&verdict::check(&source));
+    Ok(match Journal::read(&source).context(dir.display())? {
+        Some(journal) if journal.step == Step::Restoring => Contents::UnfinishedRestore,
+        None if !has_log => Contents::Nothing,
+        _ => Contents::Log,
+    })
+}
+
+fn belongs_to_cluster(node: &Address) -> io::Result<bool> {
+    let response = get_readiness(node)?;
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+    let word = body.split(':').next().unwrap_or_default();
+    if head.split(' ').nth(1) == Some("200") || CLUSTER_WORDS.contains(&word) {
+        Ok(true)
+    } else if word == "forming" {
+        Ok(false)
+    } else {
+        Err(io::Error::other(format!("its /readyz says {:?}", body.trim())))
+    }
+}
+
+fn get_readiness(node: &Address) -> io::Result<String> {
+    let mut stream = Err(io::ErrorKind::AddrNotAvailable.into());
+    for address in (node.host.as_str(), node.port).to_socket_addrs()? {
+        stream = stream.or_else(|_| TcpStream::connect_timeout(&address, PROBE_TIMEOUT));
+    }
+    let mut stream = stream?;
+    stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
+    stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n")?;
+    let mut response = String::new();
+    stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response)?;
+    Ok(response)
+}

@@ -1,0 +1,101 @@
+//! `--metrics-port`: `/metrics`, `/healthz` and `/readyz`. The primary reports the age of the backup itself.
+
+use std::net::{Ipv4Addr, TcpListener};
+
+use hyper::body::Incoming;
+use hyper::{Request, Response, StatusCode};
+use idem_cli::text::now_ms;
+use idem_http_server::{Endpoints, Exposition, Kind, Service, Settings, line, route, serve};
+use idem_options::watch::{FAILED_HELP, FAILED_METRIC};
+use idem_transport::Tls;
+use tokio::runtime::Builder;
+use tokio::task::LocalSet;
+
+use super::uploads::Uploads;
+use crate::exit::{Context, Result};
+use crate::login::WatchedLogin;
+use crate::output::note;
+
+const SETTINGS: Settings = Settings {
+    connections_max: 64,
+    request_bytes_max: 16 << 10,
+    allows_half_close: true,
+    tls: None,
+};
+
+pub(super) struct Status {
+    pub(super) login: WatchedLogin,
+    pub(super) uploads: Option<Uploads>,
+}
+
+impl Status {
+    /// Serves on a thread until the process exits.
+    pub(super) fn serve(self, port: u16) -> Result<()> {
+        let start = || {
+            let runtime = Builder::new_current_thread().enable_all().build()?;
+            let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
+            listener.set_nonblocking(true)?;
+            note!("serving metrics on {}", listener.local_addr()?);
+            let listener = runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?;
+            std::thread::Builder::new()
+                .spawn(move || LocalSet::new().block_on(&runtime, serve(listener, SETTINGS, self)))
+        };
+        start().map(drop).context(format_args!("--metrics-port {port}"))
+    }
+
+    fn certificate_expiry_seconds(&self) -> Option<u64> {
+        self.login.tls.as_ref().and_then(Tls::expires_at)
+    }
+}
+
+impl Service for Status {
+    async fn respond(&self, request: Request<Incoming>) -> Response<String> {
+        route(self, request.method(), request.uri()).await
+    }
+}
+
+impl Endpoints for Status {
+    async fn metrics(&self) -> Exposition {
+        let mut page = Exposition::default();
+        let mut gauge = |name, help, value| page.add((name, help, Kind::Gauge), [], value);
+        gauge(
+            FAILED_METRIC,
+            FAILED_HELP,
+            u8::from(self.login.has_failed()).into(),
+        );
+        if let Some(seconds) = self.certificate_expiry_seconds() {
+            gauge(
+                "idem_tls_certificate_expiry_timestamp_seconds",
+                "Unix time at which the loaded certificate expires.",
+                seconds as f64,
+            );
+        }
+        if let Some(uploads) = &self.uploads {
+            gauge(
+                "idem_upload_age_seconds",
+                "Time since the newest complete copy in the bucket was up to date, or +Inf.",
+                uploads.age().map_or(f64::INFINITY, |age| age.as_secs_f64()),
+            );
+            gauge(
+                "idem_upload_interval_seconds",
+                "The value of --upload-every.",
+                uploads.interval.as_secs_f64(),
+            );
+        }
+        page
+    }
+
+    fn health(&self) -> Response<String> {
+        line(StatusCode::OK, "ok")
+    }
+
+    async fn readiness(&self, _: &str) -> Response<String> {
+        match self.certificate_expiry_seconds() {
+            Some(seconds) if seconds < now_ms() / 1000 => line(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "certificate: the backup's certificate has expired",
+            ),
+            _ => line(StatusCode::OK, "ok"),
+        }
+    }
+}
