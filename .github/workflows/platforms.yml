@@ -51,8 +51,8 @@ jobs:
       # `cargo xtask package` needs Linux.
       - if: runner.os == 'macOS'
         run: |
-          cargo build --locked --release --package={idem-server,walctl}
-          cargo build --locked --release --package={idem-gateway,idemctl}
+          cargo build --locked --release --package=idem-server
+          cargo build --locked --release --package={walctl,idem-gateway,idemctl} --features walctl/object-storage
           packaging/build-wheel target/release target/package
           cd target/package
           shasum --algorithm 256 idemd_server-*.whl >SHA256SUMS
@@ -70,7 +70,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
       - run: docker build --file packaging/Dockerfile --tag idemd .
@@ -78,6 +78,29 @@ jobs:
         run: |
           docker compose --file packaging/compose.yaml up --wait
           docker run --rm --network host --entrypoint /usr/bin/idemctl idemd horizon 127.0.0.1:7379
+      - uses: actions/setup-go@v6
+        if: runner.arch == 'X64'
+        with:
+          go-version-file: clients/go/go.mod
+          cache-dependency-path: "**/go.sum"
+      - uses: mamba-org/setup-micromamba@v2
+        if: runner.arch == 'X64'
+        with:
+          init-shell: none
+      - name: Check the chart on kind
+        if: runner.arch == 'X64'
+        run: |
+          go install sigs.k8s.io/kind@v0.30.0
+          kind create cluster --wait 5m --config - <<END
+          kind: Cluster
+          apiVersion: kind.x-k8s.io/v1alpha4
+          nodes: [{role: control-plane}, {role: worker}, {role: worker}, {role: worker}]
+          END
+          docker tag idemd idemd:check
+          kind load docker-image idemd:check
+          mkdir "$RUNNER_TEMP/bin"
+          docker cp "$(docker create idemd)":/usr/bin/idemctl "$RUNNER_TEMP/bin"
+          PATH=$RUNNER_TEMP/bin:$PATH packaging/check/chart idemd:check
       - run: docker save --output "idemd-image-$(uname -m).tar" idemd
       - uses: actions/upload-artifact@v6
         with:

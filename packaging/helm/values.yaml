@@ -9,22 +9,53 @@ clusterEnabled: false
 # 3, or 1 without failover. An upgrade cannot change this value.
 nodesPerShard: 3
 
+# The end of the nodes' names, after `.svc`. The nodes store their names, so an upgrade cannot change this value.
+clusterDomain: cluster.local
+
 # Further options of idemd: see docs/reference/options.md.
-options:
-  # Leave a quarter of the memory limit free.
-  maxmemory: 3gb
+options: {}
+# The server derives maxmemory and its buffers from the memory limit.
 resources:
   requests: {cpu: 1, memory: 4Gi}
   limits: {memory: 4Gi}
-# Each node's volume. An upgrade cannot change these values.
+# Each node's volume. The README says how to grow it.
 storage:
   size: 50Gi
   # Empty means the default class.
   className: ""
-nodeSelector: {}
-tolerations: []
 # A rolling update pauses this long after each node, so that DNS caches drop the node's old IP address.
 minReadySeconds: 30
+
+# The values of this block apply to all pods.
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+# These rules are added to the chart's own, which keep the nodes on different machines.
+affinity: {}
+priorityClassName: ""
+# On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+extraVolumes: []
+extraVolumeMounts: []
+
+# Admits only the release's own pods, and these lists of NetworkPolicy peers.
+networkPolicy:
+  enabled: false
+  # To the nodes' client port and to the gateway, such as [{podSelector: {matchLabels: {app: shop}}}].
+  clients: []
+  # To the metrics ports.
+  monitoring: []
 
 # Each user's ACL rules: see docs/guides/security.md. The chart generates the passwords.
 users:
@@ -35,24 +66,48 @@ users:
   gateway: ~idem:http:* +idem +ping +info +select +sentinel +client|setinfo +cluster|slots
   operator: ~* &* +@all -@write +idem -debug -idemrepl
   replica: +idemrepl
-# Your own Secret, instead of `users`. Its keys are users.acl, cluster.secret, operator.password and gateway.password.
-# The backup also needs replica.password.
+# The step of each user whose password is being rotated, such as {app: add}: see the README.
+rotation: {}
+# Your own Secret, instead of `users`. Its keys are users.acl and cluster.secret. The gateway also needs gateway.password,
+# the backup replica.password, and the Job of clusterEnabled operator.password.
 existingSecret: ""
 # A Secret with tls.crt, tls.key and ca.crt. It turns on mutual TLS for clients and nodes.
 tlsSecret: ""
+# A Secret with the same keys for the gateway, the backup and the Job. With the nodes' key, they could pose as a node.
+clientTlsSecret: ""
+
+# The login for backup.upload and restore.from.
+bucket:
+  # A Secret with environment variables, such as AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  secret: ""
+  # A service account with a cloud role.
+  serviceAccountName: ""
 
 # One `walctl fetch` for each shard: see docs/guides/backup.md.
 backup:
   enabled: false
   renewAfter: 1d
+  # A URL such as s3://idemd-copies/payments. With clusterEnabled, each shard appends /shard-N.
+  upload: ""
+  uploadEvery: 5m
+  uploadKeep: 7d
+  # When a CronJob reads the whole backup.
+  verifySchedule: "17 3 * * *"
   # Each shard's --new-log, such as {"0": "ID"}. It may stay after the new backup has begun.
   newLog: {}
-  # Each backup's volume. An upgrade cannot change these values.
+  # Each backup's volume.
   storage:
     size: 100Gi
     className: ""
   resources:
     requests: {cpu: 250m, memory: 256Mi}
+
+# Creates the release from a backup: see the README.
+restore:
+  # The URL of backup.upload, or pvc/CLAIM for a backup's volume. A list has the exact source of each shard.
+  from: ""
+  # Today's UTC date, as YYYY-MM-DD. On other days, no node restores.
+  date: ""
 
 gateway:
   enabled: false

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use idem_protocol::command;
 use idem_server::config::table::{Kind, OPTIONS};
-use idem_testsuite::docs::check_table;
+use idem_testsuite::docs::{check_chart_options, check_table};
 
 #[test]
-fn the_manual_lists_the_options() {
+fn the_manual_and_the_chart_list_the_options() {
+    check_chart_options("idemd", OPTIONS.iter().map(|row| row.name));
     let rows = OPTIONS.iter().map(|row| {
         let choices = Some((row.choices)())
             .filter(|words| row.kind != Kind::Switch && !words.iter().all(|word| row.help.contains(word)));

@@ -67,14 +67,16 @@ pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
 
 /// These checks download the newest versions of other projects, so they can fail without a change of ours.
 fn packaging() -> Result<(), Failure> {
-    // An example selects the features of the tests, so both share one build.
+    // An example selects the features of CI's tests, so both share one build. They include object storage.
     let [idemd, ..] = build(
-        &["--example", "xtask"],
+        &["--example", "xtask", "--features", "ci"],
         &[],
         ["idemd", "idemctl", "walctl", "idem-gateway"],
     )?;
     let programs = idemd.parent().expect("a program is in a directory");
-    run_script("packaging/helm/check", |command| command.arg(programs))?;
+    run_script("packaging/check/kubelet.sh", |command| {
+        command.arg("check").arg(programs)
+    })?;
     run_script("packaging/check/compose", |command| command.arg(programs))?;
     run_script("packaging/check/targets", |command| command)?;
     let artifacts = package::run(&package::Options::default())?;

@@ -220,10 +220,11 @@ mod tests {
     #[test]
     fn the_manual_lists_the_options() {
         let command = super::Options::command();
-        let options = command
-            .get_arguments()
-            .filter(|arg| !["config", "generate"].contains(&arg.get_id().as_str()));
-        let rows = options.map(|arg| {
+        let mut options = Vec::from_iter(command.get_arguments());
+        options.retain(|arg| !["config", "generate"].contains(&arg.get_id().as_str()));
+        let names = options.iter().filter_map(|arg| arg.get_long());
+        idem_harness::docs::check_chart_options("idem-gateway", names);
+        let rows = options.iter().map(|arg| {
             let help = arg.get_help().unwrap().to_string();
             let (help, default) = match (help.split_once(" [default: "), arg.get_default_values()) {
                 (Some((help, default)), _) => (help, default.trim_end_matches(']').into()),

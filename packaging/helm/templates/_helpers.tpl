@@ -11,18 +11,23 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ .Values.existingSecret | default (include "idemd.name" .) }}
 {{- end }}
 
-{{- /* (list $ POD): the pod's HOST:PORT. The nodes store these addresses, so the format must never change. */}}
-{{- define "idemd.address" -}}
-{{ last . }}.{{ include "idemd.name" (first .) }}.{{ (first .).Release.Namespace }}.svc:6379
+{{- /* The end of each node's host name. With a low `ndots`, musl would not complete a name that ends in `.svc`. */}}
+{{- define "idemd.domain" -}}
+{{ include "idemd.name" . }}.{{ .Release.Namespace }}.svc{{ with .Values.clusterDomain }}.{{ . }}{{ end }}
 {{- end }}
 
-{{- /* (list $ SHARD): the addresses of the shard's nodes, with commas. */}}
+{{- /* (list $ SHARD PORT): the addresses of the shard's nodes, with commas. */}}
 {{- define "idemd.nodes" -}}
 {{- $root := first . }}
 {{- range $node := until (int $root.Values.nodesPerShard) }}
   {{- if $node }},{{ end }}
-  {{- include "idemd.address" (list $root (printf "%s-%d-%d" (include "idemd.name" $root) (last $) $node)) }}
+  {{- printf "%s-%d-%d.%s:%d" (include "idemd.name" $root) (index $ 1) $node (include "idemd.domain" $root) (last $) }}
 {{- end }}
+{{- end }}
+
+{{- /* (list $ URL SHARD): the shard's part of a bucket. */}}
+{{- define "idemd.shardUrl" -}}
+{{ index . 1 | trimSuffix "/" }}{{ if (first .).Values.clusterEnabled }}/shard-{{ last . }}{{ end }}
 {{- end }}
 
 {{- /* (list OWN OPTIONS): the flags for the chart's own options and for the operator's. A list repeats its flag. */}}
@@ -40,45 +45,117 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 {{- end }}
 
-{{- /* (list $ KEYS): the fields that all pods share. A pod gets only these keys of the Secret. */}}
-{{- define "idemd.pod" -}}
+{{- /* (list $ LABELS): the metadata of a pod. LABELS is YAML. */}}
+{{- define "idemd.podMetadata" -}}
 {{- $values := (first .).Values -}}
+labels: {{ merge (last . | fromYaml) $values.podLabels | toJson }}
+{{- /* The programs would notice the new Secret within minutes. After a restart, `helm upgrade --wait` knows that they have it. */}}
+annotations: {{ merge (dict "checksum/users" (list $values.users $values.rotation | toJson | sha256sum)) $values.podAnnotations | toJson }}
+{{- end }}
+
+{{- /*
+The fields that all pods share. The argument is a dict:
+  root       $
+  keys       the keys of the Secret that the pod gets
+  tls        the name of its TLS Secret
+  affinity   the chart's own rules, as YAML
+  volumes    further volumes
+  hasBucket  whether it uses the bucket
+*/}}
+{{- define "idemd.pod" -}}
+{{- $values := .root.Values }}
+{{- $affinity := deepCopy $values.affinity }}
+{{- range $kind, $lists := .affinity | default "{}" | fromYaml }}
+  {{- $merged := get $affinity $kind | default dict }}
+  {{- range $name, $rules := $lists }}
+    {{- $merged = set $merged $name (concat $rules (get $merged $name | default list)) }}
+  {{- end }}
+  {{- $affinity = set $affinity $kind $merged }}
+{{- end -}}
 automountServiceAccountToken: false
+enableServiceLinks: false
+{{- if and .hasBucket $values.bucket.serviceAccountName }}
+serviceAccountName: {{ $values.bucket.serviceAccountName }}
+{{- end }}
 imagePullSecrets: {{ toJson $values.imagePullSecrets }}
 nodeSelector: {{ toJson $values.nodeSelector }}
 tolerations: {{ toJson $values.tolerations }}
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
+affinity: {{ toJson $affinity }}
+priorityClassName: {{ quote $values.priorityClassName }}
+securityContext: {{ toJson $values.podSecurityContext }}
 volumes:
+  {{- if .keys }}
   - name: secrets
     projected:
       defaultMode: 0440
       sources:
         - secret:
-            name: {{ include "idemd.secret" (first .) }}
+            name: {{ include "idemd.secret" .root }}
             items:
-              {{- range rest . }}
+              {{- range .keys }}
               - {key: {{ . }}, path: {{ . }}}
               {{- end }}
-        {{- with $values.tlsSecret }}
-        - secret: {name: {{ . }}}
+        {{- if $values.tlsSecret }}
+        - secret: {name: {{ required "tlsSecret also needs clientTlsSecret, with a client certificate for the gateway, the backup and the Job." .tls }}}
         {{- end }}
+  {{- end }}
+  {{- range concat (.volumes | default list) $values.extraVolumes }}
+  - {{ toJson . }}
+  {{- end }}
 {{- end }}
 
-{{- /* The fields that all containers share. The list of mounts comes last, so that a caller can extend it. */}}
+{{- /* (list $ VOLUME…): the fields that all containers share. Each volume is mounted at /NAME. */}}
 {{- define "idemd.container" -}}
-image: {{ required "image is missing. Build packaging/Dockerfile, push the image, and set its name." .Values.image | quote }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+{{- $values := (first .).Values -}}
+image: {{ required "image is missing. Build packaging/Dockerfile, push the image, and set its name." $values.image | quote }}
+securityContext: {{ toJson $values.securityContext }}
+terminationMessagePolicy: FallbackToLogsOnError
 volumeMounts:
-  - {name: secrets, mountPath: /secrets, readOnly: true}
+  {{- range rest . }}
+  - {name: {{ . }}, mountPath: /{{ . }}}
+  {{- end }}
+  {{- range $values.extraVolumeMounts }}
+  - {{ toJson . }}
+  {{- end }}
+{{- end }}
+
+{{- define "idemd.bucketLogin" -}}
+envFrom: [{{ with .Values.bucket.secret }}{secretRef: {name: {{ . }}}}{{ end }}]
+{{- end }}
+
+{{- /* (list $ SHARD): the shard's entry of restore.from, or nothing. */}}
+{{- define "idemd.restoreFrom" -}}
+{{- $from := (first .).Values.restore.from }}
+{{- if not $from }}
+{{- else if kindIs "slice" $from }}{{ index $from (last .) }}
+{{- else if hasPrefix "pvc/" $from }}{{ $from }}
+{{- else }}{{ include "idemd.shardUrl" (list (first .) $from (last .)) }}
+{{- end }}
+{{- end }}
+
+{{- /* (list $ SHARD POD SOURCE…): the command that restores the shard's first node if the shard is new. */}}
+{{- define "idemd.bootstrap" -}}
+{{- $root := first . -}}
+command: [/usr/bin/walctl, bootstrap]
+args:
+  {{- range slice . 3 }}
+  - {{ . }}
+  {{- end }}
+  - --into=/data/idemd
+  - --date={{ $root.Values.restore.date }}
+  - --nodes={{ include "idemd.nodes" (list $root (index . 1) 9379) }}
+  - --node={{ index . 2 }}.{{ include "idemd.domain" $root }}:9379
+resources: {{ toJson $root.Values.resources }}
+{{- end }}
+
+{{- /* STORAGE: the spec of a volume claim. */}}
+{{- define "idemd.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .className }}
+storageClassName: {{ . }}
+{{- end }}
+resources:
+  requests: {storage: {{ .size }}}
 {{- end }}
 
 {{- define "idemd.probes" -}}
@@ -89,11 +166,6 @@ readinessProbe:
   httpGet: {path: /readyz, port: metrics}
   periodSeconds: 2
   timeoutSeconds: 3
-{{- end }}
-
-{{- /* The flags of idemctl in a pod. */}}
-{{- define "idemd.login" -}}
---user=operator --password-file=/secrets/operator.password{{ include "idemd.tls" . }}
 {{- end }}
 
 {{- /* The TLS flags of idemctl and walctl, each after a space. */}}

@@ -7,7 +7,8 @@ It is not a hook: `helm --wait` runs hooks after the gateway is ready, and the g
 {{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
   {{- if and (hasPrefix $prefix .metadata.name) (not .status.succeeded) }}{{ $isDue = true }}{{ end }}
 {{- end }}
-{{- if and .Values.clusterEnabled $isDue }}
+{{- /* Restored shards adopt their slots instead. */}}
+{{- if and .Values.clusterEnabled $isDue (not .Values.restore.from) }}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -17,20 +18,19 @@ spec:
   # The command fails until every shard has a primary.
   backoffLimit: 20
   template:
-    metadata:
-      labels: {{- include "idemd.labels" . | nindent 8 }}
+    metadata: {{- include "idemd.podMetadata" (list . (include "idemd.labels" .)) | nindent 6 }}
     spec:
-      {{- include "idemd.pod" (list . "operator.password") | nindent 6 }}
+      {{- include "idemd.pod" (dict "root" . "keys" (list "operator.password") "tls" .Values.clientTlsSecret) | nindent 6 }}
       restartPolicy: OnFailure
       containers:
         - name: create
           command: [/usr/bin/idemctl, shards, create]
           args:
             {{- range $shard := until (int .Values.shards) }}
-            - {{ include "idemd.nodes" (list $ $shard) | splitList "," | first }}
+            - {{ include "idemd.nodes" (list $ $shard 6379) | splitList "," | first }}
             {{- end }}
-            {{- include "idemd.login" . | splitList " " | toYaml | nindent 12 }}
+            {{- print "--user=operator --password-file=/secrets/operator.password" (include "idemd.tls" .) | splitList " " | toYaml | nindent 12 }}
           resources:
             requests: {cpu: 10m, memory: 32Mi}
-          {{- include "idemd.container" . | nindent 10 }}
+          {{- include "idemd.container" (list . "secrets") | nindent 10 }}
 {{- end }}

@@ -2,7 +2,7 @@
 {{- $name := include "idemd.name" . }}
 {{- $labels := print (include "idemd.labels" .) "\napp.kubernetes.io/component: gateway" | fromYaml | toJson }}
 {{- $stores := list }}
-{{- range include "idemd.nodes" (list . 0) | splitList "," }}
+{{- range include "idemd.nodes" (list . 0 6379) | splitList "," }}
   {{- $stores = append $stores (printf "%s://gateway@%s" (empty $.Values.tlsSecret | ternary "redis" "rediss") .) }}
 {{- end }}
 {{- $own := dict "listen" "0.0.0.0:8080" "metrics-port" 9122 "store" $stores "store-password-file" "/secrets/gateway.password" }}
@@ -35,10 +35,9 @@ spec:
   selector:
     matchLabels: {{ $labels }}
   template:
-    metadata:
-      labels: {{ $labels }}
+    metadata: {{- include "idemd.podMetadata" (list . $labels) | nindent 6 }}
     spec:
-      {{- include "idemd.pod" (list . "gateway.password") | nindent 6 }}
+      {{- include "idemd.pod" (dict "root" . "keys" (list "gateway.password") "tls" .Values.clientTlsSecret) | nindent 6 }}
       # A killed gateway abandons its operations, so this time exceeds the preStop hook plus shutdown-timeout-ms.
       terminationGracePeriodSeconds: {{ div (get .Values.gateway.options "shutdown-timeout-ms" | default 60000) 1000 | add 15 }}
       containers:
@@ -53,7 +52,7 @@ spec:
             # The Service still routes new connections to a terminating pod for a moment.
             preStop: {sleep: {seconds: 5}}
           {{- include "idemd.probes" . | nindent 10 }}
-          {{- include "idemd.container" . | nindent 10 }}
+          {{- include "idemd.container" (list . "secrets") | nindent 10 }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

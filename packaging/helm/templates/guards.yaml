@@ -7,6 +7,26 @@
 {{- if and (gt (int .Values.shards) 1) (not .Values.clusterEnabled) }}
   {{- fail "More than one shard needs clusterEnabled=true, and clients that support Redis Cluster." }}
 {{- end }}
+{{- range $program, $options := dict "idemd" .Values.options "idem-gateway" .Values.gateway.options }}
+  {{- range $option, $_ := $options }}
+    {{- if not (and $option (has $option ($.Files.Lines (printf "options/%s.txt" $program)))) }}
+      {{- fail (printf "%s has no option %q. See docs/reference/options.md." $program $option) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- with .Values.restore.from }}
+  {{- if not $.Values.restore.date }}
+    {{- fail "restore.from needs restore.date: today's UTC date, as YYYY-MM-DD." }}
+  {{- end }}
+  {{- $count := int $.Values.shards }}
+  {{- if kindIs "slice" . }}{{ $count = len (uniq .) }}{{ else if hasPrefix "pvc/" . }}{{ $count = 1 }}{{ end }}
+  {{- if ne $count (int $.Values.shards) }}
+    {{- fail (printf "restore.from needs a different source for each shard, but has %d. After a restore, remove it." $count) }}
+  {{- end }}
+{{- end }}
+{{- if and .Values.backup.upload (not .Values.backup.enabled) }}
+  {{- fail "backup.upload needs backup.enabled=true." }}
+{{- end }}
 {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
   {{- if eq .spec.serviceName $name }}
     {{- $flags := (first .spec.template.spec.containers).args }}
@@ -16,6 +36,11 @@
       {{- fail "A sharded node does not start without clusterEnabled. Keep clusterEnabled=true." }}
     {{- else if ne (has (printf "--cluster-name=%s" .metadata.name) $flags) (eq (int $.Values.nodesPerShard) 3) }}
       {{- fail "An upgrade cannot change nodesPerShard. Keep the old value." }}
+    {{- end }}
+    {{- range $flags }}
+      {{- if and (hasPrefix "--announce=" .) (ne . (printf "--announce=$(POD).%s:6379" (include "idemd.domain" $))) }}
+        {{- fail (printf "The nodes store their names, so an upgrade cannot change clusterDomain. Set it to %q." (regexReplaceAll `^([^.]*\.){3}svc\.?|:6379$` . "")) }}
+      {{- end }}
     {{- end }}
   {{- end }}
 {{- end }}

@@ -15,6 +15,11 @@ spec:
       relabelings:
         - {targetLabel: job, sourceLabels: [__meta_kubernetes_pod_label_shard], replacement: "idemd/{{ .Release.Namespace }}/{{ $name }}-$1"}
         - {targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+    - port: backup-metrics
+      interval: 15s
+      relabelings:
+        - {targetLabel: job, sourceLabels: [__meta_kubernetes_pod_label_shard], replacement: "idem-backup/{{ .Release.Namespace }}/{{ $name }}-$1"}
+        - {targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
     - port: gateway-metrics
       interval: 15s
       relabelings:

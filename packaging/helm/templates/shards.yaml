@@ -20,18 +20,30 @@ spec:
 {{- $labels := printf "%s\napp.kubernetes.io/component: server\nshard: '%d'" (include "idemd.labels" $) $shard | fromYaml | toJson }}
 {{- $own := dict "dir" "/data/idemd" "bind" "0.0.0.0" "port" 6379 "metrics-port" 9379 "users-file" "/secrets/users.acl" }}
 {{- if or $isReplicated $.Values.clusterEnabled }}
-  {{- $own = merge $own (dict "announce" (include "idemd.address" (list $ "$(POD)")) "cluster-secret-file" "/secrets/cluster.secret") }}
+  {{- $own = merge $own (dict "announce" (printf "$(POD).%s:6379" (include "idemd.domain" $)) "cluster-secret-file" "/secrets/cluster.secret") }}
 {{- end }}
 {{- if $isReplicated }}
-  {{- $own = merge $own (dict "cluster-nodes" (include "idemd.nodes" (list $ $shard)) "cluster-name" (printf "%s-%d" $name $shard)) }}
+  {{- $own = merge $own (dict "cluster-nodes" (include "idemd.nodes" (list $ $shard 6379)) "cluster-name" (printf "%s-%d" $name $shard)) }}
 {{- end }}
 {{- if $.Values.clusterEnabled }}
   {{- $own = set $own "cluster-enabled" true }}
+{{- end }}
+{{- $source := include "idemd.restoreFrom" (list $ $shard) }}
+{{- $isFromBucket := contains "://" $source }}
+{{- if $source }}
+  {{- /* If no restore runs, the nodes must wait, and not begin an empty log. */}}
+  {{- $own = set $own "auto-init" "no" }}
 {{- end }}
 {{- if $.Values.tlsSecret }}
   {{- $own = merge (dict "port" "off" "tls-port" 6379 "tls-replication" true) $own }}
   {{- $own = merge $own (dict "tls-cert-file" "/secrets/tls.crt" "tls-key-file" "/secrets/tls.key" "tls-ca-cert-file" "/secrets/ca.crt") }}
 {{- end }}
+{{- $affinity := printf `
+podAntiAffinity:
+  requiredDuringSchedulingIgnoredDuringExecution:
+    - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: %[1]s}}
+  preferredDuringSchedulingIgnoredDuringExecution:
+    - {weight: 100, podAffinityTerm: {topologyKey: topology.kubernetes.io/zone, labelSelector: {matchLabels: %[1]s}}}` $labels }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -48,22 +60,26 @@ spec:
   selector:
     matchLabels: {{ $labels }}
   template:
-    metadata:
-      labels: {{ $labels }}
-      annotations:
-        # A change of the users restarts the nodes.
-        checksum/users: {{ toJson $.Values.users | sha256sum | quote }}
+    metadata: {{- include "idemd.podMetadata" (list $ $labels) | nindent 6 }}
     spec:
-      {{- include "idemd.pod" (list $ "users.acl" "cluster.secret" "operator.password") | nindent 6 }}
+      {{- $keys := list "users.acl" "cluster.secret" }}
+      {{- include "idemd.pod" (dict "root" $ "keys" $keys "tls" $.Values.tlsSecret "affinity" $affinity "hasBucket" $isFromBucket) | nindent 6 }}
       # The switchover and the last sync have timeouts of 39 seconds in total.
       terminationGracePeriodSeconds: 60
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {{ $labels }}}}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm: {topologyKey: topology.kubernetes.io/zone, labelSelector: {matchLabels: {{ $labels }}}}
+      {{- if $source }}
+      initContainers:
+        - name: restore
+          env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+          {{- if $isFromBucket }}
+          {{- include "idemd.bootstrap" (list $ $shard "$(POD)" $source) | nindent 10 }}
+          {{- include "idemd.bucketLogin" $ | nindent 10 }}
+          {{- else }}
+          {{- /* It waits for the pod of restore.yaml. */}}
+          {{- include "idemd.bootstrap" (list $ $shard "$(POD)") | nindent 10 }}
+          {{- end }}
+          {{- include "idemd.container" (list $ "data") | nindent 10 }}
+      {{- end }}
       containers:
         - name: idemd
           command: [/usr/bin/idemd]
@@ -77,17 +93,10 @@ spec:
           resources: {{ toJson $.Values.resources }}
           {{- /* A replica is ready only as a member, so a rolling update keeps a quorum. */}}
           {{- include "idemd.probes" $ | nindent 10 }}
-          {{- include "idemd.container" $ | nindent 10 }}
-            - {name: data, mountPath: /data}
+          {{- include "idemd.container" (list $ "secrets" "data") | nindent 10 }}
   volumeClaimTemplates:
     - metadata: {name: data}
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with $.Values.storage.className }}
-        storageClassName: {{ . }}
-        {{- end }}
-        resources:
-          requests: {storage: {{ $.Values.storage.size }}}
+      spec: {{- include "idemd.claim" $.Values.storage | nindent 8 }}
 {{- if $isReplicated }}
 ---
 apiVersion: policy/v1

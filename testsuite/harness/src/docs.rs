@@ -48,3 +48,18 @@ pub fn check_table<const N: usize>(
         .and_then(|()| file.write_all(text.as_bytes()));
     written.expect("the page is writable");
 }
+
+/// Asserts that the Helm chart knows exactly these options of `program`. With `IDEM_BLESS=1`, writes its list.
+#[track_caller]
+pub fn check_chart_options<'a>(program: &str, names: impl IntoIterator<Item = &'a str>) {
+    let path = format!(
+        "{}/../../packaging/helm/options/{program}.txt",
+        env!("CARGO_MANIFEST_DIR")
+    );
+    let list = String::from_iter(names.into_iter().map(|name| format!("{name}\n")));
+    if crate::env::number("IDEM_BLESS", 0) == 1 {
+        std::fs::write(&path, &list).expect("the list is writable");
+    }
+    let known = std::fs::read_to_string(&path).expect("the chart has the list");
+    assert_eq!(known, list, "{path} is outdated; IDEM_BLESS=1 writes it");
+}
