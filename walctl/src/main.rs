@@ -56,6 +56,7 @@ use exit::{Error, Exit, Result};
 use output::{Output, note};
 
 fn main() -> ExitCode {
+    idem_cli::exit_on_signals_as_process_1();
     let cli = match Cli::try_parse().map_err(idem_options::without_secrets) {
         Ok(cli) => cli,
         Err(error) => {

@@ -5,7 +5,9 @@
 mod confirm;
 mod connect;
 pub mod parse;
+mod signals;
 pub mod text;
 
 pub use confirm::{Unconfirmed, confirm};
 pub use connect::{ConnectArgs, PASSWORD_VARIABLE};
+pub use signals::{exit_on_signals, exit_on_signals_as_process_1};
