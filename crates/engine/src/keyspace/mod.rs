@@ -323,7 +323,7 @@ impl Keyspace {
     /// Bytes used by entries, tables, wheels, tombstones and the lazy-free queue, rounded up to allocation sizes.
     ///
     /// Free cells in partly used pages count only in [`Keyspace::held_bytes`]. [`Keyspace::maintain`] keeps the
-    /// difference within 25 % plus 1 MiB per database. In a keyspace that only grows, the difference is a few percent.
+    /// difference small, but leaves pages that are over half full. In a keyspace that only grows, it is a few percent.
     pub fn memory_bytes(&self) -> u64 {
         let databases = self.databases.iter().flatten();
         databases.map(|database| database.used_bytes()).sum::<u64>()

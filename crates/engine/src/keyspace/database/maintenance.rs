@@ -85,7 +85,8 @@ impl Database {
         work
     }
 
-    /// Defragments while more than a fifth of the allocated memory is free.
+    /// Defragments while more than a ninth of the allocated memory is free. More would not fit beside a full
+    /// keyspace, which can have three quarters of a cgroup's limit.
     pub(in crate::keyspace) fn compact(&mut self, budget: usize, hasher: &KeyHasher) -> Work {
         let mut work = Work::default();
         while self.is_sparse() {
@@ -105,7 +106,7 @@ impl Database {
 
     fn is_sparse(&self) -> bool {
         let (held, used) = (self.entries.held_bytes(), self.entries.used_bytes());
-        held - used > used / 4 + SPARSE_BYTES_MIN
+        held - used > used / 8 + SPARSE_BYTES_MIN
     }
 
     /// Points the table and the wheel to a moved entry.
