@@ -447,7 +447,7 @@ fn memory_options_and_their_warnings() {
     ];
     let options = load(None, &flags).unwrap();
     assert_eq!(
-        options.memory_limit(),
+        options.memory_limit(0, 0),
         MemoryLimit {
             bytes: 1 << 20,
             policy: EvictionPolicy::VolatileTtl,

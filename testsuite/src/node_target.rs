@@ -177,9 +177,9 @@ impl Server {
         );
         for action in std::mem::take(&mut self.state.actions) {
             match action {
-                ServerAction::Configure(_) => {
-                    self.node.limit_memory(self.state.config.options().memory_limit())
-                }
+                ServerAction::Configure(_) => self
+                    .node
+                    .limit_memory(self.state.config.options().memory_limit(0, 0)),
                 ServerAction::BackgroundSave => self.take_snapshot(),
                 ServerAction::Save => {
                     self.take_snapshot();

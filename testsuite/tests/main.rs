@@ -6,6 +6,7 @@
 
 mod backup;
 mod bad_days;
+mod cgroup;
 mod client_commands;
 mod clients;
 mod cluster;

@@ -1,4 +1,4 @@
-//! The handling of options that all programs share: their files, their errors, and `--generate`. Each program defines its own options.
+//! The handling of options that all programs share: their files, replaced secrets, their errors, and `--generate`. Each program defines its own options.
 
 #![forbid(unsafe_code)]
 

@@ -29,7 +29,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The gauge that is 1 while any [`Watch`] of a process [has failed](Watch::has_failed). All programs share one alert.
 pub const FAILED_METRIC: &str = "idem_reload_failed";
 /// The help of [`FAILED_METRIC`].
-pub const FAILED_HELP: &str = "1 while a replaced certificate or secret file cannot be loaded.";
+pub const FAILED_HELP: &str = "1 while a replaced file cannot be loaded.";
 
 /// A bundle of all public CAs has about 200 KiB.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -92,6 +92,11 @@ impl Watch {
             has_failed: false,
             is_logged: false,
         }
+    }
+
+    /// The name in the log.
+    pub fn name(&self) -> &'static str {
+        self.name
     }
 
     /// The files.

@@ -31,6 +31,13 @@ pub struct TlsFiles {
     pub ca: Option<PathBuf>,
 }
 
+impl TlsFiles {
+    /// The files that are set.
+    pub fn paths(&self) -> impl Iterator<Item = PathBuf> {
+        [&self.cert, &self.key, &self.ca].into_iter().flatten().cloned()
+    }
+}
+
 /// Whether a server asks for client certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
@@ -103,6 +110,12 @@ impl Tls {
     /// The end of the validity of this side's certificate, in Unix seconds.
     pub fn expires_at(&self) -> Option<u64> {
         self.loaded().expires_at
+    }
+
+    /// Whether the validity of this side's certificate has ended.
+    pub fn has_expired(&self) -> bool {
+        self.expires_at()
+            .is_some_and(|last| UnixTime::now().as_secs() > last)
     }
 
     /// Changes what [`Tls::problem`] and [`Tls::reload`] require of this side's certificate.

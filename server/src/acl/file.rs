@@ -7,6 +7,7 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
 use idem_options::file::{FILE_BYTES_MAX, read};
+use idem_options::watch::Watch;
 use rustix::fs::{Access, access};
 use tempfile::NamedTempFile;
 
@@ -23,8 +24,43 @@ pub(crate) fn load(path: &Path, options: &Options) -> Result<Users, String> {
 
 /// Like [`load`], without the warnings.
 pub(crate) fn parse(path: &Path, options: &Options) -> Result<Users, String> {
+    let text = read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    parse_text(path, &text, options)
+}
+
+/// Takes the file's present contents as loaded.
+pub(crate) fn watch(path: &Path) -> Watch {
+    Watch::new("the users", [path.to_owned()])
+}
+
+/// Like [`load`], for the change that `watch` has observed. No operator has confirmed that this file is complete.
+pub(crate) fn load_changed(watch: &Watch, current: &Users, options: &Options) -> Result<Users, String> {
+    watch.check_complete()?;
+    let path = &watch.paths()[0];
     let file = path.display();
-    let text = read(path).map_err(|error| format!("{file}: {error}"))?;
+    if watch.bytes().len() as u64 > FILE_BYTES_MAX {
+        return Err(format!("{file}: exceeds the limit of {FILE_BYTES_MAX} bytes"));
+    }
+    let text = str::from_utf8(watch.bytes()).map_err(|error| format!("{file}: {error}"))?;
+    let users = parse_text(path, text, options)?;
+    // A file that is cut before the line of `default` gives that user all rights without a password.
+    if openness(&users) > openness(current) {
+        return Err(format!(
+            "{file}: the file would open the user `default` to clients without a password; add `user default off`, or confirm it with ACL LOAD"
+        ));
+    }
+    warn_if_unprotected(&users);
+    Ok(users)
+}
+
+/// `None` if `default` needs a password, and otherwise whether it may do everything.
+fn openness(users: &Users) -> Option<bool> {
+    let open = users.iter().find(|user| user.is_unprotected_default());
+    open.map(|user| user.is_unrestricted())
+}
+
+fn parse_text(path: &Path, text: &str, options: &Options) -> Result<Users, String> {
+    let file = path.display();
     let (mut users, mut names) = (Users::default(), BTreeSet::new());
     for (number, line) in (1..).zip(text.lines().map(str::trim_ascii)) {
         if line.is_empty() || line.starts_with('#') {

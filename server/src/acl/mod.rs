@@ -18,9 +18,11 @@ mod patterns;
 mod user;
 mod users;
 
+use idem_options::watch::Watch;
+
 pub(crate) use self::command_set::routes;
 pub use self::denials::{Denial, DenialLog, Reason};
-pub(crate) use self::file::{load, parse, save};
+pub(crate) use self::file::{load, load_changed, parse, save, watch};
 pub(crate) use self::passwords::hex;
 pub use self::user::{DEFAULT_USER, User};
 pub use self::users::Users;
@@ -33,6 +35,8 @@ pub struct Acl {
     pub users: Users,
     /// `ACL LOG` and the counters of INFO.
     pub denials: DenialLog,
+    /// The contents of `users-file` at the last load or save.
+    pub(crate) watch: Option<Watch>,
 }
 
 impl Acl {
@@ -43,6 +47,7 @@ impl Acl {
     pub fn at_start(options: &Options) -> Result<Acl, String> {
         let mut acl = Acl::default();
         if let Some(path) = &options.users_file {
+            acl.watch = Some(watch(path));
             acl.users = load(path, options).map_err(|error| format!("users-file: {error}"))?;
         } else {
             acl.users.set_default_password(options.requirepass.expose());

@@ -11,7 +11,7 @@ use super::client_list::describe;
 use super::context::Context;
 use crate::acl::{Denial, Reason, User};
 use crate::clients::{Client, DropReason};
-use crate::core::ServerAction;
+use crate::core::{ServerAction, State};
 use crate::pubsub::Topic;
 
 /// The moment of a check.
@@ -129,29 +129,34 @@ pub(super) fn log_in(
     {
         return Err(refuse(context));
     }
-    assign(context.client, Some(user), context);
+    assign(context.client, Some(user), context.state, Some(context.client));
     Ok(())
 }
 
-/// Gives every client the current version of its user.
+/// Gives every client and link the current version of its user.
 pub(super) fn users_changed(context: &mut Context<'_>) {
-    let users = &context.state.acl.users;
-    let outdated = context.state.clients.active(None).filter_map(|client| {
+    update_clients(context.state, Some(context.client));
+    context.defer(ServerAction::CloseLinks(None));
+}
+
+/// Gives every client the current version of its user. `caller` has sent the command that changed the users.
+pub(crate) fn update_clients(state: &mut State, caller: Option<&Client>) {
+    let users = &state.acl.users;
+    let outdated = state.clients.active(None).filter_map(|client| {
         let old = client.login.user()?;
         let new = users.get(old.name().as_bytes()).filter(|new| new.is_enabled());
         if new.is_some_and(|new| Rc::ptr_eq(new, &old)) {
             return None;
         }
-        Some((Rc::clone(context.state.clients.get(client.id)?), new.cloned()))
+        Some((Rc::clone(state.clients.get(client.id)?), new.cloned()))
     });
     for (client, user) in outdated.collect::<Vec<_>>() {
-        assign(&client, user, context);
+        assign(&client, user, state, caller);
     }
-    context.defer(ServerAction::CloseLinks(None));
 }
 
 /// Sets a client's user. Closes the connection if the user is gone or may not hold the client's subscriptions.
-fn assign(client: &Client, user: Option<Rc<User>>, context: &mut Context<'_>) {
+fn assign(client: &Client, user: Option<Rc<User>>, state: &mut State, caller: Option<&Client>) {
     let may_stay = user.as_ref().is_some_and(|user| {
         [Topic::Channel, Topic::Pattern].into_iter().all(|topic| {
             let state = client.state.borrow();
@@ -159,13 +164,13 @@ fn assign(client: &Client, user: Option<Rc<User>>, context: &mut Context<'_>) {
             names.all(|name| user.may_use(topic == Topic::Pattern, name))
         })
     });
-    context.state.clients.set_user(client, user);
+    state.clients.set_user(client, user);
     if may_stay {
         return;
     }
-    if client.id == context.client.id {
+    if caller.is_some_and(|caller| caller.id == client.id) {
         // The caller receives its reply first. A closing connection sends no further messages.
-        context.defer(ServerAction::Close);
+        state.actions.push(ServerAction::Close);
     } else {
         client.disconnect(DropReason::Revoked);
     }

@@ -13,6 +13,7 @@ use super::access::users_changed;
 use super::context::Context;
 use super::reply::{CommandResult, int, text, unknown_arguments};
 use crate::acl::{self, DEFAULT_USER, DenialLog, User, Users};
+use crate::os::reload;
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
     let users = &context.state.acl.users;
@@ -81,16 +82,22 @@ fn delete_users<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandR
 }
 
 fn load<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
-    context.state.acl.users = acl::load(&users_file(context)?, context.state.config.options()).map_err(|error| {
+    let path = users_file(context)?;
+    let watch = acl::watch(&path);
+    context.state.acl.users = acl::load(&path, context.state.config.options()).map_err(|error| {
         format!("ERR {error}. WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
     })?;
+    reload::finish(context.state.acl.watch.insert(watch), Ok(()));
     users_changed(context);
     Ok(Reply::Ok)
 }
 
 fn save<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
-    acl::save(&users_file(context)?, &context.state.acl.users)
+    let path = users_file(context)?;
+    acl::save(&path, &context.state.acl.users)
         .map_err(|error| format!("ERR There was an error trying to save the ACLs: {error}"))?;
+    // A reload of the server's own write would undo the next ACL SETUSER.
+    reload::publish(context.state.acl.watch.insert(acl::watch(&path)));
     Ok(Reply::Ok)
 }
 

@@ -42,6 +42,7 @@ use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs};
 
 use self::access::Moment;
+pub(crate) use self::access::update_clients;
 use self::admission::refusal;
 pub use self::context::Context;
 use self::reply::{CommandResult, int};

@@ -9,6 +9,7 @@ mod cluster;
 mod error;
 pub mod file;
 pub mod live;
+mod memory;
 mod options;
 mod row;
 mod secret;

@@ -1,6 +1,5 @@
 //! The settings that follow from several options.
 
-use idem_engine::MemoryLimit;
 use idem_transport::{ClientAuth, Login};
 
 use super::table::Options;
@@ -45,16 +44,6 @@ impl Options {
         Login {
             user: self.primaryuser.clone(),
             password: self.primaryauth.expose().to_owned(),
-        }
-    }
-
-    /// The memory options, as the engine's type.
-    pub fn memory_limit(&self) -> MemoryLimit {
-        MemoryLimit {
-            bytes: self.maxmemory,
-            policy: self.maxmemory_policy,
-            samples: self.maxmemory_samples,
-            idem_evictable: self.idem_evictable,
         }
     }
 

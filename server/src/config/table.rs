@@ -49,6 +49,8 @@ options! {
     shared {
         /// The certificate, key and CA files.
         tls_files: TlsFiles,
+        /// The memory limit of the process's cgroup at the start.
+        cgroup_limit_bytes: Option<u64>,
     }
 
     /// IP address to listen on. A non-loopback address needs authentication or --protected-mode no
@@ -129,8 +131,8 @@ options! {
     "peer-port" "PORT", default "", IMMUTABLE
         => peer_port: Option<u16> as Or("", Number(1, u16::MAX));
 
-    /// File with the secret that cluster nodes prove to each other: one line, or two during a rotation; SIGHUP reloads
-    /// it. Required if clients need a password
+    /// File with the secret that cluster nodes prove to each other: one line, or two during a rotation.
+    /// Required if clients need a password
     "cluster-secret-file" "FILE", default "", IMMUTABLE
         => cluster_secret_file: Option<PathBuf> as Or("", Path(printable));
 
@@ -158,15 +160,15 @@ options! {
     "tls-port" "PORT", default "off", IMMUTABLE
         => tls_port: Option<u16> as Or("off", Number(0, u16::MAX));
 
-    /// PEM file with this server's certificate, followed by its intermediates; SIGHUP reloads it
+    /// PEM file with this server's certificate, followed by its intermediates
     "tls-cert-file" "FILE", default "", IMMUTABLE
         => tls_files.cert as Or("", Path(printable));
 
-    /// PEM file with the certificate's unencrypted private key; SIGHUP reloads it
+    /// PEM file with the certificate's unencrypted private key
     "tls-key-file" "FILE", default "", IMMUTABLE
         => tls_files.key as Or("", Path(printable));
 
-    /// PEM file with the CAs that sign the certificates of clients and other nodes; SIGHUP reloads it
+    /// PEM file with the CAs that sign the certificates of clients and other nodes
     "tls-ca-cert-file" "FILE", default "", IMMUTABLE
         => tls_files.ca as Or("", Path(printable));
 
@@ -194,7 +196,7 @@ options! {
     "proto-max-bulk-len" "SIZE", default "16mb", MUTABLE
         => proto_max_bulk_len: usize as Size(KB, 256 * MB);
 
-    /// Memory limit for data, excluding client buffers; 0 = no limit
+    /// Memory limit for data, excluding client buffers; 0 = no limit. A cgroup's limit sets the default and the maximum
     "maxmemory" "SIZE", default "0", MUTABLE
         => maxmemory: u64 as Size(0, 1 << 50);
 

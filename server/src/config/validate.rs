@@ -7,7 +7,7 @@ use idem_protocol::option_limits::{MAX_TTL_MS_MIN, MAXMEMORY_MIN};
 use super::cluster::{check_node_list, check_shard};
 use super::error::ConfigError;
 use super::size::format_size;
-use super::{Options, validate_tls};
+use super::{Options, memory, validate_tls};
 
 /// Checks that the options do not contradict each other.
 ///
@@ -15,6 +15,7 @@ use super::{Options, validate_tls};
 /// The message names the conflicting options.
 pub fn check(options: &Options) -> Result<(), ConfigError> {
     validate_tls::check(options)?;
+    memory::check(options)?;
     if options.proto_max_bulk_len > options.client_query_buffer_limit {
         return Err(ConfigError::new(format!(
             "proto-max-bulk-len ({}) is above client-query-buffer-limit ({}); lower the first or raise the second",
@@ -81,7 +82,8 @@ pub fn warnings(options: &Options) -> Vec<String> {
     let longest = options
         .client_output_buffer_limit
         .max(options.client_query_buffer_limit);
-    if options.client_buffers_total < longest {
+    // A small cgroup allows no larger total.
+    if options.client_buffers_total < longest && options.cgroup_limit_bytes.is_none() {
         warnings.push(format!(
             "client-buffers-total ({}) is below the per-client limit ({}): a client can be disconnected before it \
              reaches its own limit",

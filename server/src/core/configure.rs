@@ -21,7 +21,7 @@
 use std::time::Instant;
 
 use idem_cluster::role::{ControlChange, Event as RoleEvent};
-use idem_engine::{Durability, EvictionPolicy, Node};
+use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Node};
 use idem_protocol::command::{self, CommandId, Route};
 
 use super::serving::Serving;
@@ -43,8 +43,8 @@ impl Serving<'_> {
                 .client_log
                 .write(ClientLine::Configured, now, || tracing::warn!("{warning}"));
         }
-        if new.memory_limit() != old.memory_limit() {
-            limit_memory(self.node, &new);
+        if new.memory_limit(0, 0) != old.memory_limit(0, 0) {
+            limit_memory(self.node, self.state);
         }
         configure_node(self.node, &new);
         if new.appendfsync != old.appendfsync {
@@ -92,6 +92,14 @@ impl Serving<'_> {
 }
 
 impl State {
+    /// The limit beside the present filters and free space.
+    pub(super) fn memory_limit(&self, node: &Node) -> MemoryLimit {
+        let filter_bytes = self.index.as_ref().map_or(0, |index| index.memory_bytes());
+        let keyspace = node.keyspace();
+        let free_bytes = keyspace.held_bytes().saturating_sub(keyspace.memory_bytes());
+        self.config.options().memory_limit(filter_bytes, free_bytes)
+    }
+
     /// Must precede the first reply under `appendfsync everysec`. A start after a crash then knows that the end of the log
     /// may be lost, and sets the horizon.
     pub(crate) fn note_sync_policy(&self) {
@@ -122,8 +130,9 @@ fn client_limits(options: &Options) -> [usize; 3] {
 
 /// Sets the node's memory limit. Existing data above the limit only causes a warning, so that the server can always
 /// start and the operator can always lower the limit.
-pub(super) fn limit_memory(node: &mut Node, options: &Options) {
-    let (used, limit) = (node.used_bytes(), options.maxmemory);
+pub(super) fn limit_memory(node: &mut Node, state: &State) {
+    let options = state.config.options();
+    let (used, limit) = (node.used_bytes(), state.memory_limit(node).bytes);
     if limit != 0 && used > limit {
         tracing::warn!(
             "used memory exceeds maxmemory ({used} > {limit} bytes); with {}, the next writes {}",
@@ -135,5 +144,5 @@ pub(super) fn limit_memory(node: &mut Node, options: &Options) {
             }
         );
     }
-    node.limit_memory(options.memory_limit());
+    node.limit_memory(state.memory_limit(node));
 }

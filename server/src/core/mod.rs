@@ -93,8 +93,7 @@ impl Core {
     /// Begins to serve. The state already has the role and the clock of this log.
     pub(crate) fn open(&mut self, node: Node, log: StoreLog, backend: Backend) {
         (self.node, self.log, self.backend) = (node, log, Some(backend));
-        let options = self.state.config.options();
-        configure::limit_memory(&mut self.node, options);
+        configure::limit_memory(&mut self.node, &self.state);
         self.state.phase = Phase::Serving;
         self.timers.start_ticks(self.state.role.is_cluster_node());
         // The first effects make the engine a replica. Before them, the store would append records to a replica's log.

@@ -191,6 +191,10 @@ impl Serving<'_> {
                 self.node.set_has_replicas(role.has_incoming_links());
                 has_more = self.node.tick(time, self.log);
             }
+            let limit = self.state.memory_limit(self.node);
+            if limit != self.node.memory_limit() {
+                self.node.limit_memory(limit);
+            }
             self.state.log_expired_pending(self.node, now);
             self.state.stats.set_write_wait(self.backend.commit.busy_for());
 

@@ -15,23 +15,25 @@ use idem_wal::reader::{LogReader, LogStep, frame_records};
 use idem_wal::storage::DiskStorage;
 
 use super::recover::Expiry;
+use crate::config::Options;
 
 /// The writer gets the results of at most this much log at a time. Up to three such batches are in memory.
 const BATCH_BYTES_MAX: u64 = 4 << 20;
 /// A server with a low `result-memory-bytes` gets smaller batches.
 const BATCHES_PER_LIMIT: u64 = 16;
 
-/// Applies the records in `rest`, which the verdict has accepted. `limit_bytes` bounds the items in the table.
+/// Applies the records in `rest`, which the verdict has accepted.
 pub(super) fn run(
     storage: &DiskStorage,
     node: &mut Node,
     replay: &mut Replay<DiskStorage>,
     rest: Range<Lsn>,
-    limit_bytes: u64,
+    options: &Options,
 ) -> io::Result<()> {
     if rest.is_empty() {
         return Ok(());
     }
+    let limit_bytes = options.result_limit_bytes();
     let batch_bytes = match limit_bytes {
         0 => BATCH_BYTES_MAX,
         limit => BATCH_BYTES_MAX.min(limit / BATCHES_PER_LIMIT),
@@ -55,7 +57,7 @@ pub(super) fn run(
             if let Some(index) = indexes.try_iter().last() {
                 disk::release(node, index, limit_bytes);
             }
-            Ok(())
+            options.check_loaded(node.used_bytes()).map_err(io::Error::other)
         });
         // The writer's failure also fails the next send, and is its cause.
         writer.join().expect("a panic ends the process").and(applied)

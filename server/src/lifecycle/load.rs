@@ -401,7 +401,7 @@ impl Loader {
             tracing::info!(keys, "indexing the result files that have no index");
         }
         let mut replay = checked.open(node).map_err(|error| failed(&error))?;
-        catch_up::run(&log.storage, node, &mut replay, behind.rest, limit_bytes)
+        catch_up::run(&log.storage, node, &mut replay, behind.rest, &self.options)
             .map_err(|error| failed(&error))?;
         let files = replay.finish(node, limit_bytes).map_err(|error| failed(&error))?;
         // The snapshot does not show the databases of the items in its files.

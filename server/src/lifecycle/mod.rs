@@ -27,6 +27,7 @@ mod recover;
 mod settings;
 mod shutdown;
 mod sockets;
+mod users;
 mod voter;
 
 use std::net::SocketAddr;

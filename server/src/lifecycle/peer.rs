@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use idem_options::watch::Watch;
 use idem_raft::Consensus;
 use idem_transport::{Address, Dialer, NodeAddress, PeerAuth, Secrets, Tls};
 
@@ -30,7 +31,7 @@ pub(super) fn read_secrets(options: &Options) -> Result<Secrets, StartError> {
     Ok(secrets.unwrap_or_default())
 }
 
-/// Starts the port's thread, and registers its secret for SIGHUP.
+/// Starts the port's thread, and watches the file of its secret.
 pub(super) fn open_port(
     socket: Bound,
     auth: PeerAuth,
@@ -42,7 +43,12 @@ pub(super) fn open_port(
         .map_err(|error| StartError::failure(format!("cannot open the peer port: {error}")))?;
     if let Some(path) = links.options.cluster_secret_file.clone() {
         let peers = peers.clone();
-        reload::register("the cluster secret", move || {
+        let watch = Watch::new("the cluster secret", [path.clone()]);
+        // The file may have changed since `auth` was read.
+        if let Ok(secrets) = Secrets::read(&path) {
+            peers.set_secrets(secrets);
+        }
+        reload::register(watch, move || {
             let secrets = Secrets::read(&path)?;
             tracing::info!(secrets = secrets.count(), "read cluster-secret-file");
             peers.set_secrets(secrets);

@@ -15,7 +15,7 @@ use super::error::StartError;
 use super::load::{Loaded, Loader, OpenLog, Recovery, node_config};
 use super::ready::Ready;
 use super::sockets::Addresses;
-use super::{copy, shutdown};
+use super::{copy, shutdown, users};
 use crate::config::Options;
 use crate::conn::{self, Listener};
 use crate::core::{Backend, Core, CoreLoop, Ending, Moves, Phase, Shared, State, shards};
@@ -96,6 +96,7 @@ impl Process {
     fn begin_run(&self, mut state: State, stored: Option<Control>) -> Rc<Shared> {
         systemd::loading();
         let options = state.config.options();
+        let users_file = options.users_file.clone();
         let mut node = Node::new(node_config(options));
         // A client would choose a loading replica whose INFO called it a primary.
         let control = stored.unwrap_or_else(|| first_control(options));
@@ -109,6 +110,9 @@ impl Process {
         shared
             .tasks
             .spawn(conn::accept(Rc::clone(&shared), Rc::clone(&self.listeners)));
+        if let Some(path) = users_file {
+            shared.tasks.spawn(users::follow_file(Rc::clone(&shared), path));
+        }
         if let Some(port) = &self.metrics {
             port.attach(&shared);
         }

@@ -40,12 +40,19 @@ pub(super) struct Rebuild {
     databases_needed: u16,
 
     expiry: Expiry,
+    options: Options,
+    /// The error for data that exceeds the cgroup's limit. The node then lacks the rest of the log.
+    fits: Result<(), String>,
 }
 
 impl Rebuild {
     /// The records that the node still lacks.
     pub(super) fn unapplied(&self, report: &LogReport) -> Range<Lsn> {
         self.stopped_at.unwrap_or(report.end_lsn)..report.end_lsn
+    }
+
+    fn check_memory(&mut self) {
+        self.fits = self.options.check_loaded(self.node.used_bytes());
     }
 }
 
@@ -79,15 +86,19 @@ fn databases_of(db: u8, record: &Record<'_>) -> u16 {
 impl Sink for Rebuild {
     fn reset(&mut self) {
         self.node.reset();
-        self.was_restored = false;
+        (self.was_restored, self.fits) = (false, Ok(()));
         (self.stopped_at, self.databases_needed, self.has_ownership) = (None, 0, false);
     }
 
     fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &SnapshotItem<'_>) {
         self.databases_needed = self.databases_needed.max(u16::from(raw.db) + 1);
         self.has_ownership |= matches!(item, SnapshotItem::Record(Record::Ownership { .. }));
+        if self.fits.is_err() {
+            return;
+        }
         // A snapshot item has the lsn at which its partition was written. It occupies no log bytes.
         self.node.recover_item(raw.lsn, raw.time, raw.db, item);
+        self.check_memory();
     }
 
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
@@ -96,12 +107,13 @@ impl Sink for Rebuild {
         if let Record::EpochStart { reason, .. } = record {
             self.was_restored |= *reason == EpochReason::Restore;
         }
-        if self.node.catalog().has_ops() {
+        if self.node.catalog().has_ops() || self.fits.is_err() {
             self.stopped_at.get_or_insert(raw.lsn);
             return;
         }
         self.node.recover(raw.end(), raw.time, raw.db, record);
         self.expiry.after_record(&mut self.node, raw.time);
+        self.check_memory();
     }
 }
 
@@ -116,6 +128,8 @@ pub(super) fn recover(storage: &DiskStorage, options: &Options, config: NodeConf
         databases_needed: 0,
 
         expiry: Expiry::default(),
+        options: options.clone(),
+        fits: Ok(()),
     };
     configure_node(&mut rebuild.node, options);
     let verify_options = VerifyOptions {
@@ -131,6 +145,7 @@ pub(super) fn recover(storage: &DiskStorage, options: &Options, config: NodeConf
 /// Fails if the log does not allow a start with these options.
 pub(super) fn check(rebuild: &Rebuild, report: &LogReport, options: &Options) -> Result<(), StartError> {
     check_verdict(report, options)?;
+    rebuild.fits.clone().map_err(StartError::usage)?;
     check_databases(
         rebuild.databases_needed,
         report.control.as_ref().map(|control| control.role),

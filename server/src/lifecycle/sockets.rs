@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
+use idem_options::watch::Watch;
 use idem_transport::{ClientAuth, Tls, Uses};
 
 use super::error::StartError;
@@ -14,22 +15,23 @@ use crate::os::reload;
 use crate::os::tcp::{self, Bound};
 use crate::os::unix_socket::{self, SocketFile};
 
-/// Loads the certificates if the server uses TLS, and registers them for SIGHUP.
+/// Loads the certificates if the server uses TLS, and watches their files.
 pub(super) fn load_tls(options: &Options) -> Result<Option<Tls>, StartError> {
     if !options.uses_tls() {
         return Ok(None);
     }
+    let watch = Watch::new("the TLS certificates", options.tls_files.paths());
     let tls = Tls::load(options.tls_files.clone(), options.tls_auth_clients)
         .map_err(|error| StartError::usage(format!("cannot load the TLS certificates: {error}; check tls-cert-file, tls-key-file and tls-ca-cert-file")))?;
     check_certificate(&tls, options, None);
     let shared = tls.clone();
-    reload::register("the TLS certificates", move || shared.reload());
+    reload::register(watch, move || shared.reload());
     Ok(Some(tls))
 }
 
 /// Sets what a reload requires of the certificate. `cluster_host` is the name that other cluster nodes dial.
 ///
-/// A problem only logs an error, because the other sockets work and SIGHUP repairs this one.
+/// A problem only logs an error, because the other sockets work and a new file repairs this one.
 pub(super) fn check_certificate(tls: &Tls, options: &Options, cluster_host: Option<&str>) {
     // A cluster node's first check came before it knew its address.
     let logged = cluster_host.and_then(|_| tls.problem());
@@ -43,9 +45,7 @@ pub(super) fn check_certificate(tls: &Tls, options: &Options, cluster_host: Opti
             .map(str::to_owned),
     });
     if let Some(problem) = tls.problem().filter(|problem| Some(problem) != logged.as_ref()) {
-        tracing::error!(
-            "TLS connections will fail: the certificate in tls-cert-file {problem}. SIGHUP reloads the files"
-        );
+        tracing::error!("TLS connections will fail: the certificate in tls-cert-file {problem}");
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 use idem_http_server::{Endpoints, Exposition, Failure, Service, line, route};
+use idem_options::watch::{FAILED_HELP, FAILED_METRIC};
 use idem_transport::Tls;
 use tokio::sync::watch;
 
@@ -17,7 +18,7 @@ use crate::clients::{ClientLine, ClientLog};
 use crate::core::figures::ROLES;
 use crate::os::disk;
 use crate::os::liveness::Liveness;
-use crate::os::procfs;
+use crate::os::{procfs, reload};
 use crate::stats::{Histograms, Metric, Page};
 
 /// `/healthz` fails after this much silence of the core loop.
@@ -70,7 +71,8 @@ impl Endpoints for Status {
                 "role must be primary, replica or witness",
             );
         }
-        match sampler::request(self.source.clone()).await.readiness {
+        let sample = sampler::request(self.source.clone()).await;
+        match self.check_certificate().and(sample.readiness) {
             Ok(role) if wanted.is_none_or(|wanted| wanted == role) => {
                 line(StatusCode::OK, &format!("ok: {role}"))
             }
@@ -84,7 +86,8 @@ impl Endpoints for Status {
 
     async fn metrics(&self) -> Exposition {
         let sample = sampler::request(self.source.clone()).await;
-        let (process, mut exposition) = (self.process(sample.readiness.is_ok()), Exposition::default());
+        let is_ready = self.check_certificate().and(sample.readiness).is_ok();
+        let (process, mut exposition) = (self.process(is_ready), Exposition::default());
         for (metric, labels, value) in process.series().iter().chain(sample.page.series()) {
             let labels = labels.iter().map(|(name, value)| (*name, value.as_str()));
             exposition.add((metric.name, metric.help, metric.kind), labels, *value);
@@ -97,6 +100,14 @@ impl Endpoints for Status {
 impl Status {
     fn is_healthy(&self) -> bool {
         self.liveness.silent_for() < SILENCE_MAX
+    }
+
+    /// This reason comes first, because it also causes others, such as `electing`.
+    fn check_certificate(&self) -> Result<(), &'static str> {
+        if self.tls.as_ref().is_some_and(Tls::has_expired) {
+            return Err("certificate: the certificate in tls-cert-file has expired; renew it");
+        }
+        Ok(())
     }
 
     fn process(&self, is_ready: bool) -> Page {
@@ -113,6 +124,7 @@ impl Status {
             .counter("idem_cpu_seconds_total", "CPU time of all threads.");
         page.value(procfs::memory().resident)
             .gauge("idem_memory_resident_bytes", "Resident memory of the process.");
+        page.value(reload::has_failed()).gauge(FAILED_METRIC, FAILED_HELP);
         if let Some(seconds) = self.tls.as_ref().and_then(Tls::expires_at) {
             page.value(seconds).gauge(
                 "idem_tls_certificate_expiry_timestamp_seconds",

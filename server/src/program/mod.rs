@@ -7,15 +7,15 @@ use std::io::Write;
 use tokio::runtime::LocalOptions;
 
 use self::dev::DevServer;
-use crate::config::{self, Flags, LogFormat};
+use crate::config::{self, Flags, LogFormat, Options};
 use crate::lifecycle::{Settings, run};
 use crate::os::exit::{Exit, exit_on_panic};
-use crate::os::{logging, platform, reload};
+use crate::os::{cgroup, logging, platform, reload};
 
 /// Runs the program `idemd` with the arguments of this process. The flags override `settings`.
 pub fn main(mut settings: Settings) -> Exit {
     exit_on_panic();
-    if let Err(error) = reload::on_sighup() {
+    if let Err(error) = reload::start() {
         return fail(Exit::Failure, &format!("cannot handle SIGHUP: {error}"));
     }
     let flags = match Flags::parse(std::env::args_os()) {
@@ -43,18 +43,25 @@ pub fn main(mut settings: Settings) -> Exit {
         Ok(dev) => dev,
         Err(message) => return fail(Exit::Usage, &message),
     };
-    let loaded = match &dev {
+    let defaults = match &dev {
         Some(dev) => {
             dev.adjust(&mut settings);
-            config::load_over(dev.defaults(), &flags)
+            dev.defaults()
         }
-        None => config::load(&flags),
+        None => Options::default(),
     };
-    let options = match loaded {
+    let options = match config::load_over(defaults.within_cgroup(cgroup::memory_limit_bytes()), &flags) {
         Ok(options) => options,
         Err(error) => return fail(Exit::Usage, &error.to_string()),
     };
     let levels = logging::install(options.log_level, options.log_format == LogFormat::Json);
+    if let Some(limit_bytes) = options.cgroup_limit_bytes {
+        tracing::info!(
+            limit_bytes,
+            maxmemory = options.maxmemory,
+            "the cgroup limits the memory"
+        );
+    }
     for warning in config::warnings(&options) {
         tracing::warn!("{warning}");
     }

@@ -45,7 +45,7 @@ pub(crate) enum PeerEvent {
     Repair(Box<RepairLink>),
     /// This shard offers a move on this link.
     Move(ShardId, MoveId, Box<Stream>),
-    /// SIGHUP has removed a secret, so no open link is proven any more.
+    /// A reload has removed a secret, so no open link is proven any more.
     SecretRemoved,
 }
 
@@ -119,7 +119,7 @@ impl PeerPort {
         *self.subscriber.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(subscriber));
     }
 
-    /// Takes the secrets after SIGHUP. A thief of a removed secret must lose the links that it has opened.
+    /// Takes the secrets after a reload. A thief of a removed secret must lose the links that it has opened.
     pub(crate) fn set_secrets(&self, secrets: Secrets) {
         let mut removals = self.removals();
         if self.auth.set_secrets(secrets) {

@@ -1,6 +1,7 @@
 //! Throwaway certificate authorities for TLS tests.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use idem_transport::{ClientAuth, Tls, TlsFiles};
 use rcgen::{
@@ -63,6 +64,14 @@ impl Authority {
     pub fn issue_future(&self, name: &str) -> Identity {
         self.sign(name, local_hosts(), |params| {
             params.not_before = date_time_ymd(2099, 1, 1)
+        })
+    }
+
+    /// Like [`Authority::issue`], but the certificate becomes valid after the time `wait`, and expires after `end`.
+    pub fn issue_timed(&self, name: &str, wait: Duration, end: Duration) -> Identity {
+        let now = date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed().expect("the clock is after 1970");
+        self.sign(name, local_hosts(), |params| {
+            (params.not_before, params.not_after) = (now + wait, now + end)
         })
     }
 

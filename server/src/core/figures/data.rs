@@ -261,7 +261,7 @@ pub(super) fn results(page: &mut Page, state: &State, node: &Node) {
         .map_or((0, 0), |index| (index.index_files(), index.memory_bytes()));
     page.field("index_memory_bytes", index_bytes).gauge(
         "idem_index_memory_bytes",
-        "Filters of the keys in result files. They do not count against maxmemory.",
+        "Filters of the keys in result files. They lower maxmemory only in a cgroup.",
     );
     page.field("index_files", indexes)
         .gauge("idem_index_files", "Indexes. A miss asks one filter of each.");

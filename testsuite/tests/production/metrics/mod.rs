@@ -5,4 +5,5 @@ mod health;
 mod hostile;
 mod https;
 mod probe;
+mod replaced_files;
 mod values;

@@ -1,4 +1,4 @@
-//! SIGHUP.
+//! SIGHUP reloads the certificates at once.
 
 use std::fs;
 
