@@ -29,6 +29,7 @@ mod headers;
 mod limits;
 mod listener;
 mod logging;
+mod login;
 mod passthrough;
 mod permits;
 mod platform;

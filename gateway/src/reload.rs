@@ -1,36 +1,89 @@
-//! SIGHUP: reads the certificates and the store's login again. A part with a bad file keeps its old settings.
+//! Reloads the certificates and the store's login when their files change, and at once on SIGHUP. A part with a bad file
+//! keeps its old settings.
 
 use std::sync::Arc;
 
+use idem_options::watch::{Contents, FAILED_METRIC, POLL_INTERVAL, Watch};
 use tokio::signal::unix::Signal;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::config::{self, Invocation, Options};
-use crate::store::ReloadableStore;
-use crate::tls::Certificates;
+use crate::store::{self, ReloadableStore};
+use crate::tls::{Certificates, listener_files};
 
-pub(crate) async fn on_each(
-    mut hangup: Signal,
-    certificates: Arc<Certificates>,
-    store: ReloadableStore,
-    options: Arc<Options>,
-) {
-    let failed = metrics::gauge!("idem_gateway_reload_failed");
-    while hangup.recv().await.is_some() {
-        let results = [
-            ("the listener's certificate", certificates.reload_server(&options)),
-            ("the CAs of https:// URLs", certificates.reload_client(&options)),
+#[derive(Clone, Copy)]
+enum Part {
+    Listener,
+    Urls,
+    Store,
+}
+
+pub(crate) struct Watches(Vec<(Part, Watch)>);
+
+impl Watches {
+    /// Must precede the first load of the files.
+    pub(crate) fn new(options: &Options) -> Watches {
+        let login = [&options.store_password_file, &options.config];
+        let store_files = store::files(options);
+        let store_paths = store_files.paths().chain(login.into_iter().flatten().cloned());
+        let mut watches = vec![
             (
-                "the store's login and certificates",
-                reload_store(&store, &options).await,
+                Part::Urls,
+                Watch::new("the CAs of https:// URLs", options.upstream_ca_cert_file.clone()),
+            ),
+            (
+                Part::Store,
+                Watch::new("the store's login and certificates", store_paths),
             ),
         ];
-        failed.set(u8::from(results.iter().any(|(_, result)| result.is_err())));
-        for (part, result) in results {
-            if let Err(reason) = result {
-                tracing::error!("cannot reload {part}, so the old settings stay in use: {reason}");
+        if options.tls_cert_file.is_some() {
+            let watch = Watch::new("the listener's certificate", listener_files(options).paths());
+            watches.insert(0, (Part::Listener, watch));
+        }
+        Watches(watches)
+    }
+
+    pub(crate) async fn run(
+        mut self,
+        mut hangup: Signal,
+        certificates: Arc<Certificates>,
+        store: ReloadableStore,
+        options: Arc<Options>,
+    ) {
+        let failed = metrics::gauge!(FAILED_METRIC);
+        loop {
+            let is_hangup = timeout(POLL_INTERVAL, hangup.recv()).await.is_ok();
+            for (part, watch) in &mut self.0 {
+                let paths = watch.paths().to_vec();
+                let Ok(contents) = spawn_blocking(move || Contents::read(&paths)).await else {
+                    return;
+                };
+                let checked = if is_hangup {
+                    watch.force(contents);
+                    Ok(())
+                } else if watch.observe(contents) {
+                    watch.check_complete()
+                } else {
+                    continue;
+                };
+                let result = match (checked, *part) {
+                    (Err(reason), _) => Err(reason),
+                    (Ok(()), Part::Listener) => certificates.reload_server(&options),
+                    (Ok(()), Part::Urls) => certificates.reload_client(&options),
+                    (Ok(()), Part::Store) => reload_store(&store, &options).await,
+                };
+                match watch.finish(result) {
+                    Some(Ok(line)) => tracing::info!("{line}"),
+                    Some(Err(line)) => tracing::error!("{line}"),
+                    None => {}
+                }
+            }
+            failed.set(u8::from(self.0.iter().any(|(_, watch)| watch.has_failed())));
+            if is_hangup {
+                tracing::info!("the reload has finished");
             }
         }
-        tracing::info!("the reload has finished");
     }
 }
 

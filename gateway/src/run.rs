@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,10 +18,12 @@ use crate::config::Options;
 use crate::gateway::Gateway;
 use crate::listener::Listener;
 use crate::platform::{open_file_limit, raise_open_file_limit};
+use crate::recorder::Recorder;
+use crate::reload::Watches;
 use crate::status::{self, Status};
 use crate::store::{self, ReloadableStore};
 use crate::tls::Certificates;
-use crate::{limits, logging, reload};
+use crate::{limits, logging};
 
 const BACKLOG: u32 = 4096;
 
@@ -58,10 +61,11 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
     let handle = |kind| signal(kind).map_err(failed("handle signals"));
     // Until this line, SIGHUP ends the process.
     let hangup = handle(SignalKind::hangup())?;
-    let status = Status::default();
+    let recorder = Recorder::default();
     if options.metrics_port.is_some() {
-        metrics::set_global_recorder(status.metrics.clone()).expect("the process has one recorder");
+        metrics::set_global_recorder(recorder.clone()).expect("the process has one recorder");
     }
+    let watches = Watches::new(options);
     let store = ReloadableStore::open(options).map_err(Failure::Usage)?;
     let certificates = Arc::new(Certificates::load(options).map_err(Failure::Usage)?);
     let gateway = Arc::new(Gateway::new(store.clone(), &certificates, options).map_err(Failure::Usage)?);
@@ -70,12 +74,13 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
         Arc::clone(&certificates),
         options,
     ));
-    tokio::spawn(reload::on_each(
-        hangup,
-        certificates,
-        store.clone(),
-        Arc::clone(options),
-    ));
+    let status = Status {
+        metrics: recorder,
+        is_ready: Rc::default(),
+        certificates: Arc::clone(&certificates),
+        store: store.clone(),
+    };
+    tokio::spawn(watches.run(hangup, certificates, store.clone(), Arc::clone(options)));
     let (mut terminate, mut interrupt) = (handle(SignalKind::terminate())?, handle(SignalKind::interrupt())?);
 
     let (socket, address) = bind(options.listen)?;
@@ -90,10 +95,8 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
     let _ = sd_notify::notify(&[NotifyState::Ready]);
 
     let probe = async {
-        let ready = metrics::gauge!("idem_gateway_ready");
         store::wait_until_usable(&store, options).await;
         tracing::info!("the store accepts commands");
-        ready.set(1);
         status.is_ready.set(true);
         store::watch(&store, options).await
     };

@@ -1,7 +1,7 @@
 //! The connection to idemd.
 
 use std::collections::HashSet;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
 use idem_client::internal::read_certificates;
@@ -14,6 +14,7 @@ use idem_transport::TlsFiles;
 use tokio::sync::Notify;
 
 use crate::config::Options;
+use crate::login;
 use crate::tls::Checked;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -21,51 +22,67 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// A store whose password and certificates can change. The repeats of an unanswered COMPLETE use the new ones too.
 #[derive(Clone)]
 pub(crate) struct ReloadableStore {
-    store: Arc<RwLock<RedisStore>>,
+    login: Arc<RwLock<Login>>,
     /// Wakes [`watch`] after a failed command.
     failed: Arc<Notify>,
+}
+
+struct Login {
+    store: RedisStore,
+    nodes: Vec<ConnectionInfo>,
+    certificates: Checked,
 }
 
 impl ReloadableStore {
     /// Validates the addresses and certificates. Opens no connection.
     pub(crate) fn open(options: &Options) -> Result<ReloadableStore, String> {
-        Checked::read(files(options))?.publish("store");
-        let store = open(options, nodes(options, &options.store)?)?;
-        let store = store.with_identity(options.deployment.map(Identity::pinned).unwrap_or_default());
+        let certificates = Checked::read(files(options))?;
+        certificates.publish("store");
+        let nodes = nodes(options, &options.store)?;
+        let identity = options.deployment.map(Identity::pinned).unwrap_or_default();
+        let login = Login {
+            store: open(options, nodes.clone())?.with_identity(identity),
+            nodes,
+            certificates,
+        };
         Ok(ReloadableStore {
-            store: Arc::new(RwLock::new(store)),
+            login: Arc::new(RwLock::new(login)),
             failed: Arc::default(),
         })
     }
 
-    /// Reads the files again, and takes the users and passwords of `urls`.
+    /// Reads the files again, and takes the users and passwords of `urls`. Keeps the old login until the new one works.
     pub(crate) async fn reload(&self, options: &Options, urls: &[String]) -> Result<(), String> {
-        let checked = Checked::read(files(options))?.valid_now()?;
-        let (old, new) = (nodes(options, &options.store)?, nodes(options, urls)?);
+        let certificates = Checked::read(files(options))?.valid_now()?;
+        let (old, nodes) = (self.login().nodes.clone(), nodes(options, urls)?);
         let place = |node: &ConnectionInfo| (node.addr().to_string(), node.redis_settings().db());
-        if !old.iter().map(place).eq(new.iter().map(place)) {
+        if !old.iter().map(place).eq(nodes.iter().map(place)) {
             return Err(
                 "the addresses or the database of `store` have changed, which needs a restart".to_owned(),
             );
         }
-        let old = self.current();
-        let new = open(options, new)?.with_identity(old.identity().clone());
-        if let Err(error) = probe(&new, options).await {
-            if probe(&old, options).await.is_ok() {
-                return Err(error.to_string());
-            }
-            // The store is down or has already revoked the old login. A restart would use the files too.
-            tracing::error!(
-                "the store's new login is in use but was not checked, because the old one fails too: {error}"
-            );
-        }
-        *self.store.write().unwrap_or_else(PoisonError::into_inner) = new;
-        checked.publish("store");
+        let store = open(options, nodes.clone())?.with_identity(self.current().identity().clone());
+        probe(&store, options).await.map_err(|error| error.to_string())?;
+        login::check(&old, &nodes, options).await?;
+        certificates.publish("store");
+        *self.login.write().unwrap_or_else(PoisonError::into_inner) = Login {
+            store,
+            nodes,
+            certificates,
+        };
         Ok(())
     }
 
     pub(crate) fn current(&self) -> RedisStore {
-        self.store.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.login().store.clone()
+    }
+
+    pub(crate) fn has_expired_certificate(&self) -> bool {
+        self.login().certificates.has_expired()
+    }
+
+    fn login(&self) -> RwLockReadGuard<'_, Login> {
+        self.login.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn note<T>(&self, reply: Result<T, Error>) -> Result<T, Error> {
@@ -114,7 +131,7 @@ impl Store for ReloadableStore {
     }
 }
 
-fn files(options: &Options) -> TlsFiles {
+pub(crate) fn files(options: &Options) -> TlsFiles {
     TlsFiles {
         cert: options.store_cert_file.clone(),
         key: options.store_key_file.clone(),
@@ -175,10 +192,7 @@ pub(crate) async fn watch(store: &ReloadableStore, options: &Options) -> ! {
 /// Waits until the store accepts the layer's commands, and logs each new reason why it does not. Returns whether it had to wait.
 pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options) -> bool {
     let login = match &options.store_password_file {
-        Some(path) => format!(
-            "; check the user's rules and the password in {}, then send SIGHUP",
-            path.display()
-        ),
+        Some(path) => format!("; check the user's rules and the password in {}", path.display()),
         None => "; check the user's rules and the password in --store".to_owned(),
     };
     // Each probe may report another node.

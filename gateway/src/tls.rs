@@ -13,7 +13,7 @@ use crate::config::{Options, PrincipalSource};
 
 /// A reload affects only new connections.
 pub(crate) struct Certificates {
-    server: RwLock<Option<TlsAcceptor>>,
+    server: RwLock<(Option<TlsAcceptor>, Checked)>,
     client: RwLock<Arc<ClientConfig>>,
 }
 
@@ -22,15 +22,15 @@ impl Certificates {
         let listener = Checked::read(listener_files(options))?;
         listener.publish("listener");
         Ok(Certificates {
-            server: RwLock::new(listener.acceptor()),
+            server: RwLock::new((listener.acceptor(), listener)),
             client: RwLock::new(client(options)?),
         })
     }
 
     pub(crate) fn reload_server(&self, options: &Options) -> Result<(), String> {
         let listener = Checked::read(listener_files(options))?.valid_now()?;
-        *self.server.write().unwrap_or_else(PoisonError::into_inner) = listener.acceptor();
         listener.publish("listener");
+        *self.server.write().unwrap_or_else(PoisonError::into_inner) = (listener.acceptor(), listener);
         Ok(())
     }
 
@@ -41,7 +41,16 @@ impl Certificates {
 
     /// `None` if the listener has no TLS.
     pub(crate) fn server(&self) -> Option<TlsAcceptor> {
-        self.server.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.server
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .0
+            .clone()
+    }
+
+    pub(crate) fn has_expired(&self) -> bool {
+        let (_, listener) = &*self.server.read().unwrap_or_else(PoisonError::into_inner);
+        listener.has_expired()
     }
 
     pub(crate) fn client(&self) -> Arc<ClientConfig> {
@@ -70,6 +79,10 @@ impl Checked {
     /// A reload needs this. A start does not, because it has no older certificate to keep.
     pub(crate) fn valid_now(self) -> Result<Checked, String> {
         self.problem.clone().map_or(Ok(self), Err)
+    }
+
+    pub(crate) fn has_expired(&self) -> bool {
+        self.tls.has_expired()
     }
 
     /// Offers HTTP/2 and HTTP/1. `None` without a certificate.
@@ -104,7 +117,7 @@ pub(crate) fn explain(error: &(dyn Error + 'static), peer: &str) -> Option<Strin
     }
 }
 
-fn listener_files(options: &Options) -> TlsFiles {
+pub(crate) fn listener_files(options: &Options) -> TlsFiles {
     TlsFiles {
         cert: options.tls_cert_file.clone(),
         key: options.tls_key_file.clone(),

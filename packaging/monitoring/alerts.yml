@@ -188,7 +188,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The key filters of {{ $labels.instance }} use more than 60% of its machine's memory."
-          description: Add memory or a shard, or use a shorter retention. maxmemory does not limit the filters.
+          description: Add memory or a shard, or use a shorter retention.
 
       - alert: IdemIndexBehind
         expr: idem_index_files > 32
@@ -319,7 +319,16 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has a certificate that expires within 14 days."
-          description: Replace the certificate and key files, then send SIGHUP.
+          description: Replace the certificate and key files.
+
+      # The nodes of a cluster may learn a new password minutes after the gateway.
+      - alert: IdemReloadFailed
+        expr: idem_reload_failed == 1
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot load a replaced certificate or secret file, and still uses the old one."
+          description: Fix the cause after "cannot reload" in its log. Do not restart it with a bad file.
 
   # The job of a backup's --metrics-port must begin with `idem-backup`.
   - name: idem-backup
@@ -334,7 +343,7 @@ groups:
           summary: "{{ $labels.job }} has no current copy in object storage, so the loss of its region would forget operations."
           description: Read the log of walctl fetch. It retries by itself, and the first upload of a large backup can take hours.
 
-  # The job of a gateway must begin with `idem-gateway`. IdemCertificateExpiring covers its certificates too.
+  # The job of a gateway must begin with `idem-gateway`. IdemCertificateExpiring and IdemReloadFailed cover it too.
   - name: idem-gateway
     interval: 15s
     rules:
@@ -392,10 +401,3 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has sent requests without storing their responses, so their keys stay pending."
           description: Follow "The gateway" in runbook.md.
-
-      - alert: IdemGatewayReloadFailed
-        expr: idem_gateway_reload_failed == 1
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} still uses old certificates or an old password."
-          description: Fix the cause after "cannot reload" in its log, then send SIGHUP again.

@@ -20,7 +20,7 @@ use super::values::{self, CreatedAt, PrincipalSource, Scope};
 pub(crate) struct Options {
     /// Read options from this TOML file; flags override the file
     #[arg(long, value_name = "FILE")]
-    pub(super) config: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
     /// Accept requests at this address
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8080")]
     pub(crate) listen: SocketAddr,

@@ -34,7 +34,7 @@ fn each_fault_fires_its_alert_and_no_other() {
         ("\"auth_failed", "1+1x9", "IdemGatewayAuthFailing"),
         ("\"overloaded", "1+1x9", "IdemGatewayOverloaded"),
         ("\"failed", "1x9", "IdemGatewayUnknownOutcomes"),
-        ("idem_gateway_reload_failed", "1x9", "IdemGatewayReloadFailed"),
+        ("idem_reload_failed", "1x9", "IdemReloadFailed"),
         ("idem_tls_certificate", "86400x9", "IdemCertificateExpiring"),
     ];
     let tests = faults.map(|(part, faulty, alert)| {

@@ -18,6 +18,7 @@ mod merge;
 mod outcomes;
 mod process;
 mod proxies;
+mod replaced_files;
 mod shards;
 mod signals;
 mod strangers;

@@ -111,12 +111,7 @@ fn sighup_reloads_the_listeners_certificate_and_the_backends_ca() {
     next.issue("node");
     std::fs::write(&site.identity.key, "half a file").unwrap();
     assert!(server.reload().contains("node.key"));
-    assert!(
-        server
-            .page("/metrics")
-            .body
-            .contains("idem_gateway_reload_failed 1")
-    );
+    assert!(server.page("/metrics").body.contains("idem_reload_failed 1"));
     assert!(is_signed_by(&site.identity.ca));
     std::fs::write(&site.identity.ca, "").unwrap();
     assert!(client.reload().contains("ca.crt"));
@@ -124,12 +119,7 @@ fn sighup_reloads_the_listeners_certificate_and_the_backends_ca() {
 
     next.issue("node");
     assert!(!server.reload().contains("cannot"));
-    assert!(
-        server
-            .page("/metrics")
-            .body
-            .contains("idem_gateway_reload_failed 0")
-    );
+    assert!(server.page("/metrics").body.contains("idem_reload_failed 0"));
     assert_eq!((is_signed_by(&next.ca_file), status()), (true, 502));
     std::fs::copy(&next.ca_file, &site.identity.ca).unwrap();
     client.reload();
@@ -190,7 +180,7 @@ fn sighup_reloads_the_stores_password_and_certificate() {
 }
 
 #[test]
-fn the_log_follows_an_outage_and_a_login_that_could_not_be_checked() {
+fn the_log_follows_an_outage_and_a_login_that_the_store_has_revoked() {
     let (backend, site) = (Scripted::start(), Site::create());
     let (mut store, file) = (
         Node::primary(site.with_users(options())),
@@ -205,15 +195,12 @@ fn the_log_follows_an_outage_and_a_login_that_could_not_be_checked() {
     ));
     let logs = |words: &str, times| wait_until(words, || gateway.log().matches(words).count() == times);
     logs("the store accepts commands", 1);
-    store.kill();
-    std::fs::write(&file, "wrong").unwrap();
-    assert!(gateway.reload().contains("not checked"));
-    store.start();
+    store.ask("ACL SETUSER gateway resetpass >new; ACL SAVE");
+    store.kill_and_start();
     gateway
         .call(&Message::post("/", "k", ""))
         .assert_problem(503, "did not run");
     logs(&format!("the password in {}", file.display()), 1);
-    std::fs::write(&file, "CHANGE-gateway").unwrap();
-    gateway.reload();
+    std::fs::write(&file, "new").unwrap();
     logs("the store accepts commands", 2);
 }
