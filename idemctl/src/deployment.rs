@@ -38,6 +38,9 @@ pub(crate) struct Connection {
     /// Refuse the nodes of any other deployment. `idemctl status` prints the id. The default is the first id that idemctl sees.
     #[arg(long, value_name = "ID", value_parser = deployment_id, help_heading = "Connection")]
     deployment: Option<ClusterId>,
+    /// Reach each address of the form POD.SERVICE.NAMESPACE.svc:PORT through `kubectl port-forward`, with kubectl's current context.
+    #[arg(long, help_heading = "Connection")]
+    port_forward: bool,
     #[command(flatten, next_help_heading = "Connection")]
     connect: ConnectArgs,
 }
@@ -75,12 +78,17 @@ impl Deployment {
         let seeds = addr.split(',').map(|address| normalize(address, "ADDR"));
         let seeds: Vec<String> = seeds.collect::<Result<_>>()?;
         Ok(Deployment {
-            dialer: Dialer::new(&target.connect, &seeds)?,
+            dialer: Dialer::new(&target.connect, target.port_forward, &seeds)?,
             seeds,
             known: Vec::new(),
             identity: Identity::new(target.deployment),
             is_quiet: false,
             flags: flags(&target.connect)
+                + if target.port_forward {
+                    " --port-forward"
+                } else {
+                    ""
+                }
                 + &target
                     .deployment
                     .map(|id| format!(" --deployment {id}"))

@@ -15,7 +15,10 @@ use idem_transport::Address;
 use crate::exit::{Error, Result};
 use crate::identity::is_foreign;
 use crate::output::escaped;
+use crate::port_forward::{self, Pod};
 
+/// The description of an error whose detail comes from kubectl.
+const NO_TUNNEL: &str = "no port forward";
 const PORT_DEFAULT: u16 = 6379;
 /// A silent node delays each survey by this long.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,11 +27,12 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Dialer {
     login: RedisConnectionInfo,
     tls: Option<TlsCertificates>,
+    forwards_ports: bool,
 }
 
 impl Dialer {
     /// Reads the password and the certificates, and checks that they fit `addresses`.
-    pub(crate) fn new(args: &ConnectArgs, addresses: &[String]) -> Result<Dialer> {
+    pub(crate) fn new(args: &ConnectArgs, forwards_ports: bool, addresses: &[String]) -> Result<Dialer> {
         let mut login = RedisConnectionInfo::default().set_skip_set_lib_name();
         let password = args.password().map_err(Error::new)?;
         if !password.is_empty() {
@@ -43,7 +47,11 @@ impl Dialer {
         let dialer = Dialer {
             login,
             tls: tls.transpose().map_err(Error::new)?,
+            forwards_ports,
         };
+        if forwards_ports {
+            port_forward::close_all_on_signals().map_err(Error::context("handling signals"))?;
+        }
         for address in addresses {
             dialer
                 .client(address)
@@ -52,7 +60,7 @@ impl Dialer {
         Ok(dialer)
     }
 
-    /// Connects and sends `first`. Only the first reply shows that the server accepts this client.
+    /// Connects and sends `first`, which must be safe to repeat. Only the first reply shows that the server accepts this client.
     pub(crate) async fn open<T: FromRedisValue>(
         &self,
         address: &str,
@@ -62,6 +70,39 @@ impl Dialer {
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(CONNECT_TIMEOUT))
             .set_response_timeout(Some(response_timeout));
+        let Some(pod) = Pod::at(address).filter(|_| self.forwards_ports) else {
+            return self.open_with(address, config, first).await;
+        };
+        let mut may_repeat = true;
+        loop {
+            let tunnel = pod
+                .tunnel()
+                .await
+                .map_err(|reason| (ErrorKind::Io, NO_TUNNEL, reason))?;
+            let opened = self
+                .open_with(address, config.clone().set_dns_resolver(tunnel), first)
+                .await;
+            let Some(error) = opened
+                .as_ref()
+                .err()
+                .filter(|error| error.is_io_error() && !is_denied(error))
+            else {
+                return opened;
+            };
+            // kubectl can outlive its pod. It then drops each connection, or is silent.
+            pod.close(tunnel);
+            if !(tunnel.was_open && std::mem::take(&mut may_repeat)) || error.is_timeout() {
+                return opened;
+            }
+        }
+    }
+
+    async fn open_with<T: FromRedisValue>(
+        &self,
+        address: &str,
+        config: AsyncConnectionConfig,
+        first: &Cmd,
+    ) -> RedisResult<(MultiplexedConnection, T)> {
         let client = self.client(address)?;
         let opened = async {
             let mut connection = client
@@ -76,7 +117,7 @@ impl Dialer {
             Ok((connection, reply))
         };
         match opened.await {
-            Err(error) => Err(diagnose(&client, error).await),
+            Err(error) => Err(diagnose(&client, config, error).await),
             opened => opened,
         }
     }
@@ -149,6 +190,7 @@ pub(crate) fn describe(error: &RedisError) -> String {
     }
     match (error.code(), error.detail()) {
         (_, Some(detail)) if is_foreign(error) => detail.to_owned(),
+        (_, Some(detail)) if error.to_string().starts_with(NO_TUNNEL) => escaped(detail),
         (_, Some(detail)) if is_at_maxclients(error) => {
             format!("{detail}; close idle clients, or raise maxclients")
         }

@@ -38,6 +38,7 @@ mod identity;
 mod key_file;
 mod operation;
 mod output;
+mod port_forward;
 mod primary;
 mod result;
 mod scan;
@@ -55,6 +56,7 @@ use exit::{Error, Exit, Result};
 use output::{Output, note};
 
 fn main() -> ExitCode {
+    idem_cli::exit_on_signals_as_process_1();
     let cli = match Cli::try_parse().map_err(idem_options::without_secrets) {
         Ok(cli) => cli,
         Err(error) => {
@@ -72,6 +74,7 @@ fn main() -> ExitCode {
             runtime.shutdown_background();
             result
         });
+    port_forward::close_all();
     let exit = result.unwrap_or_else(|error| {
         note(&error);
         error.exit

@@ -24,7 +24,7 @@ pub(crate) async fn dial(
     );
     let mut connection = match client.get_multiplexed_async_connection_with_config(config).await {
         Ok(connection) => connection,
-        Err(error) => return Err(diagnose(&client, error).await),
+        Err(error) => return Err(diagnose(&client, AsyncConnectionConfig::new(), error).await),
     };
     if db == 0 {
         return Ok(connection);
@@ -44,8 +44,8 @@ pub(crate) async fn dial(
 ///
 /// The `redis` crate loses that reason. It reports any reply to AUTH as a wrong password, a single reply to several
 /// commands as a broken pipe, and drops a TLS alert that arrives between two commands. It does return the reply to a
-/// lone HELLO, so a second connection sends only that.
-pub async fn diagnose(client: &Client, error: RedisError) -> RedisError {
+/// lone HELLO, so a second connection sends only that. It uses `config` with its own timeout.
+pub async fn diagnose(client: &Client, config: AsyncConnectionConfig, error: RedisError) -> RedisError {
     let is_vague = error.kind() == ErrorKind::AuthenticationFailed
         || (error.is_connection_dropped() && !error.is_connection_refusal());
     if !is_vague {
@@ -57,7 +57,7 @@ pub async fn diagnose(client: &Client, error: RedisError) -> RedisError {
     let Ok(client) = Client::open(client.get_connection_info().clone().set_redis_settings(hello)) else {
         return error;
     };
-    let config = AsyncConnectionConfig::new().set_connection_timeout(Some(TIMEOUT));
+    let config = config.set_connection_timeout(Some(TIMEOUT));
     match client.get_multiplexed_async_connection_with_config(&config).await {
         Err(reason) if reason.code() == Some("ERR") || tls_problem(&reason, "").is_some() => reason,
         _ => error,

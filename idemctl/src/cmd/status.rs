@@ -128,6 +128,13 @@ impl Display for Status {
                     write!(f, " ({} forgotten)", operations.forgotten)?;
                 }
             }
+            None if self
+                .problems
+                .iter()
+                .any(|problem| problem.kind == Kind::PrimaryUnreachable) =>
+            {
+                f.write_str("\nOnly the primary knows the operations.")?
+            }
             None => f.write_str("\nWithout a primary, the operations are unknown.")?,
         }
         if let Some(horizon) = &self.horizon {

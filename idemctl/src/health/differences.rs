@@ -57,7 +57,7 @@ fn users(nodes: &[Answered<'_>]) -> Option<Problem> {
         "The {what} differ between these groups of nodes: {}.",
         sides.join("; ")
     );
-    let next = "Compare ACL LIST. Give all nodes the same users file, and send ACL LOAD to each.";
+    let next = "Compare ACL LIST. Give all nodes the same users file.";
     Some(problem(Warning, Kind::Users, cause, next).on(minority(&groups)))
 }
 
@@ -109,7 +109,7 @@ pub(super) fn after_restart(info: &Info) -> Option<Problem> {
         "invalid" => (
             Warning,
             "The users file is unreadable or invalid, so a restart would fail.",
-            "Send ACL LOAD, which names the error, and correct the file.",
+            "Correct the file. The node's log names the error.",
         ),
         "lost" => (
             Notice,

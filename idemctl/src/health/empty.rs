@@ -32,7 +32,7 @@ fn is_empty(info: &Info) -> bool {
 
 fn diagnose(survey: &Survey) -> Option<Problem> {
     let (empty, others): (Vec<_>, Vec<_>) = survey.answering().partition(|(_, info)| is_empty(info));
-    if empty.is_empty() || !survey.primaries().is_empty() {
+    if empty.is_empty() || !survey.primaries().is_empty() || survey.unreachable_primary().is_some() {
         return None;
     }
     let old_nodes = others.iter().filter(|(_, info)| info.number("cluster_epoch") > 0);

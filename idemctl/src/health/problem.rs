@@ -49,6 +49,7 @@ pub(crate) enum Kind {
     Options,
     Paused,
     PrefixLimit,
+    PrimaryUnreachable,
     Recovering,
     Removed,
     Replaced,

@@ -10,7 +10,7 @@ use super::differences::after_restart;
 use super::problem::{Kind, Problem, problem};
 use super::resources::{of_health, of_resources};
 use crate::output::{counted, duration, shell_word};
-use crate::survey::{Failure, FailureKind, Info, Node, Replica, Survey};
+use crate::survey::{Failure, FailureKind, Info, Node, Replica, Survey, UnreachablePrimary};
 
 /// An abandoned operation without KEEP that has less time left is critical.
 const TIME_LEFT_MS_MIN: u64 = 3_600_000;
@@ -50,6 +50,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
             );
             problems
         }
+        [] if let Some(primary) = survey.unreachable_primary() => vec![of_unreachable_primary(&primary)],
         [] => {
             let is_hidden = |node: &Node| {
                 let kind = node.info.as_ref().err().map(|failure| failure.kind);
@@ -95,6 +96,17 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
         problems.push(few.with_command(format!("idemctl nodes add {arguments} HOST:PORT")));
     }
     problems
+}
+
+/// Clients may be well, so this is not critical.
+fn of_unreachable_primary(primary: &UnreachablePrimary) -> Problem {
+    problem(
+        Warning,
+        Kind::PrimaryUnreachable,
+        format!("{primary}."),
+        primary.advice(),
+    )
+    .on(vec![primary.address.clone()])
 }
 
 /// The problem of a replica that only the primary knows.
@@ -184,7 +196,7 @@ pub(super) fn of_failure(failure: &Failure, is_heard: bool, can_rejoin: bool) ->
         FailureKind::Unverified => (
             Kind::Unverified,
             "The node runs, but idemctl cannot verify it or log in",
-            "Correct the node's certificate, CA file or users, and keep its directory. SIGHUP reloads certificates, and ACL LOAD users.",
+            "Correct the node's certificate, CA file or users, and keep its directory. Its log says whether it has reloaded them.",
         ),
         FailureKind::AtMaxclients => (
             Kind::Maxclients,
@@ -219,6 +231,13 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     let info = match &node.info {
         Ok(info) => info,
         Err(failure) => {
+            // The deployment's problem says more than `down` or `unreachable` would.
+            let is_primary = survey
+                .unreachable_primary()
+                .is_some_and(|primary| primary.address == node.address);
+            if is_primary && matches!(failure.kind, FailureKind::Down | FailureKind::TimedOut) {
+                return Vec::new();
+            }
             let can_rejoin = survey.cluster.is_some() && survey.primary().is_some();
             return vec![of_failure(failure, reported.is_some(), can_rejoin)];
         }

@@ -148,7 +148,7 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
             Notice,
             Kind::Certificate,
             cause,
-            "Replace the certificate and key files, and send SIGHUP.",
+            "Replace the certificate and key files.",
         ));
     }
     problems

@@ -248,6 +248,8 @@ fn shard_problems(
     for (id, state) in &roster.shards {
         let state = match state {
             Ok(state) => state,
+            // The shard's survey reports this.
+            Err(reason) if reason.unreachable.is_some() => continue,
             Err(reason) => {
                 let slots = roster.layout.slots.slots_of(*id).len() as u64;
                 let cause = format!(

@@ -209,6 +209,13 @@ fn cases() -> Vec<(String, Status)> {
                 &[DOWN, &format!("{REPLICA} master_link_error:connection~refused")],
             ),
         ),
+        (
+            "primary-unreachable",
+            status(
+                CLUSTER,
+                &[HIDDEN, &format!("{REPLICA} master_link_status:up"), HIDDEN],
+            ),
+        ),
         ("two-primaries", status("", &["role:master", "role:master"])),
     ];
     let healths = [

@@ -14,7 +14,7 @@ use idem_client::redis::Cmd;
 use idem_protocol::shard::{Layout, ShardEntry, ShardId, SlotSet};
 use tokio::time::sleep;
 
-pub(crate) use self::state::{ShardState, addresses, ask, find_primary};
+pub(crate) use self::state::{NoPrimary, ShardState, addresses, ask, find_primary};
 use crate::deployment::Deployment;
 use crate::dialer::{describe, is_denied, is_refused};
 use crate::exit::{Error, Result};
@@ -97,7 +97,7 @@ pub(crate) struct Roster {
     /// The merged layouts.
     pub(crate) layout: Layout,
     /// The primary of each current shard, or the reason why idemctl has found none.
-    pub(crate) shards: BTreeMap<ShardId, std::result::Result<ShardState, String>>,
+    pub(crate) shards: BTreeMap<ShardId, std::result::Result<ShardState, NoPrimary>>,
 }
 
 impl Roster {
@@ -150,7 +150,7 @@ impl Roster {
                 state
                     .and_then(|state| state.record.as_ref())
                     .inspect(|record| self.layout.merge(&record.layout));
-                self.shards.insert(id, answer.map_err(|no| no.to_string()));
+                self.shards.insert(id, answer);
             }
         }
     }

@@ -12,6 +12,7 @@ use crate::dialer::{CONNECT_TIMEOUT, describe, is_denied, is_refused, join};
 use crate::exit::Error;
 use crate::identity::is_foreign;
 use crate::output::escaped;
+use crate::survey::UnreachablePrimary;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardState {
@@ -117,22 +118,30 @@ pub(crate) async fn ask(deployment: &Deployment, address: &str) -> RedisResult<S
 }
 
 /// No node has answered as the primary.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct NoPrimary {
     /// A node has failed TLS or the login, is not a shard, or is a seed of another deployment.
     pub(crate) is_permanent: bool,
     reasons: BTreeSet<String>,
+    /// The shard has a primary all the same.
+    pub(crate) unreachable: Option<UnreachablePrimary>,
 }
 
 impl fmt::Display for NoPrimary {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(primary) = &self.unreachable {
+            return write!(out, "{primary}. {}", primary.advice().trim_end_matches('.'));
+        }
         out.write_str(&Vec::from_iter(self.reasons.iter().map(String::as_str)).join("; "))
     }
 }
 
 impl From<NoPrimary> for Error {
     fn from(no: NoPrimary) -> Error {
-        Error::new(format!("found no primary: {no}"))
+        match &no.unreachable {
+            Some(_) => Error::new(no.to_string()),
+            None => Error::new(format!("found no primary: {no}")),
+        }
     }
 }
 
@@ -144,6 +153,7 @@ pub(crate) async fn find_primary(
 ) -> Result<ShardState, NoPrimary> {
     let question = |address: String| async move { ask(deployment, &address).await };
     let (mut search, mut no) = (Search::new(addresses.to_vec(), question), NoPrimary::default());
+    let mut followers = Vec::new();
     while let Some((address, answer)) = search.fastest().await {
         let reason = match answer {
             Ok(state) if id.is_some_and(|id| id != state.shard) => {
@@ -152,6 +162,7 @@ pub(crate) async fn find_primary(
             Ok(state) if state.is_serving && state.entry.is_some() => return Ok(state),
             Ok(state) => {
                 search.add(state.addresses());
+                followers.push(address.clone());
                 "it does not serve as the primary".to_owned()
             }
             Err(error) if is_refused(&error) => {
@@ -164,6 +175,11 @@ pub(crate) async fn find_primary(
             }
         };
         no.reasons.insert(format!("{address}: {reason}"));
+    }
+    // Only INFO shows whether a node hears its primary.
+    if !followers.is_empty() && followers.len() < no.reasons.len() {
+        let survey = deployment.of_shard(followers).survey().await;
+        no.unreachable = survey.ok().and_then(|survey| survey.unreachable_primary());
     }
     Err(no)
 }

@@ -94,9 +94,18 @@ impl Info {
 
     /// The primary of a replica outside a cluster.
     pub(crate) fn upstream(&self) -> Option<String> {
-        let host = self
-            .get("master_host")
-            .filter(|host| *host != "?" && !self.is_cluster_node())?;
+        self.named_primary().filter(|_| !self.is_cluster_node())
+    }
+
+    /// The primary that this node hears now. A primary sends several heartbeats a second, but a witness has no link.
+    pub(crate) fn live_primary(&self, is_witness: bool) -> Option<String> {
+        let is_linked = self.is("master_link_status", "up") && self.number("master_last_io_seconds_ago") < 2;
+        self.named_primary()
+            .filter(|_| is_linked || (is_witness && self.is_working()))
+    }
+
+    fn named_primary(&self) -> Option<String> {
+        let host = self.get("master_host").filter(|host| *host != "?")?;
         Some(join(host, self.get("master_port")?.parse().ok()?))
     }
 

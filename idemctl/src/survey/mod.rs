@@ -5,6 +5,7 @@ mod shards;
 mod take;
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use idem_client::internal::is_at_maxclients;
 use idem_client::redis::RedisError;
@@ -14,6 +15,7 @@ pub(crate) use self::take::take;
 use crate::dialer::{describe, is_denied};
 use crate::exit::{Error, Result};
 use crate::identity::is_foreign;
+use crate::port_forward::Pod;
 
 /// The answer from one address.
 #[derive(Clone, Debug)]
@@ -88,6 +90,41 @@ impl From<Unreachable> for Error {
             "cannot connect to {}",
             Vec::from_iter(reasons).join("; ")
         ))
+    }
+}
+
+/// A primary that runs, but gives idemctl no answer.
+#[derive(Clone, Debug)]
+pub(crate) struct UnreachablePrimary {
+    pub(crate) address: String,
+    pub(crate) follower: String,
+    reason: String,
+}
+
+impl UnreachablePrimary {
+    pub(crate) fn advice(&self) -> &'static str {
+        match Pod::at(&self.address) {
+            Some(_) => {
+                "Promote no other node. Outside Kubernetes, pass --port-forward, and check that kubectl reaches the pod."
+            }
+            None => {
+                "Promote no other node. Run idemctl on a machine that reaches this address, and check the login."
+            }
+        }
+    }
+}
+
+impl fmt::Display for UnreachablePrimary {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let UnreachablePrimary {
+            address,
+            follower,
+            reason,
+        } = self;
+        write!(
+            out,
+            "idemctl cannot reach the primary {address}, although {follower} follows it: {reason}"
+        )
     }
 }
 
@@ -209,8 +246,27 @@ impl Survey {
         <[_; 1]>::try_from(self.primaries()).ok().map(|[primary]| primary)
     }
 
+    /// If no node answers as a primary: the one that another node hears.
+    pub(crate) fn unreachable_primary(&self) -> Option<UnreachablePrimary> {
+        if !self.primaries().is_empty() {
+            return None;
+        }
+        self.answering().find_map(|(follower, info)| {
+            let address = info.live_primary(follower.voter.as_ref().is_some_and(|voter| voter.is_witness))?;
+            let node = self.nodes.iter().find(|node| node.address == address)?;
+            Some(UnreachablePrimary {
+                reason: node.info.as_ref().err()?.text.clone(),
+                follower: follower.address.clone(),
+                address,
+            })
+        })
+    }
+
     /// Like [`Survey::primary`], with an error for the operator.
     pub(crate) fn require_primary(&self) -> Result<(&Node, &Info)> {
+        if let Some(primary) = self.unreachable_primary() {
+            return Err(Error::new(primary.to_string()).and(primary.advice()));
+        }
         let count = if self.primaries().is_empty() {
             "no"
         } else {

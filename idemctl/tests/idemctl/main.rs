@@ -11,6 +11,7 @@ mod forgotten;
 mod horizon;
 mod identity;
 mod incident;
+mod kubernetes;
 mod many;
 mod outage;
 mod pair;
