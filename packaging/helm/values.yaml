@@ -104,10 +104,14 @@ backup:
 
 # Creates the release from a backup: see the README.
 restore:
-  # The URL of backup.upload, or pvc/CLAIM for a backup's volume. A list has the exact source of each shard.
+  # The URL of backup.upload, pvc/CLAIM for a backup's volume, or a path in the first node's pod.
+  # A list has the exact source of each shard.
   from: ""
   # Today's UTC date, as YYYY-MM-DD. On other days, no node restores.
   date: ""
+  # --to-time and --yes of walctl restore.
+  toTime: ""
+  acceptLoss: false
 
 gateway:
   enabled: false

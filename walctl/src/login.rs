@@ -80,8 +80,8 @@ impl WatchedLogin {
 }
 
 fn poll(watch: &mut Watch, load: impl FnOnce() -> Result<(), String>) {
-    if watch.observe(Contents::read(watch.paths()))
-        && let Some(Ok(line) | Err(line)) = watch.finish(watch.check_complete().and_then(|()| load()))
+    if let Some(checked) = watch.poll(Contents::read(watch.paths()))
+        && let Some(Ok(line) | Err(line)) = watch.finish(checked.and_then(|()| load()))
     {
         note!("{line}");
     }

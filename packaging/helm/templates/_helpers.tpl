@@ -128,8 +128,8 @@ envFrom: [{{ with .Values.bucket.secret }}{secretRef: {name: {{ . }}}}{{ end }}]
 {{- $from := (first .).Values.restore.from }}
 {{- if not $from }}
 {{- else if kindIs "slice" $from }}{{ index $from (last .) }}
-{{- else if hasPrefix "pvc/" $from }}{{ $from }}
-{{- else }}{{ include "idemd.shardUrl" (list (first .) $from (last .)) }}
+{{- else if contains "://" $from }}{{ include "idemd.shardUrl" (list (first .) $from (last .)) }}
+{{- else }}{{ $from }}
 {{- end }}
 {{- end }}
 
@@ -143,6 +143,12 @@ args:
   {{- end }}
   - --into=/data/idemd
   - --date={{ $root.Values.restore.date }}
+  {{- with $root.Values.restore.toTime }}
+  - --to-time={{ . }}
+  {{- end }}
+  {{- if $root.Values.restore.acceptLoss }}
+  - --yes
+  {{- end }}
   - --nodes={{ include "idemd.nodes" (list $root (index . 1) 9379) }}
   - --node={{ index . 2 }}.{{ include "idemd.domain" $root }}:9379
 resources: {{ toJson $root.Values.resources }}

@@ -85,6 +85,7 @@ metadata:
 spec:
   schedule: {{ quote $.Values.backup.verifySchedule }}
   concurrencyPolicy: Forbid
+  successfulJobsHistoryLimit: 1
   jobTemplate:
     metadata:
       labels: {{ $verifyLabels }}

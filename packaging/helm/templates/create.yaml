@@ -12,7 +12,8 @@ It is not a hook: `helm --wait` runs hooks after the gateway is ready, and the g
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $prefix }}{{ .Release.Revision }}
+  {{- /* A Job cannot change, and `helm template` always has revision 1. */}}
+  name: {{ $prefix }}{{ list .Release.Revision .Chart.Version .Values | toJson | sha256sum | trunc 6 }}
   labels: {{- include "idemd.labels" . | nindent 4 }}
 spec:
   # The command fails until every shard has a primary.

@@ -19,10 +19,19 @@
     {{- fail "restore.from needs restore.date: today's UTC date, as YYYY-MM-DD." }}
   {{- end }}
   {{- $count := int $.Values.shards }}
-  {{- if kindIs "slice" . }}{{ $count = len (uniq .) }}{{ else if hasPrefix "pvc/" . }}{{ $count = 1 }}{{ end }}
+  {{- if kindIs "slice" . }}{{ $count = len . }}{{ else if not (contains "://" .) }}{{ $count = 1 }}{{ end }}
   {{- if ne $count (int $.Values.shards) }}
-    {{- fail (printf "restore.from needs a different source for each shard, but has %d. After a restore, remove it." $count) }}
+    {{- fail (printf "restore.from needs a source for each shard, but has %d. After a restore, remove it." $count) }}
   {{- end }}
+  {{- /* A path is another directory in each shard's pod. */}}
+  {{- range $source := ternary . list (kindIs "slice" .) }}
+    {{- if and (not (hasPrefix "/" $source)) (gt (sub $count (len (without $.Values.restore.from $source))) 1) }}
+      {{- fail (printf "restore.from has %s twice, but needs a different source for each shard." $source) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- if and .Values.tlsSecret (eq .Values.tlsSecret .Values.clientTlsSecret) }}
+  {{- fail "clientTlsSecret must not be tlsSecret, because the gateway could then pose as a node." }}
 {{- end }}
 {{- if and .Values.backup.upload (not .Values.backup.enabled) }}
   {{- fail "backup.upload needs backup.enabled=true." }}
@@ -36,6 +45,8 @@
       {{- fail "A sharded node does not start without clusterEnabled. Keep clusterEnabled=true." }}
     {{- else if ne (has (printf "--cluster-name=%s" .metadata.name) $flags) (eq (int $.Values.nodesPerShard) 3) }}
       {{- fail "An upgrade cannot change nodesPerShard. Keep the old value." }}
+    {{- else if and .spec.template.spec.initContainers (not .status.readyReplicas) (not $.Values.restore.from) }}
+      {{- fail (printf "%s is not ready, so its restore may be unfinished. Keep restore.from, or it would begin an empty log." .metadata.name) }}
     {{- end }}
     {{- range $flags }}
       {{- if and (hasPrefix "--announce=" .) (ne . (printf "--announce=$(POD).%s:6379" (include "idemd.domain" $))) }}

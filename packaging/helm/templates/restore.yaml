@@ -1,7 +1,7 @@
 {{- /*
 A restore from a volume needs a pod of its own. A StatefulSet would mount that volume in all three nodes, and most disks can be
 attached to only one machine. Helm creates a claim and a Pod before a StatefulSet, and a Job after it. This Pod thus comes first,
-and places the first node's volume in the zone of the source.
+and places the first node's volume in the zone of the source. That node then prefers the same machine, so that both can mount it.
 */}}
 {{- $name := include "idemd.name" . }}
 {{- range $shard := until (int .Values.shards) }}
@@ -24,7 +24,8 @@ spec: {{- include "idemd.claim" $.Values.storage | nindent 2 }}
 apiVersion: v1
 kind: Pod
 metadata:
-  name: {{ $name }}-restore-{{ $shard }}
+  {{- /* A Pod cannot change, so corrected values need another name. */}}
+  name: {{ $name }}-restore-{{ $shard }}-{{ toJson $.Values | sha256sum | trunc 6 }}
   {{- include "idemd.podMetadata" (list $ (print $ofShard "\napp.kubernetes.io/component: restore")) | nindent 2 }}
 spec:
   {{- $data := dict "name" "data" "persistentVolumeClaim" (dict "claimName" (print "data-" $node)) }}

@@ -29,7 +29,6 @@ spec:
   {{- $own = set $own "cluster-enabled" true }}
 {{- end }}
 {{- $source := include "idemd.restoreFrom" (list $ $shard) }}
-{{- $isFromBucket := contains "://" $source }}
 {{- if $source }}
   {{- /* If no restore runs, the nodes must wait, and not begin an empty log. */}}
   {{- $own = set $own "auto-init" "no" }}
@@ -44,6 +43,13 @@ podAntiAffinity:
     - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: %[1]s}}
   preferredDuringSchedulingIgnoredDuringExecution:
     - {weight: 100, podAffinityTerm: {topologyKey: topology.kubernetes.io/zone, labelSelector: {matchLabels: %[1]s}}}` $labels }}
+{{- if hasPrefix "pvc/" $source }}
+  {{- $restorer := set (fromJson $labels) "app.kubernetes.io/component" "restore" | toJson }}
+  {{- $affinity = printf `%s
+podAffinity:
+  preferredDuringSchedulingIgnoredDuringExecution:
+    - {weight: 100, podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: %s}}}` $affinity $restorer }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -63,7 +69,7 @@ spec:
     metadata: {{- include "idemd.podMetadata" (list $ $labels) | nindent 6 }}
     spec:
       {{- $keys := list "users.acl" "cluster.secret" }}
-      {{- include "idemd.pod" (dict "root" $ "keys" $keys "tls" $.Values.tlsSecret "affinity" $affinity "hasBucket" $isFromBucket) | nindent 6 }}
+      {{- include "idemd.pod" (dict "root" $ "keys" $keys "tls" $.Values.tlsSecret "affinity" $affinity "hasBucket" (contains "://" $source)) | nindent 6 }}
       # The switchover and the last sync have timeouts of 39 seconds in total.
       terminationGracePeriodSeconds: 60
       {{- if $source }}
@@ -71,12 +77,12 @@ spec:
         - name: restore
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-          {{- if $isFromBucket }}
-          {{- include "idemd.bootstrap" (list $ $shard "$(POD)" $source) | nindent 10 }}
-          {{- include "idemd.bucketLogin" $ | nindent 10 }}
-          {{- else }}
+          {{- if hasPrefix "pvc/" $source }}
           {{- /* It waits for the pod of restore.yaml. */}}
           {{- include "idemd.bootstrap" (list $ $shard "$(POD)") | nindent 10 }}
+          {{- else }}
+          {{- include "idemd.bootstrap" (list $ $shard "$(POD)" $source) | nindent 10 }}
+          {{- include "idemd.bucketLogin" $ | nindent 10 }}
           {{- end }}
           {{- include "idemd.container" (list $ "data") | nindent 10 }}
       {{- end }}

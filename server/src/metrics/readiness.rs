@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use idem_cluster::role::{ClusterState, LinkState};
+use idem_protocol::Lsn;
 
 use crate::core::figures::{ShownRole, replica_lag, role};
 use crate::core::{Core, Phase};
@@ -30,6 +31,9 @@ pub(super) fn readiness(core: &Core) -> Readiness {
         return Err("disk: a log write does not finish");
     }
     if let Some(cluster) = core.state.role.cluster() {
+        if cluster.state() == ClusterState::Forming && core.node.appended() > Lsn::ZERO {
+            return Err("founding: this node has data, and waits for the other nodes of a new cluster");
+        }
         check_cluster(cluster.state(), cluster.refuses_outdated_reads())?;
     }
     let role = role(&core.state, &core.node);
@@ -39,6 +43,7 @@ pub(super) fn readiness(core: &Core) -> Readiness {
     Ok(role.name())
 }
 
+/// `walctl bootstrap` tells from the first word of a reason whether the node belongs to a cluster.
 fn check_cluster(state: ClusterState, is_outdated: bool) -> Result<(), &'static str> {
     match state {
         // A switchover delays commands for less than a second.

@@ -79,10 +79,20 @@ fn only_the_first_node_of_a_new_cluster_restores_and_only_on_the_date() {
     for days_ago in [1, -1] {
         bootstrap(0, days_ago, source).assert_ends("the UTC date is");
     }
+    // A survivor's data is newer than any backup.
+    assert_eq!(
+        walctl::run("restore", &backup, &["--into", dirs[1].to_str().unwrap()]).code,
+        0
+    );
+    cluster[1].start();
+    bootstrap(0, 0, source).assert_ends("has data or a cluster");
+    cluster[1].kill();
+    cluster[1].wipe();
+
     // One silent node could have a cluster.
     cluster[1].start();
     let (restoring, waiting) = (bootstrap(0, 0, source), bootstrap(0, 0, None));
-    restoring.wait_for(&format!("{} may belong to a cluster", ports[2].1));
+    restoring.wait_for(&format!("{} may have data", ports[2].1));
     assert!(is_empty(0));
     cluster[2].start();
     restoring.assert_ends("restored into");
@@ -97,7 +107,7 @@ fn only_the_first_node_of_a_new_cluster_restores_and_only_on_the_date() {
     bootstrap(0, 0, source).assert_ends("has a log");
     cluster[0].wipe();
     cluster[1].kill();
-    bootstrap(0, 0, source).assert_ends("belongs to a cluster");
+    bootstrap(0, 0, source).assert_ends("has data or a cluster");
     assert!(is_empty(0));
     cluster[0].start();
     cluster[1].start();

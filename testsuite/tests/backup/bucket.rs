@@ -252,7 +252,7 @@ fn an_interrupted_upload_harms_nothing_and_the_next_one_finishes_it() {
     assert!(failures >= 3, "{failures}");
     let objects = site.s3.objects();
     assert!(earlier.iter().all(|(key, bytes)| objects.get(key) == Some(bytes)));
-    site.assert_restores(URL, "", "renewed", site.primary.number("wal_lsn"));
+    site.assert_restores(URL, "", "renewed", site.upload("renewed"));
 
     // A download that is cut leaves a directory on which no server starts.
     for bytes in [1000, 2500] {
@@ -364,18 +364,18 @@ fn each_missing_or_damaged_object_is_named_and_never_restored() {
     site.assert_restores(URL, &format!("--to-lsn {first} --yes"), "backup", first);
     assert_eq!(site.restore(URL, "").code, 5);
     let download = site.path("restored/download").display().to_string();
-    let refused = site.resume_restore(&download, "--link");
+    let refused = site.resume_restore(&download, "");
     assert!(
         refused.code == 1 && refused.stderr.contains("lost:"),
         "{refused:?}"
     );
-    assert_eq!(site.resume_restore(&download, "--link --yes").code, 0);
+    assert_eq!(site.resume_restore(&download, "--yes").code, 0);
     assert_replays(&site.start_restored(), 0..50);
 
     // The next upload replaces what is missing, even everything.
     for lost in [last_part.as_path(), Path::new("")] {
         let _ = fs::remove_dir_all(site.s3.path(lost));
-        site.upload("backup");
+        let end = site.upload("backup");
         site.assert_restores(URL, "", "backup", end);
     }
 }
@@ -419,7 +419,13 @@ fn damage_in_the_backup_replaces_no_intact_object() {
             .keys()
             .any(|key| key.to_string_lossy().contains("/results/"))
     );
-    assert_eq!(site.restore(URL, "").last()["lost_results"], 1);
+    // Without --verify, the restore reads only the files that the download has marked.
+    fs::remove_dir_all(site.path("restored")).unwrap();
+    let mut restore = site.s3.walctl();
+    restore
+        .args(["restore", URL, "--json", "--into"])
+        .arg(site.path("restored"));
+    assert_eq!(walctl::output(&mut restore).last()["lost_results"], 1);
     assert_eq!(unreadable(&mut site.start_restored().client(), 0..70), [0].into());
 }
 
@@ -503,6 +509,92 @@ fn only_expired_copies_of_the_own_log_are_removed() {
 
     // The last copy stays, however old it is.
     site.s3.age(1000 * DAY);
-    site.upload("third");
+    let end = site.upload("third");
     site.assert_restores(&folder, "", "third", end);
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn a_salvage_keeps_the_target_and_reports_a_missing_result_file() {
+    let site = Site::new();
+    let first = site.upload("backup");
+    site.primary.ask("FLUSHALL");
+    site.upload("backup");
+    let result = site
+        .s3
+        .objects()
+        .into_keys()
+        .find(|key| name(key).contains(".res."));
+    fs::remove_file(site.s3.path(result.unwrap())).unwrap();
+
+    let mut restore = site.s3.walctl();
+    restore.args(["restore", URL, "--to-lsn", &first.to_string(), "--into"]);
+    let failed = walctl::output(restore.arg(site.path("restored")));
+    let advice = failed.stderr.lines().last().unwrap();
+    assert!(advice.ends_with(&format!("--to-lsn {first}")), "{failed:?}");
+    let salvage = walctl::output(site.s3.walctl().args(advice.split_whitespace().skip(1)));
+    assert!(
+        salvage.code == 1 && salvage.stderr.contains("lost files"),
+        "{salvage:?}"
+    );
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn a_restore_does_not_choose_between_two_histories() {
+    let mut site = Site::new();
+    let replica = Node::replica(site.primary.address, options());
+    site.upload("common");
+    replica.catch_up(&site.primary);
+    replica.promote();
+    complete(&mut replica.client(), 100..110, HOUR_MS);
+    let end = site.try_upload(&replica, "promoted").last()["lsn"]
+        .as_u64()
+        .unwrap();
+    site.assert_restores(URL, "", "promoted", end);
+
+    // The replaced primary has the later time, the higher lsn and the higher epoch.
+    site.primary.kill_and_start();
+    site.primary.kill_and_start();
+    site.write(200..300);
+    let abandoned_end = site.upload("abandoned");
+    for flags in [String::new(), format!("--to-lsn {end} --yes")] {
+        let refused = site.restore(URL, &flags);
+        assert!(
+            refused.code == 1 && refused.stderr.contains("has 2 histories"),
+            "{refused:?}"
+        );
+        for (backup, lsn) in [("promoted", end), ("abandoned", abandoned_end)] {
+            let line = refused
+                .stderr
+                .lines()
+                .find(|line| line.contains(&format!("ends at lsn {lsn} ")));
+            site.assert_restores(line.unwrap().split_whitespace().next().unwrap(), "", backup, lsn);
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs root and rclone"]
+fn root_follows_no_symlink_to_the_directory_of_another_owner() {
+    let site = Site::new();
+    site.upload("backup");
+    let (into, victim) = (site.path("restored"), site.path("victim"));
+    fs::create_dir(&victim).unwrap();
+    fs::write(victim.join("file"), "").unwrap();
+    for planted in ["wal", "index", "download", "download/snap"] {
+        let _ = fs::remove_dir_all(&into);
+        fs::create_dir_all(into.join(planted).parent().unwrap()).unwrap();
+        fs::write(into.join("unfinished"), "restoring\nnone\n\nwalctl restore\n").unwrap();
+        std::os::unix::fs::symlink(&victim, into.join(planted)).unwrap();
+        std::os::unix::fs::chown(&into, Some(1234), None).unwrap();
+        for source in [URL, site.path("backup").to_str().unwrap()] {
+            let output = site.resume_restore(source, "");
+            assert!(
+                output.code == 1 && output.stderr.contains("symlink"),
+                "{output:?}"
+            );
+            assert_eq!(files::tree(&victim).len(), 1);
+        }
+    }
 }

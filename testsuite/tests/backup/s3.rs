@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use idem_testsuite::http::Connection;
 use idem_testsuite::nodes::reserve_port;
 use idem_testsuite::process::binaries;
 use idem_testsuite::process::kill::Process;
@@ -23,6 +24,7 @@ pub(super) struct S3 {
     _server: Process,
     pub(super) dir: TestDir,
     proxy: SocketAddr,
+    control: SocketAddr,
     traffic: Arc<Traffic>,
 }
 
@@ -38,18 +40,12 @@ impl S3 {
         require::program("rclone");
         let dir = TestDir::in_memory("s3", 1, 1 << 30);
         fs::create_dir_all(dir.path().join("s3/idemd-copies")).unwrap();
-        let (_reserved, address) = reserve_port();
+        let [(_first, address), (_second, control)] = [(); 2].map(|()| reserve_port());
         let mut command = Command::new("rclone");
-        // Without a cache, the server notices the files that a test changes.
         command
-            .args([
-                "serve",
-                "s3",
-                "--quiet",
-                "--dir-cache-time=0s",
-                "--auth-key=tester,long-secret",
-            ])
+            .args(["serve", "s3", "--quiet", "--auth-key=tester,long-secret"])
             .arg(format!("--addr={address}"))
+            .args(["--rc", "--rc-no-auth", &format!("--rc-addr={control}")])
             .arg(dir.path().join("s3"));
         let server = Process::new(command.spawn().unwrap());
         wait_until("the S3 server listens", || TcpStream::connect(address).is_ok());
@@ -70,6 +66,7 @@ impl S3 {
             _server: server,
             dir,
             proxy,
+            control,
             traffic,
         }
     }
@@ -85,8 +82,13 @@ impl S3 {
         ]
     }
 
-    /// walctl with the bucket's login.
+    /// walctl with the bucket's login. It sees the files that the test has changed so far.
     pub(super) fn walctl(&self) -> Command {
+        let mut connection = Connection::open(self.control).unwrap();
+        connection
+            .write("POST /vfs/forget HTTP/1.0\r\nContent-Length: 0\r\n\r\n")
+            .unwrap();
+        assert!(connection.read_until_closed().starts_with(b"HTTP/1.0 200"));
         let mut command = Command::new(binaries::walctl());
         command.env_clear().envs(self.env());
         command

@@ -5,16 +5,15 @@ use std::io;
 use idem_cli::text::Time;
 use idem_protocol::results::ListedFile;
 use idem_protocol::wal::parse_snapshot_name;
-use idem_protocol::{ClusterId, Lsn};
 use idem_wal::control::{CONTROL_NAME, ControlFile};
-use idem_wal::results;
+use idem_wal::results::{self, marks};
 use idem_wal::storage::durable::write_all_at;
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use super::folder::Folder;
 use super::manifest::{CopyName, File, Manifest, Moment, checksum, result_parts};
 use super::store::Store;
-use super::{check_url, in_parallel};
+use super::{check_url, choice, in_parallel};
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::{Object, note, object};
 use crate::progress;
@@ -37,9 +36,11 @@ impl Download<'_> {
         restore: impl FnOnce(&Download<'_>) -> Result<T>,
     ) -> Result<T> {
         check_url(url)?;
+        let (url, generation) = choice::split_generation(url);
         let store = Store::open(url)?;
-        let folder = only_folder(&store)?;
-        let (name, manifest) = choose(&folder, target)?;
+        let folder = choice::folder(&store)?;
+        let copies = choice::history(&folder, generation.as_ref())?;
+        let (name, manifest) = choice::copy(&folder, &copies, target)?;
         note!(
             "reading the copy in {} that ends at lsn {} ({})",
             folder.url(""),
@@ -47,7 +48,7 @@ impl Download<'_> {
             Time::from(name.end.time())
         );
         restore(&Download {
-            newest: folder.copies().pop().map_or(name.end, |copy| copy.end),
+            newest: copies.last().map_or(name.end, |copy| copy.end),
             folder,
             name,
             manifest,
@@ -91,7 +92,10 @@ impl Download<'_> {
         let mut problems = in_parallel(&self.manifest.files, |file| self.write_file(storage, file))?;
 
         let mut shared = self.listed_results(storage)?;
-        shared.retain(|file| self.manifest.file(&file.id.name()).is_none());
+        let is_unshared = |file: &mut ListedFile| self.manifest.file(&file.id.name()).is_some();
+        for damaged in shared.extract_if(.., is_unshared) {
+            mark_damaged(storage, &damaged)?;
+        }
         let absent = shared
             .iter()
             .filter(|file| !results::are_present(storage, &[**file]));
@@ -165,8 +169,17 @@ impl Download<'_> {
             (_, [only]) => output.report(self.folder.damaged(&only.key)),
             _ => output.report(self.folder.damaged(&format!("results/{name}.*"))),
         }
+        if output.problem.is_some() {
+            mark_damaged(storage, listed)?;
+        }
         output.finish()
     }
+}
+
+/// The restore links the other result files without reading them again.
+fn mark_damaged(storage: &DiskStorage, file: &ListedFile) -> Result<()> {
+    let marked = marks::set(storage, file.id).and_then(|()| storage.sync_dir(Dir::Results));
+    marked.context(storage.describe(Dir::Results, &file.id.name()))
 }
 
 /// Removes the work of an interrupted run, which may have chosen another copy. A result file's name is proof enough.
@@ -180,6 +193,9 @@ fn clear(storage: &DiskStorage) -> io::Result<()> {
             storage.remove(dir, &name)?;
         }
     }
+    marks::list(storage)
+        .into_iter()
+        .for_each(|id| marks::clear(storage, id));
     storage.create_dir(Dir::Results)
 }
 
@@ -227,87 +243,5 @@ impl Output {
     fn finish(self) -> Result<Option<Error>> {
         self.file.sync_data().context(&self.path)?;
         Ok(self.problem)
-    }
-}
-
-/// The folder that the URL names, or the only one below it.
-///
-/// The newest of several folders could be that of a drill, which lacks production's operations. Only the operator knows.
-fn only_folder(store: &Store) -> Result<Folder<'_>> {
-    let children = store.folders()?;
-    let ids = Vec::from_iter(children.iter().filter(|name| name.parse::<ClusterId>().is_ok()));
-    let folder = match ids[..] {
-        [] => Folder::list(store, "")?,
-        [only] => Folder::list(store, only)?,
-        _ => {
-            let mut message = format!(
-                "{} has the folders of {} logs, and walctl does not choose. Each restore, also in a drill, begins a new \
-                 folder. Repeat the command with one of these URLs:",
-                store.url(""),
-                ids.len()
-            );
-            for id in ids {
-                let copies = Folder::list(store, id)?.copies();
-                message += &match copies.first().zip(copies.last()) {
-                    Some((first, last)) => {
-                        let [from, to] = [first, last].map(|copy| Time::from(copy.end.time()));
-                        format!("\n  {} has copies from {from} to {to}", store.url(id))
-                    }
-                    None => format!("\n  {} has no complete copy", store.url(id)),
-                };
-            }
-            return Err(Error::usage(message));
-        }
-    };
-    Ok(folder)
-}
-
-/// The oldest copy that reaches `target`, so that no later object matters. Otherwise the newest copy before `target`.
-fn choose(folder: &Folder<'_>, target: Target) -> Result<(CopyName, Manifest)> {
-    let read = |name: &CopyName| {
-        folder.manifest(name).map_err(|error| match error.exit() {
-            Exit::Rot => Error::Failed(
-                Exit::Rot,
-                format!("{error}; remove that object, and the restore takes another copy"),
-            ),
-            _ => error,
-        })
-    };
-    let reaches = |copy: &CopyName| match target {
-        Target::End | Target::Repair => false,
-        Target::Lsn(lsn) => copy.end.lsn >= lsn.get(),
-        // A later copy can have more records of the same millisecond.
-        Target::Time(time) => copy.end.time() > time,
-    };
-    let (reaching, mut earlier): (Vec<_>, Vec<_>) = folder.copies().into_iter().partition(reaches);
-    let mut too_late: Vec<(CopyName, Moment)> = Vec::new();
-    for name in reaching {
-        if too_late
-            .iter()
-            .any(|(other, _)| other.generation == name.generation)
-        {
-            continue;
-        }
-        let manifest = read(&name)?;
-        if target.includes(Lsn::new(manifest.start.lsn), manifest.start.time()) {
-            return Ok((name, manifest));
-        }
-        too_late.push((name, manifest.start));
-    }
-    match (earlier.pop(), too_late.iter().map(|(_, start)| start).min()) {
-        (Some(name), _) => read(&name).map(|manifest| (name, manifest)),
-        (None, Some(start)) => Err(Error::usage(format!(
-            "{target} is before the earliest state in {}, lsn {} ({})",
-            folder.url(""),
-            start.lsn,
-            Time::from(start.time())
-        ))),
-        (None, None) => Err(Error::Failed(
-            Exit::Hole,
-            format!(
-                "{} has no complete copy; check the URL, which must be that of --upload or of a folder in it",
-                folder.url("")
-            ),
-        )),
     }
 }

@@ -118,6 +118,24 @@ impl Manifest {
         self.files.iter().find(|file| file.name == name)
     }
 
+    /// Whether the log of `later` continues that of this copy, or equals it.
+    pub(super) fn leads_to(&self, later: &Manifest) -> bool {
+        let [own, other] =
+            [self, later].map(|copy| copy.control().expect("the manifest was checked").history);
+        let Some(last) = own.last() else {
+            return true;
+        };
+        other
+            .iter()
+            .position(|entry| entry.epoch == last.epoch)
+            .is_some_and(|index| {
+                let epoch_end = other
+                    .get(index + 1)
+                    .map_or(later.end.lsn, |next| next.first_lsn.get());
+                self.end.lsn <= epoch_end
+            })
+    }
+
     pub(super) fn control(&self) -> Option<Control> {
         let byte = |digits: &[u8]| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
         let bytes: Vec<u8> = self
@@ -154,6 +172,10 @@ impl Generation {
         let (node, _) = key.strip_prefix("gen-")?.split_once('/')?;
         let is_id = node.len() == 32 && node.bytes().all(|digit| digit.is_ascii_hexdigit());
         is_id.then(|| Generation(format!("gen-{node}/")))
+    }
+
+    pub(super) fn prefix(&self) -> &str {
+        &self.0
     }
 
     /// The prefix of the key of the list of its result files. The list has one name per line.

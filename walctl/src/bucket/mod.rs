@@ -22,11 +22,13 @@
 //!    one uses. An object is stored whole or not at all, so there are no multipart uploads to clean up.
 //! 3. **The bucket is the only record of what was sent.** Each upload lists the folder, so it also replaces lost objects.
 //! 4. **The log orders the copies,** by the time and the lsn of their last record. A stale backup therefore adds only old
-//!    copies, however late it uploads them, and no wrong clock of a backup machine can hide a newer copy.
+//!    copies, however late it uploads them, and no wrong clock of a backup machine can hide a newer copy. Where the log has
+//!    branched, a restore [asks](choice::history).
 //! 5. **A restored log has a new cluster id.** A drill thus writes and prunes its own folder, even with production's URL.
 //!
 //! [`prune`] has the rules for removals.
 
+mod choice;
 mod download;
 mod folder;
 mod manifest;

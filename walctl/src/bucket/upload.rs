@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use idem_cli::text::Time;
-use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::results::ListedFile;
-use idem_protocol::wal::{SEGMENT_HEADER_BYTES, parse_segment_name, segment_name, snapshot_name};
+use idem_protocol::wal::{Record, SEGMENT_HEADER_BYTES, parse_segment_name, segment_name, snapshot_name};
+use idem_protocol::{HistoryEntry, Lsn};
 use idem_replica::BACKUP_MARKER;
 use idem_wal::reader::snapshot;
 use idem_wal::results;
@@ -115,22 +115,25 @@ fn copy(
         (None, Some(base)) => check_snapshot(source, base, &control)?,
         (None, None) => Moment::default(),
     };
-    let log = scan_log(source, checked, start)?;
+    let log = scan_log(source, checked, start, &mut control.history)?;
 
-    // After a restart, the bucket knows where the parts begin. A manifest that is unreadable costs only a longer upload.
-    let last_copy = folder
-        .copies()
-        .into_iter()
-        .rfind(|copy| copy.generation == generation);
-    let unchecked = last_copy
-        .filter(|_| checked.is_none())
-        .and_then(|copy| folder.manifest(&copy).ok());
+    let earlier = match checked {
+        Some(manifest) => Earlier::Checked(manifest),
+        // A manifest that is unreadable costs only a longer upload.
+        None => {
+            let last = folder
+                .copies()
+                .into_iter()
+                .rfind(|copy| copy.generation == generation);
+            let manifest = last.and_then(|copy| folder.manifest(&copy).ok());
+            manifest.map_or(Earlier::None, Earlier::FromBucket)
+        }
+    };
     let sender = Sender {
         source,
         folder,
         generation: &generation,
-        earlier: checked.or(unchecked.as_ref()),
-        is_earlier_checked: checked.is_some(),
+        earlier,
     };
 
     let mut files = sender.send_results(base)?;
@@ -138,7 +141,6 @@ fn copy(
         dir: Dir::Snap,
         name: snapshot_name(base),
         used_bytes: None,
-        is_unchanged: checked.is_some(),
     });
     let extents = Vec::from_iter(snapshot.into_iter().chain(log.segments));
     files.extend(in_parallel(&extents, |extent| sender.send(extent))?);
@@ -185,8 +187,6 @@ struct Extent {
     name: String,
     /// `None` for the whole file.
     used_bytes: Option<u64>,
-    /// The earlier copy has exactly these bytes, so they need not be read.
-    is_unchanged: bool,
 }
 
 struct ScannedLog {
@@ -195,25 +195,31 @@ struct ScannedLog {
 }
 
 /// Finds the end of each segment's frames. It reads from the last segment of the `checked` copy on, because the others are closed.
-fn scan_log(source: &Source, checked: Option<&Manifest>, start: Moment) -> Result<ScannedLog> {
-    let extent = |name: &str, used_bytes, is_unchanged| Extent {
+///
+/// Adds the epochs that have begun since `history` was read.
+fn scan_log(
+    source: &Source,
+    checked: Option<&Manifest>,
+    start: Moment,
+    history: &mut Vec<HistoryEntry>,
+) -> Result<ScannedLog> {
+    let extent = |name: &str, used_bytes| Extent {
         dir: Dir::Wal,
         name: name.to_owned(),
         used_bytes: Some(used_bytes),
-        is_unchanged,
     };
     let mut segments = Vec::new();
     for file in checked.iter().flat_map(|copy| &copy.files) {
         if file.dir() == Some(Dir::Wal) {
             let used_bytes = file.parts.last().map_or(0, |part| part.end());
-            segments.push(extent(&file.name, used_bytes, true));
+            segments.push(extent(&file.name, used_bytes));
         }
     }
     let first = match segments.pop().and_then(|open| parse_segment_name(&open.name)) {
         Some(first) => first,
         None => source.first_lsn()?,
     };
-    segments.push(extent(&segment_name(first), SEGMENT_HEADER_BYTES as u64, false));
+    segments.push(extent(&segment_name(first), SEGMENT_HEADER_BYTES as u64));
 
     let mut end = Moment {
         time_ms: start.time_ms,
@@ -225,9 +231,21 @@ fn scan_log(source: &Source, checked: Option<&Manifest>, start: Moment) -> Resul
             Event::Frame(frame) => {
                 let name = frame.file.rsplit('/').next().unwrap_or_default();
                 segments.pop_if(|segment| segment.name == name);
-                segments.push(extent(name, frame.offset + frame.header.frame_bytes(), false));
+                segments.push(extent(name, frame.offset + frame.header.frame_bytes()));
             }
-            Event::Record(entry) => end = Moment::new(entry.raw.time, entry.raw.end()),
+            Event::Record(entry) => {
+                end = Moment::new(entry.raw.time, entry.raw.end());
+                let first_lsn = entry.raw.lsn;
+                if let Record::EpochStart { epoch, node, .. } = entry.record
+                    && history.last().is_none_or(|last| last.first_lsn < first_lsn)
+                {
+                    history.push(HistoryEntry {
+                        epoch,
+                        node,
+                        first_lsn,
+                    });
+                }
+            }
             Event::Gap(gap) => return Err(damaged(source, gap)),
         }
     }
@@ -242,13 +260,41 @@ fn scan_log(source: &Source, checked: Option<&Manifest>, start: Moment) -> Resul
     Ok(ScannedLog { segments, end })
 }
 
+/// The last copy of a generation. The next one reuses its parts.
+enum Earlier<'a> {
+    /// This process has made it, and has held the backup since.
+    Checked(&'a Manifest),
+    /// An earlier process has made it. The volume may have returned to a disk snapshot since, and framed its log differently.
+    FromBucket(Manifest),
+    None,
+}
+
+impl Earlier<'_> {
+    /// The parts of a file, and whether only damage can have changed their bytes.
+    fn parts_of(&self, extent: &Extent) -> (&[Part], bool) {
+        let (manifest, is_checked) = match self {
+            Earlier::Checked(manifest) => (*manifest, true),
+            Earlier::FromBucket(manifest) => (manifest, false),
+            Earlier::None => return (&[], false),
+        };
+        let parts = manifest.file(&extent.name).map_or(&[][..], |file| &file.parts);
+        // The backup can replace a segment that has no frame, and a damaged result file.
+        let is_replaceable = match extent.dir {
+            Dir::Wal => parts
+                .last()
+                .is_some_and(|part| part.end() == SEGMENT_HEADER_BYTES as u64),
+            dir => dir == Dir::Results,
+        };
+        (parts, is_checked && !is_replaceable)
+    }
+}
+
 /// Uploads the files of one generation.
 struct Sender<'a> {
     source: &'a Source,
     folder: &'a Folder<'a>,
     generation: &'a Generation,
-    earlier: Option<&'a Manifest>,
-    is_earlier_checked: bool,
+    earlier: Earlier<'a>,
 }
 
 impl Sender<'_> {
@@ -283,7 +329,6 @@ impl Sender<'_> {
                     dir: Dir::Results,
                     name,
                     used_bytes: None,
-                    is_unchanged: false,
                 };
                 return self.send(&extent).map(Some);
             }
@@ -305,34 +350,24 @@ impl Sender<'_> {
         Ok(None)
     }
 
-    /// Reuses the parts of the earlier copy as far as the file still has their bytes, and uploads the rest.
-    ///
-    /// The comparison matters if the backup's volume has returned to a disk snapshot, and has then framed its log differently.
+    /// Reuses the parts of the earlier copy, and uploads the rest.
     fn send(&self, extent: &Extent) -> Result<File> {
         let file = LocalFile::open(self.source, extent.dir, &extent.name)?;
         let used_bytes = extent.used_bytes.unwrap_or(file.bytes);
-        let earlier = self.earlier.and_then(|copy| copy.file(&extent.name));
         let key = |part: Part| part.key(self.generation, &extent.name);
+        let (earlier, are_final) = self.earlier.parts_of(extent);
 
         let mut parts = Vec::new();
-        for &part in earlier.iter().flat_map(|file| &file.parts) {
-            if part.end() > used_bytes {
-                break;
-            }
-            if !extent.is_unchanged || !self.folder.has(&key(part), part.bytes) {
+        for &part in earlier.iter().take_while(|part| part.end() <= used_bytes) {
+            if !(are_final && self.folder.has(&key(part), part.bytes)) {
                 let contents = file.read(part.offset, part.bytes)?;
-                match Part::of(part.offset, &contents) == part {
-                    true => self.folder.add(&key(part), contents)?,
-                    // The backup replaces only a segment that has no frame. Any other change under this process is damage.
-                    false
-                        if self.is_earlier_checked
-                            && part.end() != SEGMENT_HEADER_BYTES as u64
-                            && extent.dir != Dir::Results =>
-                    {
+                if Part::of(part.offset, &contents) != part {
+                    if are_final {
                         return Err(damaged(self.source, format_args!("{} has changed", extent.name)));
                     }
-                    false => break,
+                    break;
                 }
+                self.folder.add(&key(part), contents)?;
             }
             parts.push(part);
         }

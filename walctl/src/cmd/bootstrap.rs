@@ -6,7 +6,7 @@
 //! 1. this node is the first of its cluster, because only one node may bring data,
 //! 2. its directory has no log,
 //! 3. the operator has asked for a restore today, and
-//! 4. every other node says that it belongs to no cluster.
+//! 4. every other node says that it has neither data nor a cluster.
 //!
 //! A silent node may have a cluster, so the command waits for it. That costs nothing, because a new cluster needs all nodes.
 //! In all other cases, the command succeeds without a change. The server must run with `auto-init` off, so that it then
@@ -29,18 +29,26 @@ use super::restore;
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::{Output, note};
 use crate::source::Source;
+use crate::state::Point;
 use crate::verdict;
 
 const HELP: &str = "\
 The Helm chart runs this command before each start of each node. It restores only on the first node, into an empty directory, \
-on the given UTC date, and once all other nodes report on /readyz that they belong to no cluster. Otherwise it exits with 0, \
+on the given UTC date, and once all other nodes report on /readyz that they have neither data nor a cluster. Otherwise it exits with 0, \
 and changes nothing. It finishes an interrupted restore on any date. Start the servers with --auto-init no.";
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const RESPONSE_BYTES_MAX: u64 = 4096;
-/// The reasons of `/readyz` that only a node of a cluster gives.
-const CLUSTER_WORDS: [&str; 5] = ["electing", "noreplicas", "syncing", "conflict", "removed"];
+/// The reasons of `/readyz` that an empty node without a cluster never gives.
+const IN_USE_WORDS: [&str; 6] = [
+    "founding",
+    "electing",
+    "noreplicas",
+    "syncing",
+    "conflict",
+    "removed",
+];
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -59,6 +67,11 @@ pub(crate) struct Args {
     /// This node's entry of --nodes.
     #[arg(long, value_name = "HOST:PORT")]
     node: Address,
+    #[command(flatten)]
+    point: Point,
+    /// Accept the reported loss.
+    #[arg(long)]
+    yes: bool,
 }
 
 enum Decision {
@@ -75,7 +88,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     loop {
         let reason = match (decide(args)?, &args.backup) {
             (Decision::Restore, Some(backup)) => {
-                return restore::run(&restore::Args::plain(backup, &args.into), out);
+                let restore = restore::Args::new(backup, &args.into, args.point.clone(), args.yes);
+                return restore::run(&restore, out);
             }
             (Decision::Restore, None) => {
                 format!("another walctl has not restored {} yet", args.into.display())
@@ -112,10 +126,10 @@ fn decide(args: &Args) -> Result<Decision> {
     }
     let mut decision = Decision::Restore;
     for node in others {
-        match belongs_to_cluster(node) {
+        match is_in_use(node) {
             Ok(false) => {}
-            Ok(true) => return Ok(Decision::Skip(format!("{node} belongs to a cluster"))),
-            Err(error) => decision = Decision::Wait(format!("{node} may belong to a cluster: {error}")),
+            Ok(true) => return Ok(Decision::Skip(format!("{node} has data or a cluster"))),
+            Err(error) => decision = Decision::Wait(format!("{node} may have data: {error}")),
         }
     }
     Ok(decision)
@@ -142,11 +156,11 @@ fn contents(dir: &Path) -> Result<Contents> {
     })
 }
 
-fn belongs_to_cluster(node: &Address) -> io::Result<bool> {
+fn is_in_use(node: &Address) -> io::Result<bool> {
     let response = get_readiness(node)?;
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
     let word = body.split(':').next().unwrap_or_default();
-    if head.split(' ').nth(1) == Some("200") || CLUSTER_WORDS.contains(&word) {
+    if head.split(' ').nth(1) == Some("200") || IN_USE_WORDS.contains(&word) {
         Ok(true)
     } else if word == "forming" {
         Ok(false)

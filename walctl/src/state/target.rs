@@ -41,7 +41,7 @@ impl fmt::Display for Target {
 }
 
 /// The options that select a point in the log.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct Point {
     /// Stop at this lsn, which must be a record boundary.
     #[arg(long, value_name = "LSN", value_parser = parse::lsn)]

@@ -4,7 +4,6 @@ use std::net::{Ipv4Addr, TcpListener};
 
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
-use idem_cli::text::now_ms;
 use idem_http_server::{Endpoints, Exposition, Kind, Service, Settings, line, route, serve};
 use idem_options::watch::{FAILED_HELP, FAILED_METRIC};
 use idem_transport::Tls;
@@ -42,10 +41,6 @@ impl Status {
         };
         start().map(drop).context(format_args!("--metrics-port {port}"))
     }
-
-    fn certificate_expiry_seconds(&self) -> Option<u64> {
-        self.login.tls.as_ref().and_then(Tls::expires_at)
-    }
 }
 
 impl Service for Status {
@@ -63,7 +58,7 @@ impl Endpoints for Status {
             FAILED_HELP,
             u8::from(self.login.has_failed()).into(),
         );
-        if let Some(seconds) = self.certificate_expiry_seconds() {
+        if let Some(seconds) = self.login.tls.as_ref().and_then(Tls::expires_at) {
             gauge(
                 "idem_tls_certificate_expiry_timestamp_seconds",
                 "Unix time at which the loaded certificate expires.",
@@ -90,12 +85,10 @@ impl Endpoints for Status {
     }
 
     async fn readiness(&self, _: &str) -> Response<String> {
-        match self.certificate_expiry_seconds() {
-            Some(seconds) if seconds < now_ms() / 1000 => line(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "certificate: the backup's certificate has expired",
-            ),
-            _ => line(StatusCode::OK, "ok"),
+        if self.login.tls.as_ref().is_some_and(Tls::has_expired) {
+            let reason = "certificate: the certificate in --cert has expired; renew it";
+            return line(StatusCode::SERVICE_UNAVAILABLE, reason);
         }
+        line(StatusCode::OK, "ok")
     }
 }

@@ -9,12 +9,16 @@ use crate::destination::argument;
 use crate::new_directory::Request;
 use crate::state::{Point, Target};
 
+/// The backup that a restore from a URL downloads, inside the new directory.
+pub(super) const DOWNLOAD_NAME: &str = "download";
+
 const HELP: &str = "\
 DIR gets the last state of BACKUP, or the exact state at --to-time or --to-lsn. Restore takes the newest generation of the \
 backup that reaches back to that point. A data directory can be the source too, even while its server runs. It reaches back \
 to the end of its older snapshot.
 
-A URL is that of walctl fetch --upload, or of one cluster id's folder in it; restore never chooses between folders. It downloads \
+A URL is that of walctl fetch --upload, or of one cluster id's folder in it; restore never chooses between folders, or between two \
+histories after a forced failover. It downloads \
 one copy into DIR, and checks every object. A missing object gives exit code 5, and a damaged one 4. --dry-run only names the copy.
 
 From a damaged source, restore applies every record up to the first damage, and every readable IDEM record after it. It needs \
@@ -67,11 +71,13 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// A restore of the last state, which accepts no loss.
-    pub(crate) fn plain(backup: &Path, into: &Path) -> Args {
+    /// The other flags are off.
+    pub(crate) fn new(backup: &Path, into: &Path, point: Point, yes: bool) -> Args {
         Args {
             backup: backup.to_owned(),
             into: into.to_owned(),
+            point,
+            yes,
             ..Args::default()
         }
     }
@@ -82,7 +88,7 @@ impl Args {
 
     /// Whether the result files are linked. A download belongs to this restore alone.
     pub(super) fn links(&self) -> bool {
-        self.link || self.url().is_some()
+        self.link || self.url().is_some() || self.backup == self.into.join(DOWNLOAD_NAME)
     }
 
     pub(super) fn request(&self) -> Request {
@@ -99,6 +105,11 @@ impl Args {
             Some(_) => shell_quote(&self.backup),
             None => argument(&self.backup),
         };
+        self.command_from(&backup)
+    }
+
+    /// The same restore from another source, which is quoted for a shell.
+    pub(super) fn command_from(&self, backup: &str) -> String {
         let mut command = format!("walctl restore {backup} --into {}", argument(&self.into));
         match self.point.target() {
             Some(Target::Lsn(lsn)) => command += &format!(" --to-lsn {lsn}"),

@@ -9,13 +9,14 @@ mod url;
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use idem_protocol::results::FileId;
 use idem_wal::recovery::unfinished::{self, Step};
 use idem_wal::recovery::{NullSink, Verdict, VerifyOptions, is_unused, verify_log};
-use idem_wal::storage::DiskStorage;
+use idem_wal::storage::{Dir, DiskStorage};
 
 pub(crate) use self::args::Args;
 use self::transfer::Transfer;
@@ -199,6 +200,7 @@ fn lock_empty(path: &Path) -> Result<Destination> {
         return Err(refusal(path, "it is not a directory"));
     }
     let destination = Destination::lock(path)?;
+    check_symlinks(&destination)?;
     match destination.journal()? {
         Some(journal) if journal.step == Step::Restoring => Ok(destination),
         Some(journal) => Err(refusal(
@@ -215,6 +217,27 @@ fn lock_empty(path: &Path) -> Result<Destination> {
             )),
         },
     }
+}
+
+/// A restore empties these directories. Root must not do that elsewhere on behalf of the destination's owner.
+fn check_symlinks(destination: &Destination) -> Result<()> {
+    let download = destination.path.join(args::DOWNLOAD_NAME);
+    let below =
+        |parent: &Path| [Dir::Wal, Dir::Snap, Dir::Results, Dir::Index].map(|dir| parent.join(dir.path()));
+    for path in [below(&destination.path), below(&download)]
+        .concat()
+        .into_iter()
+        .chain([download])
+    {
+        if path.is_symlink() && !fs::metadata(&path).is_ok_and(|target| target.uid() == destination.owner) {
+            let problem = format!(
+                "the symlink {} does not lead to a directory of the same owner",
+                path.display()
+            );
+            return Err(refusal(&destination.path, &problem));
+        }
+    }
+    Ok(())
 }
 
 /// A node that has started on a new disk creates a log while it waits for its cluster.

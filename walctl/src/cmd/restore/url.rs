@@ -11,14 +11,11 @@ use idem_wal::recovery::unfinished;
 use idem_wal::storage::DiskStorage;
 use rustix::process::geteuid;
 
-use super::args::Args;
+use super::args::{Args, DOWNLOAD_NAME};
 use crate::bucket::Download;
 use crate::destination::{Destination, argument};
 use crate::exit::{Context, Error, Exit, Result};
 use crate::source::Source;
-
-/// The downloaded backup, inside the new directory.
-const DOWNLOAD_NAME: &str = "download";
 
 pub(super) fn download(args: &Args, copy: &Download<'_>, destination: &Destination) -> Result<Source> {
     let (into, dir) = (&destination.path, destination.path.join(DOWNLOAD_NAME));
@@ -32,10 +29,9 @@ pub(super) fn download(args: &Args, copy: &Download<'_>, destination: &Destinati
                 "{problem}, so no server starts on {}.\n\
                  Next: if the backup still runs, remove a damaged object, and repeat the command after its next upload. \
                  An earlier copy may be intact; see --to-time. Otherwise salvage the readable records:\n  \
-                 walctl restore {} --into {} --link",
+                 {}",
                 into.display(),
-                argument(&dir),
-                argument(into)
+                args.command_from(&argument(&dir))
             ),
         )),
         Err(error) => Err(error),
@@ -44,10 +40,6 @@ pub(super) fn download(args: &Args, copy: &Download<'_>, destination: &Destinati
 
 fn create(dir: &Path, parent: &Path) -> io::Result<DiskStorage> {
     let mut storage = DiskStorage::create(dir)?;
-    // The directory's owner could have planted a symlink, through which root would remove another directory's log.
-    if storage.current_path() != parent.canonicalize()?.join(DOWNLOAD_NAME) {
-        return Err(io::Error::other("it is a symlink; remove it"));
-    }
     if geteuid().is_root() {
         let owner = parent.metadata()?;
         storage.set_owner(owner.uid(), owner.gid());
