@@ -59,12 +59,7 @@ impl Watches {
                 let Ok(contents) = spawn_blocking(move || Contents::read(&paths)).await else {
                     return;
                 };
-                let checked = if is_hangup {
-                    watch.force(contents);
-                    Ok(())
-                } else if watch.observe(contents) {
-                    watch.check_complete()
-                } else {
+                let Some(checked) = watch.poll_or_force(contents, is_hangup) else {
                     continue;
                 };
                 let result = match (checked, *part) {

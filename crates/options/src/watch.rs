@@ -6,9 +6,8 @@
 //! ```text
 //! let mut watch = Watch::new("the login", paths);       // before the first load
 //! every POLL_INTERVAL:
-//!     if watch.observe(Contents::read(watch.paths())) {
-//!         let result = watch.check_complete().and_then(|()| load());
-//!         log(watch.finish(result));
+//!     if let Some(checked) = watch.poll(Contents::read(watch.paths())) {
+//!         log(watch.finish(checked.and_then(|()| load())));
 //!     }
 //!     the gauge FAILED_METRIC = watch.has_failed()
 //! ```
@@ -16,7 +15,7 @@
 //! # Half-written files
 //!
 //! New contents count only once two polls in a row have seen them, because a certificate and its key are two files. A
-//! writer can also stop for good, for example on a full disk, and [`Watch::check_complete`] then rejects a cut line.
+//! writer can also stop for good, for example on a full disk, and [`Watch::poll`] then rejects a cut line.
 //! Two cuts look complete: one at the end of a line, and one in a file whose loaded version had no final newline.
 
 use std::path::{Path, PathBuf};
@@ -104,27 +103,31 @@ impl Watch {
         &self.paths
     }
 
-    /// Takes the contents of one poll. If it returns true, the caller loads the files and calls [`Watch::finish`].
+    /// Takes the contents of one poll. If a load is due, it returns whether the files look complete. The caller then loads
+    /// complete files, and calls [`Watch::finish`] in either case.
     ///
     /// A failed load is due again at each poll, because time or a server can cure it.
-    pub fn observe(&mut self, contents: Contents) -> bool {
+    pub fn poll(&mut self, contents: Contents) -> Option<Result<(), String>> {
         if contents != self.seen {
-            self.force(contents);
-            return false;
+            (self.seen, self.is_logged) = (contents, false);
+            return None;
         }
-        self.has_failed || self.seen != self.loaded
+        // A file that returns unchanged needs no load, which would undo an ACL SETUSER.
+        self.has_failed &= self.seen != self.loaded;
+        (self.seen != self.loaded).then(|| self.check_complete())
     }
 
-    /// Like [`Watch::observe`], for a load that an operator has asked for. Its outcome always has a log line.
-    pub fn force(&mut self, contents: Contents) {
+    /// Like [`Watch::poll`], but a SIGHUP makes a load due at once, and always gets a log line.
+    pub fn poll_or_force(&mut self, contents: Contents, is_hangup: bool) -> Option<Result<(), String>> {
+        if !is_hangup {
+            return self.poll(contents);
+        }
         (self.seen, self.is_logged) = (contents, false);
+        Some(self.check_complete())
     }
 
-    /// Checks that the observed files are not half-written.
-    ///
-    /// # Errors
-    /// A file is unreadable or empty, or has lost its final newline and ends in a line that it did not have before.
-    pub fn check_complete(&self) -> Result<(), String> {
+    /// Fails if a file is unreadable or empty, or has lost its final newline and ends in a line that it did not have before.
+    fn check_complete(&self) -> Result<(), String> {
         for ((path, new), old) in self.paths.iter().zip(&self.seen.0).zip(&self.loaded.0) {
             let problem = match (new, old) {
                 (Err(error), _) => error,
@@ -197,15 +200,24 @@ mod tests {
     fn a_change_needs_two_polls_and_a_failure_is_retried_but_logged_once() {
         let contents = |text: &str| Contents(vec![Ok(text.into())]);
         let mut watch = Watch::new("the file", ["missing".into()]);
-        assert!(!watch.observe(Contents::read(watch.paths())));
-        assert!(!watch.observe(contents("a")) && !watch.observe(contents("")));
+        assert_eq!(watch.poll(Contents::read(watch.paths())), None);
+        assert_eq!(
+            [contents("a"), contents("")].map(|seen| watch.poll(seen)),
+            [None, None]
+        );
         for is_first in [true, false] {
-            assert!(watch.observe(contents("")));
-            let line = watch.finish(watch.check_complete());
+            let checked = watch.poll(contents("")).unwrap();
+            let line = watch.finish(checked);
             assert_eq!((line.is_some(), watch.has_failed()), (is_first, true));
         }
-        assert!(!watch.observe(contents("b")) && watch.observe(contents("b")));
+        assert_eq!([(); 2].map(|()| watch.poll(contents("b"))), [None, Some(Ok(()))]);
         assert_eq!(watch.finish(Ok(())), Some(Ok("reloaded the file".to_owned())));
-        assert!(!watch.observe(contents("b")) && !watch.has_failed());
+        assert!(watch.poll(contents("b")).is_none() && !watch.has_failed());
+
+        // Log rotation sends SIGHUP, so it must not load a half-written file.
+        let checked = watch.poll_or_force(contents(""), true).unwrap();
+        assert!(watch.finish(checked).is_some_and(|line| line.is_err()));
+        assert_eq!([(); 2].map(|()| watch.poll(contents("b"))), [None, None]);
+        assert!(!watch.has_failed());
     }
 }

@@ -35,7 +35,6 @@ pub(crate) fn watch(path: &Path) -> Watch {
 
 /// Like [`load`], for the change that `watch` has observed. No operator has confirmed that this file is complete.
 pub(crate) fn load_changed(watch: &Watch, current: &Users, options: &Options) -> Result<Users, String> {
-    watch.check_complete()?;
     let path = &watch.paths()[0];
     let file = path.display();
     if watch.bytes().len() as u64 > FILE_BYTES_MAX {

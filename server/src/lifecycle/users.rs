@@ -28,10 +28,11 @@ pub(super) async fn follow_file(shared: Rc<Shared>, path: PathBuf) {
         let core = &mut *shared.core.borrow_mut();
         let (acl, options) = (&mut core.state.acl, core.state.config.options());
         let watch = acl.watch.as_mut().expect("a users file has a watch");
-        if !watch.observe(contents) {
+        let Some(checked) = watch.poll(contents) else {
+            reload::publish(watch);
             continue;
-        }
-        match acl::load_changed(watch, &acl.users, options) {
+        };
+        match checked.and_then(|()| acl::load_changed(watch, &acl.users, options)) {
             Ok(users) => {
                 reload::finish(watch, Ok(()));
                 replace(core, users);

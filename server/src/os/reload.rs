@@ -48,12 +48,8 @@ fn poll(is_hangup: bool) {
     }
     for (watch, load) in &mut *lock(&FILES) {
         let contents = Contents::read(watch.paths());
-        let checked = if is_hangup {
-            watch.force(contents);
-            Ok(())
-        } else if watch.observe(contents) {
-            watch.check_complete()
-        } else {
+        let Some(checked) = watch.poll_or_force(contents, is_hangup) else {
+            publish(watch);
             continue;
         };
         finish(

@@ -53,9 +53,9 @@ fn a_failed_reload_keeps_the_old_certificates() {
     fs::write(&setup.server.key, &key).unwrap();
     check("server.key: the key does not match");
     fs::write(&setup.server.key, &key[..100]).unwrap();
-    check("server.key: the file has no unencrypted private key");
+    check("server.key: the file looks half-written");
     fs::write(&setup.server.cert, "").unwrap();
-    check("server.crt: the file has no certificate");
+    check("server.crt: the file is empty");
     fs::remove_file(&setup.server.cert).unwrap();
     check("server.crt: No such file");
     assert!(!server.stderr().contains(key.lines().nth(1).unwrap()));
