@@ -180,7 +180,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses more than 85% of maxmemory."
-          description: Raise maxmemory. It holds pending operations, tombstones, recent results and all other values.
+          description: Raise maxmemory, or the container's limit. It holds pending operations, tombstones, recent results and all other values.
 
       - alert: IdemFiltersFillMemory
         expr: idem_index_memory_bytes / (idem_system_memory_bytes > 0) > 0.6
@@ -210,7 +210,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} evicts keys."
-          description: Raise maxmemory, and check that idem-evictable is no.
+          description: Raise maxmemory or the container's limit, and check that idem-evictable is no.
 
       - alert: IdemTooManyClients
         expr: idem_clients / idem_clients_limit > 0.9 or increase(idem_connections_rejected_total[5m]) > 0

@@ -46,7 +46,7 @@ impl Cgroup {
         let enter = [
             "sh".into(),
             "-c".into(),
-            r#"echo $$ > "$0" && exec "$@""#.into(),
+            r#"unset IDEM_TEST_NO_CGROUP; echo $$ > "$0" && exec "$@""#.into(),
             procs.into(),
         ];
         IdemdOptions::default().through(enter.into())

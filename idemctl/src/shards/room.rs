@@ -47,7 +47,12 @@ pub(crate) async fn check(deployment: &Deployment, roster: &Roster, moves: &[Pla
                 ));
             }
             for (need, field, what, cure) in [
-                (memory, "shard_memory_room_bytes", "memory", "raise its maxmemory"),
+                (
+                    memory,
+                    "shard_memory_room_bytes",
+                    "memory",
+                    "raise its maxmemory or its container's limit",
+                ),
                 (disk, "shard_disk_room_bytes", "disk", "free space there"),
             ] {
                 let room = info

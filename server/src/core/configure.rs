@@ -128,7 +128,7 @@ fn client_limits(options: &Options) -> [usize; 3] {
     ]
 }
 
-/// Sets the node's memory limit. Existing data above the limit only causes a warning, so that the server can always
+/// Sets the node's memory limit. Existing data above the limit only causes a warning, so that a full server can
 /// start and the operator can always lower the limit.
 pub(super) fn limit_memory(node: &mut Node, state: &State) {
     let options = state.config.options();

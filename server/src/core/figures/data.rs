@@ -28,7 +28,7 @@ pub(super) fn memory(page: &mut Page, state: &State, node: &Node) {
     );
     page.bytes("maxmemory", limit.bytes).gauge(
         "idem_memory_limit_bytes",
-        "The option maxmemory; 0 means no limit.",
+        "The effective maxmemory; 0 means no limit.",
     );
     page.field("maxmemory_policy", limit.policy.name());
     // Free arena space between entries. New entries or defragmentation reuse it.
