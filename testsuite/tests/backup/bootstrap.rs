@@ -53,7 +53,7 @@ fn only_the_first_node_of_a_new_cluster_restores_and_only_on_the_date() {
         node.options = node
             .options
             .clone()
-            .option("metrics-port", &address.port().to_string());
+            .option("metrics-port", address.port().to_string());
     }
     let mut cluster = Cluster::of(nodes);
     let dirs = [0, 1, 2].map(|index| cluster[index].data.clone());

@@ -146,11 +146,16 @@ fn a_running_backup_under_load_is_restored_at_each_moment_across_renewals() {
         fetch.metric("idem_upload_age_seconds") < 60.0
     });
 
-    // The last records arrive although the primary is gone.
+    // The last records arrive although the backup starts when the primary is gone.
+    drop(fetch);
     site.write(200..210);
-    fetch.assert_follows(&site.primary);
+    let (address, backup) = (site.primary.address, site.path("backup"));
     let end = site.primary.number("wal_lsn");
+    let plain = Fetch::start(&[address], &backup, "--renew-after 1d");
+    plain.assert_follows(&site.primary);
+    drop(plain);
     site.primary.kill();
+    let fetch = Fetch::start_with(site.s3.walctl(), &[address], &backup, &flags);
     wait_until("the last record is uploaded", || {
         site.restore(URL, "--dry-run").last()["lsn"].as_u64() >= Some(end)
     });

@@ -102,7 +102,10 @@ impl S3 {
     /// The objects below [`URL`]. No upload may be running.
     pub(super) fn objects(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let root = self.path("");
-        let tree = root.exists().then(|| files::tree(&root)).unwrap_or_default();
+        if !root.exists() {
+            return BTreeMap::new();
+        }
+        let tree = files::tree(&root);
         let relative = |(path, bytes): (PathBuf, _)| (path.strip_prefix(&root).unwrap().to_owned(), bytes);
         tree.into_iter().map(relative).collect()
     }

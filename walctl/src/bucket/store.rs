@@ -12,6 +12,8 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{ClientConfigKey, ObjectMeta, ObjectStore, ObjectStoreExt, RetryConfig};
+// The manifest names this crate only to select its TLS library.
+use reqwest as _;
 use tokio::runtime::Runtime;
 
 use crate::exit::{Context, Error, Result};

@@ -54,7 +54,7 @@ the credentials come from the environment: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_
 GOOGLE_* or AZURE_*, or the machine's role. walctl needs to list, read, write and delete objects.
 
 Exit codes:
-  1  no node answers at the start, the login or TLS fails, or a write fails
+  1  the login, TLS or a write fails; without --upload and --metrics-port, also if no node answers at the start
   6  the nodes belong to another cluster
   7  the primary lacks records of DIR, or no longer has the log that follows them
 
@@ -93,6 +93,14 @@ pub(crate) struct Args {
     metrics_port: Option<u16>,
     #[command(flatten)]
     connect: ConnectArgs,
+}
+
+impl Args {
+    /// Uploads and probes need the process also while the nodes are down, or have not started yet.
+    fn nodes(&self, dialer: &Dialer) -> Nodes<'_> {
+        let has_other_work = self.upload.is_set() || self.metrics_port.is_some();
+        Nodes::new(&self.addr, dialer, has_other_work && self.until_lsn.is_none())
+    }
 }
 
 /// The reason why [`follow`] has returned.
@@ -140,7 +148,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 
 fn follow(args: &Args, dialer: &Dialer, path: &Path) -> Result<Outcome> {
     let (dir, until) = (args.into.display(), args.until_lsn.unwrap_or(Lsn::MAX));
-    let mut nodes = Nodes::new(&args.addr, dialer);
+    let mut nodes = args.nodes(dialer);
     let mut renewal = args
         .renew_after
         .map(|interval_ms| Renewal::new(path, interval_ms))
@@ -224,7 +232,7 @@ fn give_way_to_new_log(
     error: Error,
 ) -> Result<()> {
     // An empty node has a provisional cluster id, so only a working primary can name the new log.
-    let link = Nodes::new(&args.addr, dialer).find_source()?;
+    let link = args.nodes(dialer).find_source()?;
     let (address, primary) = (link.primary.clone(), link.receiver.primary().clone());
     drop(link);
     let dir = args.into.display();

@@ -46,16 +46,19 @@ pub(super) struct Nodes<'a> {
     last_primary: Option<Address>,
     cluster: Option<ClusterId>,
     dialer: Dialer,
+    /// Silence at the start is not taken for a wrong address.
+    is_patient: bool,
 }
 
 impl<'a> Nodes<'a> {
-    pub(super) fn new(given: &'a [Address], dialer: &Dialer) -> Nodes<'a> {
+    pub(super) fn new(given: &'a [Address], dialer: &Dialer, is_patient: bool) -> Nodes<'a> {
         Nodes {
             given,
             voters: NodeList::default(),
             last_primary: None,
             cluster: None,
             dialer: dialer.clone(),
+            is_patient,
         }
     }
 
@@ -94,7 +97,7 @@ impl<'a> Nodes<'a> {
     }
 
     /// Repeats all addresses until the primary accepts `local`. Fails if most of them lead to a rejection, if the
-    /// primary lacks records of `local`, or if no node of the cluster answers at the start.
+    /// primary lacks records of `local`, or if no node of the cluster answers an impatient start.
     pub(super) fn find(&mut self, local: &Hello) -> Result<Link> {
         self.cluster = self
             .cluster
@@ -126,7 +129,7 @@ impl<'a> Nodes<'a> {
             let differs = rejections.contains(&Exit::Differs);
             let is_rejected = differs || rejections.len() * 2 > addresses.len();
             rejected_since = is_rejected.then(|| rejected_since.unwrap_or_else(Instant::now));
-            if (is_start && (is_rejected || !has_answer))
+            if (is_start && (is_rejected || !(has_answer || self.is_patient)))
                 || rejected_since.is_some_and(|at| at.elapsed() >= REJECTED_FOR_MAX)
             {
                 let exit = if differs {

@@ -42,6 +42,10 @@ fn interval_ms(text: &str) -> Result<u64, String> {
 }
 
 impl UploadArgs {
+    pub(super) fn is_set(&self) -> bool {
+        self.upload.is_some()
+    }
+
     /// `None` without `--upload`.
     pub(super) fn uploader(&self) -> Result<Option<Uploader>> {
         let uploader = self
