@@ -275,7 +275,7 @@ fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
     let mut late = dial_peer_port(&cluster[primary], None, FIRST).unwrap();
     let files = [
         format!("{FIRST}\n{SECOND}\n"),
-        "short".to_owned(),
+        "short\n".to_owned(),
         SECOND.to_owned(),
     ];
     for file in &files {
