@@ -91,7 +91,7 @@ impl Download<'_> {
         progress::begin("downloading the log", bytes);
         let mut problems = in_parallel(&self.manifest.files, |file| self.write_file(storage, file))?;
 
-        let mut shared = self.listed_results(storage)?;
+        let mut shared = self.listed_results(storage, problems.iter().any(Option::is_some))?;
         let is_unshared = |file: &mut ListedFile| self.manifest.file(&file.id.name()).is_some();
         for damaged in shared.extract_if(.., is_unshared) {
             mark_damaged(storage, &damaged)?;
@@ -111,8 +111,8 @@ impl Download<'_> {
         problems.into_iter().flatten().next().map_or(Ok(()), Err)
     }
 
-    /// The result files of the downloaded snapshot. If it is damaged, its object is among the problems already.
-    fn listed_results(&self, storage: &DiskStorage) -> Result<Vec<ListedFile>> {
+    /// The result files of the downloaded snapshot. Only a damaged object excuses an unreadable list.
+    fn listed_results(&self, storage: &DiskStorage, has_damage: bool) -> Result<Vec<ListedFile>> {
         let snapshot = self
             .manifest
             .files
@@ -121,6 +121,8 @@ impl Download<'_> {
         match snapshot.map(|base| results::listed_by(storage, base)) {
             None => Ok(Vec::new()),
             Some(Ok(listed)) => Ok(listed),
+            // The restore would take every result file for lost, and `--yes` would accept that.
+            Some(Err(problem)) if !has_damage => Err(problem).context("reading the downloaded snapshot"),
             Some(Err(problem)) => {
                 note!("cannot read the result files from the snapshot: {problem}");
                 Ok(Vec::new())
