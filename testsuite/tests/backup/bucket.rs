@@ -546,6 +546,27 @@ fn a_salvage_keeps_the_target_and_reports_a_missing_result_file() {
 
 #[test]
 #[ignore = "needs rclone"]
+fn a_salvage_checks_the_result_files_that_a_download_has_left() {
+    let site = Site::new();
+    site.upload("backup");
+    site.write(50..60);
+    site.upload("backup");
+    let mut keys = site.s3.objects().into_keys();
+    let last_part = keys.find(|key| name(key).contains(".wal.") && !name(key).contains(".wal.0."));
+    fs::remove_file(site.s3.path(last_part.unwrap())).unwrap();
+    assert_eq!(site.restore(URL, "").code, 5);
+
+    // A download gives each file its name and its length first, so an interrupted one leaves wrong bytes in it.
+    let download = site.path("restored/download");
+    files::flip(&files::result_files(&download)[0], 100);
+    let mut salvage = site.s3.walctl();
+    salvage.args(["restore", "--json", "--yes"]).arg(download);
+    let output = walctl::output(salvage.arg("--into").arg(site.path("restored")));
+    assert_eq!(output.last()["lost_results"], 1, "{output:?}");
+}
+
+#[test]
+#[ignore = "needs rclone"]
 fn a_restore_does_not_choose_between_two_histories() {
     let mut site = Site::new();
     let replica = Node::replica(site.primary.address, options());
