@@ -240,6 +240,16 @@ fn an_interrupted_upload_harms_nothing_and_the_next_one_finishes_it() {
     site.primary.save();
     site.write(100..150);
 
+    // The bucket refuses only the result file, because a file has the name of its folder.
+    let result = earlier.keys().find(|key| name(key).contains(".res."));
+    let results = site.s3.path(result.unwrap().parent().unwrap());
+    fs::rename(&results, site.path("aside")).unwrap();
+    fs::write(&results, "").unwrap();
+    assert_eq!(site.try_upload(&site.primary, "refused").code, 1);
+    fs::remove_file(&results).unwrap();
+    fs::rename(site.path("aside"), &results).unwrap();
+    site.assert_restores(URL, "", "backup", first);
+
     // The new generation has a list, a result file, a snapshot, a segment and a manifest. The cuts end inside each kind.
     let mut failures = 0;
     for bytes in [0, 1500, 30_000, 70_000, u64::MAX] {

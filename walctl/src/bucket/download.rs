@@ -171,9 +171,6 @@ impl Download<'_> {
             (_, [only]) => output.report(self.folder.damaged(&only.key)),
             _ => output.report(self.folder.damaged(&format!("results/{name}.*"))),
         }
-        if output.problem.is_some() {
-            mark_damaged(storage, listed)?;
-        }
         output.finish()
     }
 }

@@ -32,7 +32,7 @@ part. Otherwise the key stays, and gets IOERR (lost_results). That needs no conf
 operation cannot run again. A file whose keys are missing too is a loss that needs confirmation (lost_files).
 
 No server starts on DIR until restore has ended. After an interruption, repeat the command: it keeps the finished copies. \
-Run as root, restore gives the files to the owner of DIR. A new DIR gets the owner and the mode of the source.
+Run as root, restore gives the files to the owner of DIR. A new DIR gets the owner and the mode of a source directory.
 
 DIR has a new node id, a new cluster id and a higher epoch. It is a new deployment, except with --same-cluster and for a \
 shard. The output ends with the next steps.
@@ -61,7 +61,7 @@ pub(crate) struct Args {
     pub(super) link: bool,
     /// Read and check every result file before the preview, and report the digest of all keys.
     #[arg(long)]
-    pub(super) verify: bool,
+    verify: bool,
     /// Print the preview and write nothing.
     #[arg(long)]
     pub(super) dry_run: bool,
@@ -88,14 +88,23 @@ impl Args {
 
     /// Whether the result files are linked. A download belongs to this restore alone.
     pub(super) fn links(&self) -> bool {
-        self.link || self.url().is_some() || self.backup == self.into.join(DOWNLOAD_NAME)
+        self.link || self.url().is_some() || self.is_salvage()
+    }
+
+    /// Whether every result file is read first. A download that has failed can have left any bytes in them.
+    pub(super) fn verifies(&self) -> bool {
+        self.verify || self.is_salvage()
+    }
+
+    fn is_salvage(&self) -> bool {
+        self.backup == self.into.join(DOWNLOAD_NAME)
     }
 
     pub(super) fn request(&self) -> Request {
         Request {
             target: self.point.target().unwrap_or(Target::Repair),
             same_cluster: self.same_cluster,
-            verify: self.verify,
+            verify: self.verifies(),
         }
     }
 

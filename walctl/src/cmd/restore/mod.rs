@@ -158,7 +158,7 @@ impl<'a> Restore<'a> {
         } else {
             transfer.linked_bytes
         };
-        if !args.verify && linked_bytes > 0 {
+        if !args.verifies() && linked_bytes > 0 {
             note!("older result files were linked without a check; walctl verify reads them");
         }
         let summary = report::summary(&prepared, rebuilt_keys, false, out)

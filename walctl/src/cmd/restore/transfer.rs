@@ -46,7 +46,7 @@ impl<'a> Transfer<'a> {
             .plan
             .kept
             .iter()
-            .partition(|file| has_copy(storage, file, args.verify));
+            .partition(|file| has_copy(storage, file, args.verifies()));
         let copied = BTreeSet::from_iter(copied.iter().map(|file| file.id.name()));
         let mut transfer = Transfer {
             source,
