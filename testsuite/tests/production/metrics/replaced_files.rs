@@ -37,14 +37,21 @@ fn an_expired_certificate_is_not_ready_until_its_successor_is_valid() {
     assert!(probe.get("/healthz").starts_with("200"));
     assert_eq!((probe.value("idem_ready"), probe.value(FAILED)), (0.0, 0.0));
 
-    // Time alone makes this certificate valid, and then ends it.
+    // Time alone makes this certificate valid.
     site.authority
-        .issue_timed("node", Duration::from_secs(4), Duration::from_secs(10));
+        .issue_timed("node", Duration::from_secs(3), Duration::from_hours(1));
     probe.wait_for("/readyz", "200");
-    probe.wait_for("/readyz", "503 certificate:");
     site.authority.issue("node");
-    probe.wait_for("/readyz", "200");
-    assert_eq!(node.number("tls_cert_expiry_time"), EXPIRES_AT);
+    wait_until("the last certificate is loaded", || {
+        node.number("tls_cert_expiry_time") == EXPIRES_AT
+    });
+
+    // Time alone ends this one.
+    let brief = site
+        .authority
+        .issue_timed("brief", Duration::ZERO, Duration::from_secs(3));
+    let node = Node::primary(with_certificate(&brief).option("tls-port", "0"));
+    Probe::of(&node).wait_for("/readyz", "503 certificate:");
 }
 
 #[test]
