@@ -71,6 +71,11 @@ fn open_parent(path: &Path) -> Result<(DiskStorage, String)> {
     ))
 }
 
+/// Whether an argument is meant as a URL, and not as a path.
+pub(crate) fn is_url(argument: &Path) -> bool {
+    argument.to_string_lossy().contains("://")
+}
+
 impl Source {
     /// Opens a directory, or a file with a segment header such as `wal/cut-*.bin`.
     pub(crate) fn at(path: &Path) -> Result<Source> {
@@ -125,6 +130,11 @@ impl Source {
     }
 
     pub(crate) fn of_any_version(path: &Path) -> Result<Source> {
+        if is_url(path) {
+            return Err(Error::usage(
+                "this command reads no URL; run `walctl restore URL --into DIR`, and give it that directory",
+            ));
+        }
         Ok(Source::new(
             path,
             DiskStorage::open(path).context(path.display())?,

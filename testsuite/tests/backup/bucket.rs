@@ -316,6 +316,11 @@ fn a_refused_login_is_reported_and_the_backup_continues() {
     assert!(restore.code == 1 && !site.path("restored").exists());
     assert!(site.s3.objects() == earlier);
 
+    let merge = walctl::output(site.s3.walctl().args(["merge", URL, "--to", "127.0.0.1:1"]));
+    assert!(
+        merge.code == 1 && merge.stderr.contains("walctl restore URL"),
+        "{merge:?}"
+    );
     for url in [
         "s3://key:hidden@bucket/path",
         "redis://:hidden@host",
@@ -377,8 +382,15 @@ fn each_missing_or_damaged_object_is_named_and_never_restored() {
         .unwrap();
     fs::remove_file(site.s3.path(last_part)).unwrap();
     site.assert_restores(URL, &format!("--to-lsn {first} --yes"), "backup", first);
-    assert_eq!(site.restore(URL, "").code, 5);
+    // Its download is intact, but the bucket has more.
     let download = site.path("restored/download").display().to_string();
+    assert_eq!(site.restore(URL, &format!("--to-lsn {first}")).code, 1);
+    let refused = site.resume_restore(&download, "");
+    assert!(
+        refused.code == 1 && refused.stderr.contains("any newer copy"),
+        "{refused:?}"
+    );
+    assert_eq!(site.resume_restore(URL, "").code, 5);
     let refused = site.resume_restore(&download, "");
     assert!(
         refused.code == 1 && refused.stderr.contains("lost:"),

@@ -36,8 +36,12 @@ pub(super) fn folder(store: &Store) -> Result<Folder<'_>> {
                 store.url(""),
                 ids.len()
             );
+            let mut folders = Vec::new();
             for id in ids {
-                let copies = Folder::list(store, id)?.copies();
+                folders.push((id, Folder::list(store, id)?.copies()));
+            }
+            folders.sort_by_key(|(_, copies)| copies.last().map(|copy| copy.end));
+            for (id, copies) in folders {
                 message += &match copies.first().zip(copies.last()) {
                     Some((first, last)) => {
                         let [from, to] = [first, last].map(|copy| Time::from(copy.end.time()));

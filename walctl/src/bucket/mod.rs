@@ -48,11 +48,6 @@ const PART_BYTES: u32 = 16 << 20;
 /// The number of files that are transferred at once.
 const TRANSFERS: usize = 4;
 
-/// Whether an argument is meant as a URL, and not as a path.
-pub(crate) fn is_url(argument: &str) -> bool {
-    argument.contains("://")
-}
-
 /// Fails unless `url` names a bucket and at most a path. The error does not repeat a URL, which could have a secret.
 fn check_url(url: &str) -> Result<()> {
     let is_valid = url.split_once("://").is_some_and(|(scheme, rest)| {

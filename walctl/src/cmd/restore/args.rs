@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use idem_wal::recovery::advice::shell_quote;
 
-use crate::bucket;
 use crate::destination::argument;
 use crate::new_directory::Request;
+use crate::source::is_url;
 use crate::state::{Point, Target};
 
 /// The backup that a restore from a URL downloads, inside the new directory.
@@ -83,7 +83,7 @@ impl Args {
     }
 
     pub(super) fn url(&self) -> Option<&str> {
-        self.backup.to_str().filter(|text| bucket::is_url(text))
+        self.backup.to_str().filter(|_| is_url(&self.backup))
     }
 
     /// Whether the result files are linked. A download belongs to this restore alone.
@@ -96,7 +96,8 @@ impl Args {
         self.verify || self.is_salvage()
     }
 
-    fn is_salvage(&self) -> bool {
+    /// Whether the source is what a restore from a URL has left in the new directory.
+    pub(super) fn is_salvage(&self) -> bool {
         self.backup == self.into.join(DOWNLOAD_NAME)
     }
 

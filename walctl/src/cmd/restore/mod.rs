@@ -30,6 +30,9 @@ use crate::source::Source;
 use crate::{generations, output_guard};
 
 const DRY_RUN_NEXT: &str = "Next: repeat the command without --dry-run.";
+/// A download is a valid backup of its moment, so nothing in it tells that the bucket has a later one.
+const SALVAGE_LOSS: &str = "left behind: any newer copy in the bucket. This download has only the copy that the last restore from \
+                            a URL has chosen; after --to-time, first repeat that restore without it";
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     match args.url() {
@@ -41,12 +44,13 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 fn from_directory(args: &Args, out: &mut Output) -> Result<Exit> {
     let (source, skipped) = generations::pick(&args.backup, args.request().target)?;
     check_parent(args, &output_guard::check(&args.into, source.path())?)?;
-    let later_records = skipped.map(|skipped| {
-        format!(
+    let later_records = match skipped {
+        Some(skipped) => Some(format!(
             "left behind: the later records in {}; walctl merge can add them afterwards",
             skipped.display()
-        )
-    });
+        )),
+        None => args.is_salvage().then(|| SALVAGE_LOSS.to_owned()),
+    };
     // A mistake in the path should not wait for the preview, which can take long.
     let destination = args.into.exists().then(|| lock_empty(&args.into)).transpose()?;
     Restore::new(args, &source, later_records, destination).run(out)
