@@ -57,7 +57,7 @@ networkPolicy:
   # To the metrics ports.
   monitoring: []
 
-# Each user's ACL rules: see docs/guides/security.md. The chart generates the passwords.
+# Each user's ACL rules: see docs/guides/security.md. The chart generates the passwords. A change restarts the nodes one by one.
 users:
   app: >-
     ~* +idem +ping +echo +select +time +info +role +sentinel +client|id +client|setname +client|setinfo +client|durability
@@ -105,18 +105,21 @@ backup:
 # Creates the release from a backup: see the README.
 restore:
   # The URL of backup.upload, pvc/CLAIM for a backup's volume, or a path in the first node's pod.
+  # A separate pod reads a claim, and also mounts the first node's volume. If it cannot attach that, delete the first node's pod.
   # A list has the exact source of each shard.
   from: ""
   # Today's UTC date, as YYYY-MM-DD. On other days, no node restores.
   date: ""
-  # --to-time and --yes of walctl restore.
+  # An earlier moment, such as 2027-01-31T14:05:00Z.
   toTime: ""
+  # The --yes that the restore's log asks for. Without it, the restore only previews a loss, as that of toTime.
   acceptLoss: false
 
 gateway:
   enabled: false
   replicas: 2
-  # Options of idem-gateway. It requires upstream, namespace, principal and scope.
+  # Options of idem-gateway. It requires these four:
+  # {upstream: "http://shop:3000", namespace: shop, scope: fixed=shop, principal: "auth-url=http://shop:3000/whoami"}
   options: {}
   resources:
     requests: {cpu: 250m, memory: 256Mi}

@@ -36,11 +36,12 @@
 {{- if and .Values.backup.upload (not .Values.backup.enabled) }}
   {{- fail "backup.upload needs backup.enabled=true." }}
 {{- end }}
+{{- $servingShards := 0 }}
 {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
   {{- if eq .spec.serviceName $name }}
     {{- $flags := (first .spec.template.spec.containers).args }}
     {{- if ge (int .metadata.labels.shard) (int $.Values.shards) }}
-      {{- fail (printf "The shard %s may own slots. Follow \"Remove a shard\" in the chart's README first." .metadata.name) }}
+      {{- fail (printf "The shard %s may own slots. Follow \"Shards\" in the chart's README first." .metadata.name) }}
     {{- else if and (has "--cluster-enabled=yes" $flags) (not $.Values.clusterEnabled) }}
       {{- fail "A sharded node does not start without clusterEnabled. Keep clusterEnabled=true." }}
     {{- else if ne (has (printf "--cluster-name=%s" .metadata.name) $flags) (eq (int $.Values.nodesPerShard) 3) }}
@@ -48,10 +49,16 @@
     {{- else if and .spec.template.spec.initContainers (not .status.readyReplicas) (not $.Values.restore.from) }}
       {{- fail (printf "%s is not ready, so its restore may be unfinished. Keep restore.from, or it would begin an empty log." .metadata.name) }}
     {{- end }}
+    {{- if and .status.readyReplicas (not .spec.template.spec.initContainers) }}
+      {{- $servingShards = add1 $servingShards }}
+    {{- end }}
     {{- range $flags }}
       {{- if and (hasPrefix "--announce=" .) (ne . (printf "--announce=$(POD).%s:6379" (include "idemd.domain" $))) }}
         {{- fail (printf "The nodes store their names, so an upgrade cannot change clusterDomain. Set it to %q." (regexReplaceAll `^([^.]*\.){3}svc\.?|:6379$` . "")) }}
       {{- end }}
     {{- end }}
   {{- end }}
+{{- end }}
+{{- if and .Values.restore.from (eq $servingShards (int .Values.shards)) }}
+  {{- fail "This release has a log, so it would not restore. Follow \"Restore\" in the chart's README from its beginning." }}
 {{- end }}
