@@ -9,6 +9,18 @@
 //!    and a primary's records on a replica take this half.
 //! 2. `StoreLog::reserve` in `crates/store` supplies the evidence about the log.
 //!
+//! The evidence has four sources:
+//!
+//! | evidence | source |
+//! |---|---|
+//! | how full the disk is | `Usage::space` in `crates/store/src/space.rs` |
+//! | the results that wait in memory for a slow disk or a slow member | `Writing::backlog_limit_bytes` in `crates/store/src/writing.rs` |
+//! | whether the record leaves the spare that the log keeps for completions | `StoreLog::place` in `crates/store/src/log/mod.rs` |
+//! | whether a cluster's primary depends on a member that lacks space | `Coordinator::members_lack_space` in `crates/cluster` |
+//!
+//! Two streams stop before they reach the table: an import at `Store::room_bytes` or at the `import_limit` of another node,
+//! and the link of a full replica at `Store::stops_reading`.
+//!
 //! A command that appends nothing, such as most duplicates of a BEGIN, does not meet the table. But the first reply that
 //! reveals an expiry or an ended hold needs a Clock record. If that record fails, the command is answered at the log's time.
 
