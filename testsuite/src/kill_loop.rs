@@ -3,46 +3,34 @@
 //! One cycle:
 //!
 //! 1. The server starts. Sometimes it is first killed during recovery.
-//! 2. The oracle checks the keys of every writer and the shared keys.
-//! 3. Three writers and one reader run for a random time.
+//! 2. A client reads the horizon, and each key of the last cycle.
+//! 3. Four clients send pipelines of the whole workload for a random time.
 //! 4. The server gets SIGKILL, or sometimes SIGTERM.
 //! 5. `walctl verify --deep` checks the directory, and each transition in its log.
 //!
+//! At the end, a client reads every key, and the [model](crate::model) judges all calls.
 //! With small segments and frequent snapshots, kills also hit rotations, snapshots and retention.
 //!
 //! SIGKILL loses no data that the kernel has, so every `appendfsync` policy must pass. On a [`LossyDisk`] the power is
 //! cut first, and only `always` can pass.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::env;
-use crate::oracle::{Oracle, Reader, Writer};
+use crate::ledger::{Ledger, Traffic};
+use crate::model::{self, Action, Call, Clocks, Keys, Outcome};
 use crate::process::loopfs::LossyDisk;
-use crate::process::{Client, Idemd, IdemdOptions};
+use crate::process::{Idemd, IdemdOptions};
 use crate::rng::Rng;
 use crate::walctl;
 
-const WRITERS: usize = 3;
+const CLIENTS: u64 = 4;
+const PIPELINE_MAX: u64 = 8;
+/// The server refuses new jobs while this many are pending.
+const PENDING_JOBS_MAX: u64 = 20;
 /// The exit codes of `walctl verify` that a kill can cause: clean, torn tail and unproven tail.
 const CRASH_EXIT_CODES: [i32; 3] = [0, 2, 3];
-
-/// The counters of a run.
-#[derive(Debug, Default)]
-pub struct Summary {
-    /// Cycles completed.
-    pub cycles: u64,
-    /// Operations acknowledged.
-    pub acknowledged: u64,
-    /// Operations that were in flight at a crash.
-    pub unknown: u64,
-    /// Reads that returned a value.
-    pub observed: u64,
-    /// BEGINs that replied `abandoned`.
-    pub abandoned: u64,
-    /// Starts that were killed before they were ready, or shortly after.
-    pub killed_starts: u64,
-}
 
 /// The number of cycles: `IDEM_KILL_CYCLES` if set, otherwise `default`.
 pub fn cycles(default: u64) -> u64 {
@@ -131,42 +119,27 @@ impl Testbed<'_> {
     }
 }
 
-/// Runs at least `cycles` cycles on a new data directory. The error is a violation, with the cycle in which it was found.
-pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Summary, String> {
-    let rng = Rng::new(seed);
-    let mut clients = Clients {
-        oracle: Oracle::new(WRITERS),
-        writers: (0..WRITERS)
-            .map(|index| {
-                Writer::new(
-                    index,
-                    rng.part(u64::try_from(index).expect("the number is small")),
-                )
-            })
-            .collect(),
-        reader: Reader::new(WRITERS, rng.part(100)),
+/// Runs at least `cycles` cycles on a new data directory. Returns the calls, or a violation.
+pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Ledger, String> {
+    let mut run = Run {
+        testbed,
+        traffic: Traffic::new(&Keys::ALL),
+        rng: Rng::new(seed),
+        unread: 0,
     };
-    clients.oracle.disk_may_fail = testbed.lossy_disk.is_some();
-    let mut plan = rng.part(200);
-    let mut summary = Summary::default();
-    while needs_another_cycle(cycles, summary.cycles, summary.acknowledged, 100) {
-        one_cycle(testbed, &mut plan, &mut clients, &mut summary)
-            .map_err(|error| format!("cycle {}: {error}", summary.cycles))?;
-        summary.cycles += 1;
-        summary.acknowledged = clients.writers.iter().map(|writer| writer.acknowledged).sum();
+    let mut done = 0;
+    while needs_another_cycle(cycles, done, run.acknowledged(), 30) {
+        run.cycle().map_err(|error| format!("cycle {done}: {error}"))?;
+        done += 1;
     }
     // A final clean shutdown must leave a clean and complete log.
-    let server = testbed.start();
-    clients.resume(&server)?;
-    server.stop();
+    run.unread = 0;
+    run.start().stop();
     let verdict = walctl::verify(&testbed.host_dir());
     if (verdict.code, verdict.letter()) != (0, "A") {
         return Err(format!("after a clean stop: {}", verdict.last()));
     }
-    summary.unknown = clients.writers.iter().map(|writer| writer.unknown).sum();
-    summary.observed = clients.reader.observed;
-    summary.abandoned = clients.oracle.shared.abandoned();
-    Ok(summary)
+    run.judge()
 }
 
 /// A run must acknowledge `per_cycle` writes for each planned cycle, or it proves little. A cycle has a fixed duration,
@@ -180,85 +153,100 @@ pub(crate) fn needs_another_cycle(planned: u64, done: u64, acknowledged: u64, pe
     done < planned || !is_enough
 }
 
-struct Clients {
-    oracle: Oracle,
-    writers: Vec<Writer>,
-    reader: Reader,
+struct Run<'a> {
+    testbed: &'a Testbed<'a>,
+    traffic: Traffic,
+    rng: Rng,
+    /// The index of the first call whose key was not read after a restart.
+    unread: usize,
 }
 
-fn one_cycle(
-    testbed: &Testbed<'_>,
-    plan: &mut Rng,
-    clients: &mut Clients,
-    summary: &mut Summary,
-) -> Result<(), String> {
-    if plan.below(4) == 0 {
-        testbed.kill_during_start(Duration::from_micros(plan.below(40_000)));
-        summary.killed_starts += 1;
-        testbed.verify()?;
+impl Run<'_> {
+    fn acknowledged(&self) -> u64 {
+        self.traffic.ledger().acknowledged() as u64
     }
-    let server = testbed.start();
-    clients.resume(&server)?;
-    let work = Duration::from_micros(plan.between(5_000, 250_000));
-    let graceful = plan.below(8) == 0;
-    clients.work_until_killed(testbed, &server, work, graceful)?;
-    drop(server);
-    testbed.verify()
-}
 
-impl Clients {
-    fn resume(&mut self, server: &Idemd) -> Result<(), String> {
-        let mut client = server.client();
-        for writer in &mut self.writers {
-            writer.resume(&mut client, &self.oracle)?;
+    fn cycle(&mut self) -> Result<(), String> {
+        if self.rng.chance(25) {
+            let after = Duration::from_micros(self.rng.below(40_000));
+            self.testbed.kill_during_start(after);
+            self.testbed.verify()?;
         }
-        self.oracle.shared.check(&mut client)
+        let server = self.start();
+        self.work_until_killed(&server)?;
+        drop(server);
+        self.traffic.ledger().note_crash();
+        self.testbed.verify()
     }
 
-    fn work_until_killed(
-        &mut self,
-        testbed: &Testbed<'_>,
-        server: &Idemd,
-        work: Duration,
-        graceful: bool,
-    ) -> Result<(), String> {
-        let oracle = &self.oracle;
-        let connect = || Client::connect(server.address()).map_err(|error| format!("no connection: {error}"));
+    /// Starts a server, and reads what the last one has left.
+    fn start(&mut self) -> Idemd {
+        let server = self.testbed.start();
+        let mut client = server.client();
+        let limit = format!(
+            "CONFIG SET key-prefixes {}={PENDING_JOBS_MAX}",
+            Keys::Jobs.prefix()
+        );
+        assert_eq!(client.ask(&limit).as_error(), None);
+        let mut ledger = self.traffic.ledger();
+        ledger.call(&mut client, Action::Horizon.on(""));
+        ledger.read_back(self.unread, |words| {
+            client.call(words).expect("the server replies")
+        });
+        self.unread = ledger.calls.len();
+        server
+    }
+
+    fn work_until_killed(&mut self, server: &Idemd) -> Result<(), String> {
+        let traffic = &self.traffic;
         std::thread::scope(|scope| {
-            let mut workers = Vec::new();
-            for writer in &mut self.writers {
-                let mut client = connect()?;
-                workers.push(scope.spawn(move || writer.work(&mut client, oracle)));
+            for id in 0..CLIENTS {
+                let mut connection = server.client();
+                let mut rng = Rng::new(self.rng.next());
+                scope.spawn(move || traffic.send_until_lost(&mut connection, id, PIPELINE_MAX, &mut rng));
             }
-            let mut client = connect()?;
-            let reader = &mut self.reader;
-            workers.push(scope.spawn(move || reader.work(&mut client, oracle)));
-            let end = Instant::now() + work;
-            // A worker exits early on a violation, so stop waiting then.
-            while Instant::now() < end && !workers.iter().any(|worker| worker.is_finished()) {
-                std::thread::sleep(Duration::from_micros(200));
+            std::thread::sleep(Duration::from_micros(self.rng.between(5_000, 250_000)));
+            if server.has_exited() {
+                return Err(format!("the server exited before the kill: {}", server.stderr()));
             }
-            let died = server.has_exited();
-            if graceful {
-                server.sigterm();
-                let status = server.wait_exit(Duration::from_secs(20));
-                if status.code() != Some(0) {
-                    return Err(format!(
-                        "a stop by SIGTERM ended with {status}: {}",
-                        server.stderr()
-                    ));
-                }
-            } else {
-                testbed.kill(server);
+            if self.rng.below(8) > 0 {
+                self.testbed.kill(server);
+                return Ok(());
             }
-            for worker in workers {
-                worker.join().map_err(|_| "a client panicked".to_owned())??;
-            }
-            if died {
-                Err(format!("the server exited before the kill: {}", server.stderr()))
-            } else {
-                Ok(())
+            server.sigterm();
+            let status = server.wait_exit(Duration::from_secs(20));
+            match status.code() {
+                Some(0) => Ok(()),
+                _ => Err(format!(
+                    "a stop by SIGTERM ended with {status}: {}",
+                    server.stderr()
+                )),
             }
         })
+    }
+
+    fn judge(self) -> Result<Ledger, String> {
+        let mut ledger = self.traffic.ledger().clone();
+        // The server runs for a moment after its disk has lost power. No other fault of this loop causes an error.
+        if self.testbed.lossy_disk.is_some() {
+            let is_disk_error = |call: &Call| call.has_error("MISCONF") || call.has_error("IOERR");
+            ledger
+                .calls
+                .retain(|call| call.client >= CLIENTS || !is_disk_error(call));
+        }
+        if let Some(call) = ledger
+            .calls
+            .iter()
+            .find(|call| matches!(call.outcome, Outcome::Refused(_)))
+        {
+            return Err(format!("the server has refused {call:?}"));
+        }
+        match model::violations(&ledger.calls, Clocks::Steady)
+            .into_iter()
+            .next()
+        {
+            Some(violation) => Err(violation),
+            None => Ok(ledger),
+        }
     }
 }

@@ -4,9 +4,7 @@
 //!
 //! * **target**: a system under test, such as an in-process node, the real binary or Redis ([`idem_harness::contract::Target`]).
 //! * **case**: commands and their expected replies, as text in `protocol/testdata`.
-//! * **oracle**: the clients' record of all replies, compared with the server's state after a crash ([`oracle`]).
-//! * **observed**: revealed by any reply, including the reply to a read. A crash must not undo an observed write.
-//! * **unknown**: sent, but unanswered at a crash. The write may or may not have taken effect.
+//! * **ledger**: the calls of a test's clients. One [`model`] judges them, in every fault test.
 //! * **trace**: the system calls of a run, recorded by strace ([`trace`]).
 //! * **invariant**: a property of the traces or logs of every correct build ([`invariants`]).
 //!
@@ -26,13 +24,12 @@ pub mod hostile;
 pub mod invariants;
 pub mod kill_loop;
 pub mod node_target;
-pub mod oracle;
 pub mod sim;
 mod stream;
 pub mod trace;
 pub mod transactions;
 
 pub use idem_harness::{
-    callers, certificates, clients, cluster, contract, docs, env, files, http, ledger, nodes, process,
+    callers, certificates, clients, cluster, contract, docs, env, files, http, ledger, model, nodes, process,
     progress, require, rng, shards, site, testdir, wait, walctl,
 };

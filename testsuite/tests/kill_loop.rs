@@ -9,17 +9,14 @@ use idem_testsuite::testdir::TestDir;
 fn check(policy: Policy, seed: u64) {
     let dir = TestDir::new(&format!("kill-{}", policy.word()), seed);
     let options = IdemdOptions::default().policy(policy).small_files();
-    match run(&Testbed::new(&dir.data(), options), dir.seed(), cycles(10)) {
-        Ok(summary) => {
-            println!("{policy:?}: {summary:?}");
-            // A short run on a busy machine may see no abandoned operation.
-            assert!(
-                summary.abandoned > 0 || summary.acknowledged < 6000,
-                "no hold has ended: {summary:?}"
-            );
-        }
-        Err(violation) => panic!("{violation}"),
-    }
+    let outcome = run(&Testbed::new(&dir.data(), options), dir.seed(), cycles(10));
+    let ledger = outcome.unwrap_or_else(|violation| panic!("{violation}"));
+    println!(
+        "{policy:?}: {} calls, {} unknown",
+        ledger.calls.len(),
+        ledger.unknown()
+    );
+    assert!(ledger.calls.iter().any(|call| call.word(0) == Some("abandoned")));
 }
 
 #[test]

@@ -20,14 +20,13 @@ fn with_always_a_power_loss_keeps_every_observed_write() {
     let dir = TestDir::new("power", 21);
     let disk = LossyDisk::new(dir.path(), DISK_BYTES).unwrap();
     let options = IdemdOptions::default().policy(Policy::Always).small_files();
-    match run(&Testbed::lossy(&disk, options), dir.seed(), cycles(6)) {
-        Ok(summary) => println!("{summary:?}"),
-        Err(violation) => panic!("{violation}"),
+    if let Err(violation) = run(&Testbed::lossy(&disk, options), dir.seed(), cycles(6)) {
+        panic!("{violation}");
     }
 }
 
-/// Cuts the power `pause` after the last acknowledgement, then checks the ledger.
-fn after_power_loss(policy: Policy, pause: Duration) -> Result<(), String> {
+/// Cuts the power `pause` after the last acknowledgement, and returns the violations.
+fn after_power_loss(policy: Policy, pause: Duration) -> Vec<String> {
     let dir = TestDir::new("power-ledger", 1);
     let disk = LossyDisk::new(dir.path(), DISK_BYTES).unwrap();
     let data = disk.path().join("data");
@@ -45,21 +44,23 @@ fn after_power_loss(policy: Policy, pause: Duration) -> Result<(), String> {
     server.sigkill();
     disk.restore_power();
     let server = Idemd::start(&data, &options);
-    let differences = ledger.differences(&mut server.client());
+    let violations = ledger.violations(&mut server.client());
     server.stop();
-    differences
+    violations
 }
 
 #[test]
 #[ignore = "needs root"]
 fn with_everysec_a_power_loss_keeps_writes_older_than_a_second() {
-    after_power_loss(Policy::Everysec, Duration::from_millis(1000)).expect("a second has passed");
+    let violations = after_power_loss(Policy::Everysec, Duration::from_millis(1000));
+    assert!(violations.is_empty(), "{violations:?}");
 }
 
 #[test]
 #[ignore = "needs root"]
 fn with_always_an_immediate_power_loss_keeps_acknowledged_writes() {
-    after_power_loss(Policy::Always, Duration::ZERO).expect("every write was synced before its reply");
+    let violations = after_power_loss(Policy::Always, Duration::ZERO);
+    assert!(violations.is_empty(), "{violations:?}");
 }
 
 /// Proves that the test disk really loses unsynced data. A sync can fall just before the cut, so the test tries again.
@@ -68,7 +69,7 @@ fn with_always_an_immediate_power_loss_keeps_acknowledged_writes() {
 fn with_everysec_an_immediate_power_loss_loses_writes() {
     let mut outcomes = (0..10).map(|_| after_power_loss(Policy::Everysec, Duration::ZERO));
     assert!(
-        outcomes.any(|outcome| outcome.is_err()),
+        outcomes.any(|violations| !violations.is_empty()),
         "the disk kept unsynced writes"
     );
 }

@@ -23,6 +23,7 @@ pub mod env;
 pub mod files;
 pub mod http;
 pub mod ledger;
+pub mod model;
 pub mod nodes;
 pub mod process;
 pub mod progress;

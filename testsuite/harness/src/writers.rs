@@ -1,22 +1,28 @@
-//! Clients that compete for the same keys, and record every call in a ledger.
+//! Clients that send the [workload](crate::model::Workload) to several nodes, and survive their faults.
 //!
 //! [`crate::cluster`] and [`crate::shards`] choose the roles of the writers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
-use crate::ledger::{Action, Call, Ledger, Outcome, is_kept};
+use crate::ledger::{Ledger, Traffic, operation};
+use crate::model::{Call, Command, Keys, Outcome};
 use crate::nodes::redirect;
 use crate::process::{Client, IdemdOptions};
 use crate::progress::{Progress, StopOnDrop};
 use crate::rng::Rng;
 
+/// Tests compare the nodes' logs after the writers have stopped, so no record may expire. A slot move would convert the
+/// deadline of a string.
+const KEYS: [Keys; 4] = [Keys::Timeless, Keys::Jobs, Keys::Steps, Keys::Merged];
 /// The pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_millis(40);
+/// A writer sends this many random commands between two pauses.
+const BURST_COMMANDS: usize = 3;
 const RESULT_BYTES: usize = 12;
 const REDIRECTS_MAX: usize = 3;
 /// A server closes a connection that has got only `MOVED` or `READONLY` for three seconds and ten replies. A writer
@@ -30,16 +36,10 @@ pub(crate) struct Role {
     pub(crate) nodes: Vec<SocketAddr>,
     /// The certificates and the login.
     pub(crate) options: IdemdOptions,
-    /// The pause after an operation. It leaves CPU for the nodes and for other tests.
+    /// The pause after a burst. It leaves CPU for the nodes and for other tests.
     pub(crate) pause: Duration,
-    /// The writer sends no command that could wait for another node's confirmation as a read.
+    /// The writer only begins and completes new keys, so that no command waits for another node's confirmation as a read.
     pub(crate) only_writes: bool,
-    /// The writer reads each deadline, which only the COMPLETE of a kept record may change.
-    pub(crate) inspects: bool,
-    /// The share of attempts for a key of any age. The others use keys near the newest one.
-    pub(crate) old_keys_percent: u64,
-    /// The operations that the writer keeps pending.
-    pub(crate) pending_max: usize,
 }
 
 /// The running writers of one test.
@@ -47,43 +47,38 @@ pub struct Writers {
     shared: Arc<Shared>,
     running: StopOnDrop,
     threads: Vec<JoinHandle<()>>,
-    /// The completions that [`Writers::advance`] waits for.
+    /// The writes that [`Writers::advance`] waits for.
     stride: u64,
 }
 
-#[derive(Default)]
 struct Shared {
-    ledger: Mutex<Ledger>,
-    /// The highest key that is known to exist. Writers choose keys on both sides of it.
-    newest_key: AtomicU64,
-    attempts: AtomicU64,
-    /// The keys and owners of the attempts that have no reply to BEGIN. Any writer repeats them.
-    unanswered: Mutex<Vec<(u64, u64)>>,
-    completions: Progress,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    traffic: Traffic,
+    new_keys: AtomicU64,
+    writes: Progress,
 }
 
 impl Writers {
-    /// Starts one thread per role, and waits for `stride` completions. That must exceed the number of writers.
+    /// Starts one thread per role, and waits for `stride` acknowledged writes. That must exceed the number of writers.
     #[track_caller]
     pub(crate) fn spawn(roles: Vec<Role>, seed: u64, stride: u64) -> Writers {
-        let (shared, rng) = (Arc::<Shared>::default(), Rng::new(seed));
-        let spawn = |(index, role)| {
+        let shared = Arc::new(Shared {
+            traffic: Traffic::new(&KEYS),
+            new_keys: AtomicU64::default(),
+            writes: Progress::default(),
+        });
+        let spawn = |(id, role)| {
             let writer = Writer {
+                id,
                 role,
-                rng: rng.part(index),
+                rng: Rng::new(seed).part(id),
                 shared: Arc::clone(&shared),
                 connections: BTreeMap::new(),
-                pending: Vec::new(),
             };
             std::thread::spawn(move || writer.run())
         };
         let threads = (0..).zip(roles).map(spawn).collect();
         let writers = Writers {
-            running: shared.completions.stop_on_drop(),
+            running: shared.writes.stop_on_drop(),
             shared,
             threads,
             stride,
@@ -92,19 +87,20 @@ impl Writers {
         writers
     }
 
-    /// Waits for more completed operations than the writers can have in flight.
+    /// Waits for more acknowledged writes than the writers can have in flight.
     #[track_caller]
     pub fn advance(&self) {
-        self.shared.completions.wait_for_more(self.stride);
+        self.shared.writes.wait_for_more(self.stride);
     }
 
     /// The calls that have ended since `time`.
     pub fn since(&self, time: Instant) -> Ledger {
-        let ledger = lock(&self.shared.ledger);
-        let calls = ledger.calls.iter().filter(|call| call.ended >= time);
-        Ledger {
-            calls: calls.cloned().collect(),
-        }
+        let all = self.shared.traffic.ledger();
+        let mut recent = Ledger::default();
+        recent
+            .calls
+            .extend(all.calls.iter().filter(|call| call.ended >= time).cloned());
+        recent
     }
 
     /// Waits for the calls in flight and returns all calls.
@@ -113,17 +109,16 @@ impl Writers {
         for thread in self.threads {
             thread.join().expect("no node redirects to itself");
         }
-        std::mem::take(&mut lock(&self.shared.ledger))
+        std::mem::take(&mut self.shared.traffic.ledger())
     }
 }
 
 struct Writer {
+    id: u64,
     role: Role,
     rng: Rng,
     shared: Arc<Shared>,
     connections: BTreeMap<SocketAddr, Connection>,
-    /// The keys and owners of the operations that this writer has acquired.
-    pending: Vec<(u64, u64)>,
 }
 
 struct Connection {
@@ -132,133 +127,70 @@ struct Connection {
     wrong_node_replies: u32,
 }
 
-impl Connection {
-    fn call(&mut self, key: u64, owner: u64, action: Action) -> Call {
-        let call = Call::make(&mut self.client, key, owner, action);
-        if call.was_refused_with("MOVED ") || call.was_refused_with("READONLY ") {
-            self.wrong_node_replies += 1;
-        } else if matches!(call.outcome, Outcome::Acknowledged(_)) {
-            self.wrong_node_replies = 0;
-        }
-        call
-    }
-}
-
 impl Writer {
     fn run(mut self) {
-        while self.shared.completions.is_running() {
-            let is_served = self.begin().and_then(|()| self.complete()).is_some();
+        while self.shared.writes.is_running() {
+            let is_served = self.send_burst().is_some();
             sleep(if is_served { self.role.pause } else { RETRY_DELAY });
         }
     }
 
-    /// Begins an operation, or repeats a BEGIN that has no reply. Returns `None` at the first failure.
-    fn begin(&mut self) -> Option<()> {
-        let node = self.rng.pick(&self.role.nodes);
-        // A writer that waits for a connection must not hold an unanswered attempt.
-        self.connect(node)?;
-        let unanswered = lock(&self.shared.unanswered).pop();
-        let (action, (key, owner)) = match unanswered {
-            Some(attempt) => (Action::Retry, attempt),
-            None => (Action::Begin, self.new_attempt()),
-        };
-        let call = self.call(node, key, owner, action)?;
-        let is_answered = matches!(call.outcome, Outcome::Acknowledged(_));
-        let is_lost = match call.outcome {
-            // Real losses are rare, so a client also drops some replies.
-            Outcome::Acknowledged(_) => self.rng.chance(5),
-            // A refused first BEGIN has left no record.
-            Outcome::Refused(_) => action == Action::Retry,
-            Outcome::Unknown | Outcome::Broken(_) => true,
-        };
-        if is_lost && !self.role.only_writes {
-            lock(&self.shared.unanswered).push((key, owner));
-            return is_answered.then_some(());
-        }
-        is_answered.then_some(())?;
-        self.shared.newest_key.fetch_max(key, Relaxed);
-        if call.has_acquired() {
-            self.pending.push((key, owner));
-            if self.role.inspects && !self.succeeds(key, owner, Action::Inspect) {
-                return None;
+    /// Returns `None` at the first failure.
+    fn send_burst(&mut self) -> Option<()> {
+        if self.role.only_writes {
+            let number = self.shared.new_keys.fetch_add(1, Relaxed);
+            for command in operation("new:", number, RESULT_BYTES) {
+                self.call(&command)?;
             }
-        }
-        Some(())
-    }
-
-    /// Completes random operations until few enough are pending. Returns `None` at the first failure.
-    fn complete(&mut self) -> Option<()> {
-        while self.pending.len() > self.role.pending_max {
-            let index = self.rng.index(self.pending.len());
-            let (key, owner) = self.pending[index];
-            self.succeeds(key, owner, Action::Complete(RESULT_BYTES))
-                .then_some(())?;
-            self.pending.swap_remove(index);
-            self.shared.completions.add_one();
-            if self.role.inspects && is_kept(key) && !self.succeeds(key, owner, Action::Inspect) {
-                return None;
-            }
-        }
-        Some(())
-    }
-
-    /// Returns a key and a new owner.
-    fn new_attempt(&mut self) -> (u64, u64) {
-        let newest = self.shared.newest_key.load(Relaxed);
-        let key = if self.role.only_writes {
-            newest + 3
-        } else if self.rng.chance(self.role.old_keys_percent) {
-            self.rng.below(newest + 1)
         } else {
-            (newest + 3).saturating_sub(self.rng.between(1, 4))
-        };
-        (key, self.shared.attempts.fetch_add(1, Relaxed))
+            for _ in 0..BURST_COMMANDS {
+                let command = self.shared.traffic.next(&mut self.rng);
+                self.call(&command)?;
+            }
+        }
+        Some(())
     }
 
-    fn succeeds(&mut self, key: u64, owner: u64, action: Action) -> bool {
-        let node = self.rng.pick(&self.role.nodes);
-        self.call(node, key, owner, action)
-            .is_some_and(|call| matches!(call.outcome, Outcome::Acknowledged(_)))
-    }
-
-    /// Follows a few redirects, and returns the last call. Returns `None` if the first node takes no connection.
-    fn call(&mut self, mut node: SocketAddr, key: u64, owner: u64, action: Action) -> Option<Call> {
-        let mut last = None;
+    /// Follows a few redirects. Returns `None` unless a node has executed the command.
+    fn call(&mut self, command: &Command) -> Option<()> {
+        let mut node = self.rng.pick(&self.role.nodes);
         for _ in 0..=REDIRECTS_MAX {
-            let Some(connection) = self.connect(node) else {
-                break;
+            let call = self.send(node, command)?;
+            if call.has_written() {
+                self.shared.writes.add_one();
+            }
+            let Outcome::Refused(error) = &call.outcome else {
+                return call.reply().map(drop);
             };
-            let mut call = connection.call(key, owner, action);
-            // The time is taken under the lock, so that the calls stay in the order of their ends.
-            let mut ledger = lock(&self.shared.ledger);
-            call.ended = Instant::now();
-            ledger.calls.push(call.clone());
-            drop(ledger);
-            let next = match &last.insert(call).outcome {
-                Outcome::Acknowledged(_) => None,
-                Outcome::Refused(error) => redirect(error),
-                Outcome::Unknown | Outcome::Broken(_) => {
-                    self.connections.remove(&node);
-                    None
-                }
-            };
-            let Some(next) = next else { break };
-            assert_ne!(next, node, "{last:?}");
+            let next = redirect(error)?;
+            assert_ne!(next, node, "{call:?}");
             node = next;
         }
-        last
+        None
     }
 
-    fn connect(&mut self, node: SocketAddr) -> Option<&mut Connection> {
-        self.connections
-            .retain(|_, connection| connection.wrong_node_replies < WRONG_NODE_REPLIES_MAX);
-        if !self.connections.contains_key(&node) {
-            let connection = Connection {
+    /// Returns `None` if the node takes no connection.
+    fn send(&mut self, node: SocketAddr, command: &Command) -> Option<Call> {
+        let mut connection = match self.connections.remove(&node) {
+            Some(connection) => connection,
+            None => Connection {
                 client: self.role.options.connect(node).ok()?,
                 wrong_node_replies: 0,
-            };
+            },
+        };
+        let traffic = &self.shared.traffic;
+        let call = traffic.send(&mut connection.client, self.id, vec![command.clone()]);
+        match call.outcome {
+            Outcome::Answered(_) => connection.wrong_node_replies = 0,
+            Outcome::Refused(_) => {
+                connection.wrong_node_replies +=
+                    u32::from(call.has_error("MOVED ") || call.has_error("READONLY "));
+            }
+            _ => return Some(call),
+        }
+        if connection.wrong_node_replies < WRONG_NODE_REPLIES_MAX {
             self.connections.insert(node, connection);
         }
-        self.connections.get_mut(&node)
+        Some(call)
     }
 }

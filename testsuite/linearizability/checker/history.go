@@ -50,7 +50,7 @@ func parse(line []byte) (command, error) {
 	if err := json.Unmarshal(line, &c); err != nil {
 		return c, err
 	}
-	if !slices.Contains([]string{"BEGIN", "COMPLETE", "ABORT"}, c.Action) {
+	if !slices.Contains([]string{"BEGIN", "COMPLETE", "ABORT", "INSPECT"}, c.Action) {
 		return c, fmt.Errorf("unknown action %q", c.Action)
 	}
 	if c.StartNs >= c.EndNs {

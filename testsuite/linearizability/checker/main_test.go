@@ -115,6 +115,12 @@ var illegal = map[string][]string{
 		"1 2 BEGIN f a -> -NOREPLICAS too few",
 		"3 4 BEGIN f b -> [pending]",
 	},
+	"INSPECT shows an owner that was aborted": {
+		"1 2 BEGIN f a -> [acquired]",
+		"3 4 ABORT f a -> :1",
+		"5 6 BEGIN f b -> [acquired]",
+		"7 8 INSPECT - - -> [pending f a]",
+	},
 	"no fault explains the error": {
 		"1 2 BEGIN f a -> -WRONGTYPE not a record",
 	},

@@ -58,13 +58,21 @@ func (r record) execute(c command) (string, record) {
 			return ":1", record{phase: absent}
 		}
 		return ":0", r
+	case "INSPECT":
+		if r.phase == absent {
+			return "nil", r
+		}
+		return "[" + words(r.phase.String(), r.fingerprint, r.owner) + "]", r
 	}
 	panic("parse has accepted the action " + c.Action)
 }
 
+func (p phase) String() string {
+	return [...]string{absent: "absent", pending: "pending", completed: "completed"}[p]
+}
+
 func (r record) String() string {
-	name := [...]string{absent: "absent", pending: "pending", completed: "completed"}[r.phase]
-	return words(name, r.fingerprint, r.owner, r.result)
+	return words(r.phase.String(), r.fingerprint, r.owner, r.result)
 }
 
 // A fault can cause these errors, and each one promises that the command was not executed.

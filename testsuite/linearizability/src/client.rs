@@ -5,13 +5,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use idem_harness::nodes::{redirect, text};
-use idem_harness::process::{Client as Connection, ClientError};
+use idem_harness::ledger::Traffic;
+use idem_harness::model::{Command, Outcome};
+use idem_harness::nodes::redirect;
+use idem_harness::process::Client as Connection;
+use idem_harness::progress::Progress;
 use idem_harness::rng::Rng;
+use idem_protocol::resp::value::Value;
 
-use crate::command::{Action, Attempt, Command};
 use crate::history::History;
-use crate::keys::Keys;
 
 const REDIRECTS_MAX: usize = 2;
 
@@ -21,7 +23,9 @@ pub(crate) struct Shared {
     /// connections for a dead node too, which would leave needlessly many commands open.
     pub(crate) nodes: BTreeMap<SocketAddr, SocketAddr>,
     pub(crate) history: History,
-    pub(crate) keys: Keys,
+    pub(crate) traffic: Traffic,
+    /// Counts the random commands that a node has executed.
+    pub(crate) answers: Progress,
 }
 
 pub(crate) struct Client {
@@ -32,7 +36,6 @@ pub(crate) struct Client {
     connections: BTreeMap<SocketAddr, Connection>,
     /// `None` selects a random node.
     next_node: Option<SocketAddr>,
-    attempts: u64,
 }
 
 impl Client {
@@ -44,16 +47,6 @@ impl Client {
             rng: Rng::new(seed).part(id),
             connections: BTreeMap::new(),
             next_node: None,
-            attempts: 0,
-        }
-    }
-
-    /// An attempt with an owner that is unique in the run.
-    pub(crate) fn new_attempt(&mut self, fingerprint: &'static str) -> Attempt {
-        self.attempts += 1;
-        Attempt {
-            fingerprint,
-            owner: format!("o{}.{}", self.id, self.attempts),
         }
     }
 
@@ -62,19 +55,22 @@ impl Client {
         self.next_node = None;
     }
 
-    /// Sends a command to the node that has answered last, and follows redirects. `None` after an error or no reply.
-    pub(crate) fn call(&mut self, command: &Command) -> Option<String> {
+    /// Sends a command to the node that has answered last, and follows redirects. `None` unless a node has executed it.
+    pub(crate) fn call(&mut self, command: &Command) -> Option<Value> {
         let mut node = self.next_node.take().unwrap_or_else(|| self.random_node());
         for _ in 0..=REDIRECTS_MAX {
-            let reply = self.send(node, command)?;
-            let Some(error) = reply.strip_prefix('-') else {
-                self.next_node = Some(node);
-                return Some(reply);
+            let error = match self.send(node, command)? {
+                Outcome::Answered(reply) => {
+                    self.next_node = Some(node);
+                    return Some(reply);
+                }
+                Outcome::Refused(error) => error,
+                _ => return None,
             };
             node = *self
                 .shared
                 .nodes
-                .get(&redirect(error)?)
+                .get(&redirect(&error)?)
                 .expect("a redirect names an announced address");
         }
         None
@@ -84,27 +80,21 @@ impl Client {
         *self.rng.pick(&Vec::from_iter(self.shared.nodes.values()))
     }
 
-    fn send(&mut self, node: SocketAddr, command: &Command) -> Option<String> {
+    fn send(&mut self, node: SocketAddr, command: &Command) -> Option<Outcome> {
         let mut connection = match self.connections.remove(&node) {
             Some(connection) => connection,
             None => Connection::connect(node).ok()?,
         };
         connection.set_timeout(self.timeout);
-        let request = command.encode();
-        let reply = self.shared.history.record(self.id, node, command, || {
-            match connection.send_raw(&request).and_then(|()| connection.receive()) {
-                Ok(reply) => Some(text(&reply)),
-                Err(ClientError::Protocol(error)) => panic!("{node} sent a malformed reply: {error}"),
-                Err(ClientError::Closed | ClientError::Timeout | ClientError::Io(_)) => None,
-            }
-        });
+        let call = self
+            .shared
+            .traffic
+            .send(&mut connection, self.id, vec![command.clone()]);
+        self.shared.history.write(&call);
         // After a timeout, the next command on this connection would get the late reply.
-        if reply.is_some() {
+        if matches!(call.outcome, Outcome::Answered(_) | Outcome::Refused(_)) {
             self.connections.insert(node, connection);
         }
-        if let (Action::Begin { .. }, None | Some("[acquired]")) = (&command.action, reply.as_deref()) {
-            self.shared.keys.add_possible_owner(command.key, &command.attempt);
-        }
-        reply
+        Some(call.outcome)
     }
 }

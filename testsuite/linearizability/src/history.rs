@@ -1,16 +1,16 @@
-//! Writes each command that was sent as one line of JSON. `checker/history.go` reads the lines.
+//! Writes calls for Porcupine, each as one line of JSON. `checker/history.go` reads the lines.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
+use idem_harness::model::{Action, Call, Keys, Outcome};
+use idem_harness::nodes::text;
+use idem_protocol::resp::value::Value;
 use serde_json::json;
-
-use crate::command::{Action, Command};
 
 /// The name of the history in the output directory.
 pub(crate) const HISTORY_FILE: &str = "history.jsonl";
@@ -41,44 +41,51 @@ impl History {
         }
     }
 
-    /// Records `command` with the times before and after `send`, which returns the reply if one came.
-    pub(crate) fn record(
-        &self,
-        client: u64,
-        node: SocketAddr,
-        command: &Command,
-        send: impl FnOnce() -> Option<String>,
-    ) -> Option<String> {
-        let start = self.origin.elapsed();
-        let reply = send();
-        let end = self.origin.elapsed();
-        let mut line = json!({
-            "client": client,
-            "node": node,
-            "key": command.key_name(),
-            "action": command.action.name(),
-            "fingerprint": command.attempt.fingerprint,
-            "owner": command.attempt.owner,
-            "start_ns": start.as_nanos(),
-            "end_ns": end.as_nanos(),
-            "reply": reply,
-        });
-        match &command.action {
-            Action::Begin { options } => line["options"] = json!(options),
-            Action::Complete { result } => line["result"] = json!(result),
-            Action::Abort => {}
-        }
-        let line = format!("{line}\n");
+    /// Counts the call, and writes it if Porcupine's model knows its key.
+    pub(crate) fn write(&self, call: &Call) {
+        let (action, attempt) = match &call.command.action {
+            Action::Begin(attempt, _) => ("BEGIN", Some(attempt)),
+            Action::Complete(attempt, _) => ("COMPLETE", Some(attempt)),
+            Action::Abort(attempt) => ("ABORT", Some(attempt)),
+            Action::Inspect => ("INSPECT", None),
+            Action::ExtendHold(..) | Action::ExtendTtl(..) => ("EXTEND", None),
+            _ => ("IDEMMERGE", None),
+        };
+        let reply = match &call.outcome {
+            Outcome::Answered(reply) => Some(render(reply)),
+            Outcome::Refused(error) => Some(format!("-{error}")),
+            _ => None,
+        };
         let mut written = self.lock();
-        written
-            .file
-            .write_all(line.as_bytes())
-            .expect("the disk has room for the history");
         *written
             .outcomes
-            .entry(outcome(command, reply.as_deref()))
+            .entry(outcome(action, reply.as_deref()))
             .or_default() += 1;
-        reply
+        if !call.command.key.starts_with(Keys::Timeless.prefix()) {
+            return;
+        }
+        let mut line = json!({
+            "client": call.client,
+            "node": call.node,
+            "key": call.command.key.replace(':', "-"),
+            "action": action,
+            "fingerprint": attempt.map(|attempt| &attempt.fingerprint),
+            "owner": attempt.map(|attempt| &attempt.owner),
+            "start_ns": (call.sent - self.origin).as_nanos(),
+            "end_ns": (call.ended - self.origin).as_nanos(),
+            "reply": reply,
+        });
+        match &call.command.action {
+            Action::Begin(_, begin) if begin.is_retryable => line["options"] = json!(["RETRYABLE"]),
+            Action::Complete(_, result) => {
+                line["result"] = json!(String::from_utf8_lossy(&result.to_bytes()))
+            }
+            _ => {}
+        }
+        written
+            .file
+            .write_all(format!("{line}\n").as_bytes())
+            .expect("the disk has room for the history");
     }
 
     pub(crate) fn outcomes(&self) -> Outcomes {
@@ -90,7 +97,16 @@ impl History {
     }
 }
 
-fn outcome(command: &Command, reply: Option<&str>) -> String {
+/// Porcupine's model has no clock, so it gets no times from INSPECT.
+fn render(reply: &Value) -> String {
+    let fields = ["state", "fingerprint", "owner"].map(|name| reply.entry(name.as_bytes()).map(text));
+    match fields {
+        [Some(state), Some(fingerprint), Some(owner)] => format!("[{state} {fingerprint} {owner}]"),
+        _ => text(reply),
+    }
+}
+
+fn outcome(action: &str, reply: Option<&str>) -> String {
     let Some(reply) = reply else {
         return "no reply".to_owned();
     };
@@ -101,6 +117,6 @@ fn outcome(command: &Command, reply: Option<&str>) -> String {
         .unwrap_or_default();
     match first_word.strip_prefix('-') {
         Some(code) => format!("error {code}"),
-        None => format!("{} {first_word}", command.action.name()),
+        None => format!("{action} {first_word}"),
     }
 }

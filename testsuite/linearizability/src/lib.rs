@@ -1,17 +1,16 @@
 //! Records what clients see of real clusters under faults, and lets Porcupine judge that history.
 //!
-//! This crate does not know which replies are correct. Only the Go program in `checker/` does.
+//! The clients send the harness's workload, and its model judges every key. Porcupine, in `checker/`, is the outside judge
+//! of the keys for which no time ends.
 //! `docs/internals/linearizability.md` explains what a run proves.
 
 #![forbid(unsafe_code)]
 
 mod checker;
 mod client;
-mod command;
 mod deployment;
 mod faults;
 mod history;
-mod keys;
 mod run;
 mod workload;
 

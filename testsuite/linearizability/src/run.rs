@@ -15,11 +15,12 @@ use crate::workload::Workload;
 /// A cluster that refuses everything is linearizable too. So each round must be followed by this many answers.
 const ANSWERS_PER_ROUND: u64 = 200;
 /// A run must also see each of these outcomes [`OUTCOME_COUNT_MIN`] times.
-const REQUIRED_OUTCOMES: [&str; 8] = [
+const REQUIRED_OUTCOMES: [&str; 9] = [
     "BEGIN acquired",
     "BEGIN pending",
     "BEGIN completed",
     "BEGIN conflict",
+    "BEGIN abandoned",
     "COMPLETE 1",
     "COMPLETE 0",
     "ABORT 1",
@@ -41,7 +42,7 @@ pub fn run(duration: Duration, seed: u64, out: &Path) -> Result<(), String> {
         return Err("slow disks need strace; install it, and permit it to trace".to_owned());
     }
     let checker = Checker::build(out);
-    let missing = record(duration, seed, out);
+    let missing = record(duration, seed, out)?;
     match checker.check() {
         Verdict::Illegal => Err("the history is not linearizable".to_owned()),
         Verdict::Undecided => Err("the checker has reached no verdict".to_owned()),
@@ -54,8 +55,8 @@ pub fn run(duration: Duration, seed: u64, out: &Path) -> Result<(), String> {
     }
 }
 
-/// Writes the history, and prints the counts. Returns the names of the events that were too rare.
-fn record(duration: Duration, seed: u64, out: &Path) -> Vec<&'static str> {
+/// Writes the history, and prints the counts. Returns the names of the events that were too rare, or a violation of the model.
+fn record(duration: Duration, seed: u64, out: &Path) -> Result<Vec<&'static str>, String> {
     let mut deployment = Deployment::start(out);
     let first_epochs = deployment.epochs();
     let mut faults = Faults::new(seed);
@@ -79,10 +80,10 @@ fn record(duration: Duration, seed: u64, out: &Path) -> Vec<&'static str> {
         extra_rounds += 1;
     };
     log("reading every key");
-    let outcomes = workload.finish();
+    let violations = workload.finish();
     deployment.assert_all_nodes_run();
-    print_counts(&faults, deployment.epochs() - first_epochs, &outcomes);
-    missing
+    print_counts(&faults, deployment.epochs() - first_epochs, &workload.outcomes());
+    violations.into_iter().next().map_or(Ok(missing), Err)
 }
 
 fn missing_events(faults: &Faults, failovers: u64, outcomes: &Outcomes) -> Vec<&'static str> {

@@ -2,21 +2,32 @@
 //!
 //! A history shows a lost write only if a later command asks for it. The observer sends those commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use idem_harness::progress::StopOnDrop;
+use idem_harness::ledger::{Traffic, read_key};
+use idem_harness::model::{self, Clocks, Keys, Outcome};
+use idem_harness::progress::{Progress, StopOnDrop};
 use idem_harness::wait::wait_up_to;
 
 use crate::client::{Client, Shared};
-use crate::command::{Action, Command, RARE_FINGERPRINT, USUAL_FINGERPRINT};
 use crate::history::{History, Outcomes};
-use crate::keys::Keys;
 
+/// Half of the keys are for Porcupine. A slot move would convert the deadline of a string.
+const KEYS: [Keys; 8] = [
+    Keys::Timeless,
+    Keys::Jobs,
+    Keys::Timeless,
+    Keys::Steps,
+    Keys::Timeless,
+    Keys::Merged,
+    Keys::Timeless,
+    Keys::Brief,
+];
 const CLIENTS: u64 = 8;
 /// Each client sends a burst of commands in each period. The fixed rate bounds the size of the history.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -32,9 +43,10 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Workload {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
-    stop: StopOnDrop,
+    stop: Option<StopOnDrop>,
     observer: Client,
-    first_unread_key: u64,
+    /// The index of the first call whose key the observer has not read since.
+    unread: usize,
 }
 
 impl Workload {
@@ -44,7 +56,8 @@ impl Workload {
         let shared = Arc::new(Shared {
             nodes,
             history: History::create(out),
-            keys: Keys::default(),
+            traffic: Traffic::new(&KEYS),
+            answers: Progress::default(),
         });
         let origin = Instant::now();
         let spawn = |id| {
@@ -55,58 +68,73 @@ impl Workload {
             };
             let client = Client::new(id, &shared, timeout, seed);
             let shared = Arc::clone(&shared);
-            thread::spawn(move || compete(client, &shared.keys, origin))
+            thread::spawn(move || compete(client, &shared, origin))
         };
         Workload {
             threads: (0..CLIENTS).map(spawn).collect(),
-            stop: shared.keys.answers.stop_on_drop(),
+            stop: Some(shared.answers.stop_on_drop()),
             observer: Client::new(CLIENTS, &shared, LONG_TIMEOUT, seed),
-            first_unread_key: 0,
+            unread: 0,
             shared,
         }
     }
 
     /// Waits until the clients have got `count` more replies that are not errors.
     pub fn wait_for_answers(&self, count: u64) {
-        let answers = &self.shared.keys.answers;
+        let answers = &self.shared.answers;
         let goal = answers.count() + count;
         wait_up_to(RECOVERY_TIMEOUT, "the clients get answers", || {
             answers.count() >= goal
         });
     }
 
-    /// Reads each key that was hot since the last call.
+    /// Reads each key that the clients have used since the last call.
     pub(crate) fn read_new_keys(&mut self) {
-        let hot = self.shared.keys.hot();
-        for key in self.first_unread_key..hot.end {
-            read(&mut self.observer, key);
+        let ledger = self.shared.traffic.ledger();
+        let calls = ledger.calls[self.unread..]
+            .iter()
+            .filter(|call| call.client < CLIENTS);
+        let keys = BTreeSet::from_iter(calls.map(|call| call.command.key.clone()));
+        self.unread = ledger.calls.len();
+        drop(ledger);
+        for key in keys {
+            read_key(&key, |command| {
+                let mut answer = None;
+                wait_up_to(RECOVERY_TIMEOUT, &format!("a node answers for {key}"), || {
+                    answer = self.observer.call(&command);
+                    answer.is_some()
+                });
+                answer.expect("the wait has ended")
+            });
         }
-        self.first_unread_key = hot.start;
     }
 
     pub(crate) fn outcomes(&self) -> Outcomes {
         self.shared.history.outcomes()
     }
 
-    /// Stops the clients, and reads every key of the run. Returns the number of commands by outcome.
-    pub fn finish(mut self) -> Outcomes {
-        drop(self.stop);
-        for thread in self.threads {
+    /// Stops the clients, and reads every key of the run. Returns the model's violations.
+    pub fn finish(&mut self) -> Vec<String> {
+        self.stop = None;
+        for thread in self.threads.drain(..) {
             thread.join().expect("no client has panicked");
         }
-        let keys = &self.shared.keys;
-        for key in 0..keys.hot().end {
-            if read(&mut self.observer, key) == "[pending]" {
-                reveal_owner(&mut self.observer, keys, key);
+        self.unread = 0;
+        self.read_new_keys();
+        let mut ledger = self.shared.traffic.ledger();
+        // These clients give up on purpose.
+        for call in &mut ledger.calls {
+            if call.outcome == Outcome::TimedOut {
+                call.outcome = Outcome::Unknown;
             }
         }
-        self.shared.history.outcomes()
+        model::violations(&ledger.calls, Clocks::Sharded)
     }
 }
 
-fn compete(mut client: Client, keys: &Keys, origin: Instant) {
+fn compete(mut client: Client, shared: &Shared, origin: Instant) {
     let mut next_burst = origin;
-    while keys.answers.is_running() {
+    while shared.answers.is_running() {
         // All clients wake together, so that their commands overlap despite the low rate.
         while next_burst <= Instant::now() {
             next_burst += PERIOD;
@@ -117,73 +145,10 @@ fn compete(mut client: Client, keys: &Keys, origin: Instant) {
             client.forget_node();
         }
         for _ in 0..COMMANDS_PER_BURST {
-            let command = random_command(&mut client, keys);
+            let command = shared.traffic.next(&mut client.rng);
             if client.call(&command).is_some() {
-                keys.answers.add_one();
+                shared.answers.add_one();
             }
         }
     }
-}
-
-/// The clients use each other's owners, as resolvers do. COMPLETE and ABORT of one attempt therefore race.
-fn random_command(client: &mut Client, keys: &Keys) -> Command {
-    let key = keys.pick(&mut client.rng);
-    let fingerprint = if client.rng.chance(90) {
-        USUAL_FINGERPRINT
-    } else {
-        RARE_FINGERPRINT
-    };
-    let new_attempt = client.new_attempt(fingerprint);
-    let rng = &mut client.rng;
-    let owners = keys.possible_owners(key);
-    let known_attempt = match owners.last() {
-        None => new_attempt.clone(),
-        Some(newest) if rng.chance(75) => newest.clone(),
-        Some(_) => owners[rng.index(owners.len())].clone(),
-    };
-    let options = rng.pick::<&[&str]>(&[&[], &["RETRYABLE"], &["KEEP", "RETRYABLE"]]);
-    // With two results per owner, a repeated COMPLETE has either the same result or another one.
-    let result = format!("{}-r{}", known_attempt.owner, rng.below(2));
-    let (action, attempt) = match rng.below(100) {
-        0..45 => (Action::Begin { options }, new_attempt),
-        45..55 => (Action::Begin { options }, known_attempt),
-        55..75 => (Action::Complete { result }, known_attempt),
-        _ => (Action::Abort, known_attempt),
-    };
-    Command { key, attempt, action }
-}
-
-/// Reveals the state, the fingerprint and the result of a key. Returns the last reply.
-fn read(observer: &mut Client, key: u64) -> String {
-    let mut begin = |fingerprint| {
-        let attempt = observer.new_attempt(fingerprint);
-        let action = Action::Begin { options: &[] };
-        call_until_answered(observer, &Command { key, attempt, action })
-    };
-    let reply = begin(USUAL_FINGERPRINT);
-    if reply == "[conflict]" {
-        begin(RARE_FINGERPRINT)
-    } else {
-        reply
-    }
-}
-
-/// `pending` names no owner, so it would hide the loss of an ABORT together with the next BEGIN.
-fn reveal_owner(observer: &mut Client, keys: &Keys, key: u64) {
-    for attempt in keys.possible_owners(key).into_iter().rev() {
-        let action = Action::Abort;
-        if call_until_answered(observer, &Command { key, attempt, action }) == ":1" {
-            return;
-        }
-    }
-}
-
-fn call_until_answered(observer: &mut Client, command: &Command) -> String {
-    let mut answer = None;
-    let description = format!("a node answers for {}", command.key_name());
-    wait_up_to(RECOVERY_TIMEOUT, &description, || {
-        answer = observer.call(command);
-        answer.is_some()
-    });
-    answer.expect("the wait has ended")
 }

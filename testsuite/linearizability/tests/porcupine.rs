@@ -1,4 +1,4 @@
-//! A brief run must pass, and servers that lose writes must fail with the same clients and the same checker.
+//! A brief run must pass, and servers that lose writes must fail with the same clients and both judges.
 
 use std::fs;
 use std::path::Path;
@@ -29,8 +29,8 @@ fn start_workload(nodes: &[&Node], out: &TestDir) -> Workload {
 }
 
 #[track_caller]
-fn assert_fails_with_a_view(workload: Workload, out: &TestDir) {
-    workload.finish();
+fn assert_fails_with_a_view(mut workload: Workload, out: &TestDir) {
+    assert!(!workload.finish().is_empty(), "the model has missed the loss");
     assert_eq!(Checker::build(out.path()).check(), Verdict::Illegal);
     let files = fs::read_dir(out.path()).expect("the directory exists").flatten();
     let mut views = files

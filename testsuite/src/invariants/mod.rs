@@ -3,7 +3,6 @@
 //! The checks return violations instead of panicking. The sabotage tests can thus assert that a broken build fails
 //! them.
 
-pub mod at_most_one_acquired;
 pub mod completed_has_deadline;
 pub mod directory_synced_before_use;
 pub mod reply_after_sync;

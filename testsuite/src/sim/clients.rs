@@ -4,24 +4,21 @@
 
 use idem_engine::Session;
 use idem_protocol::Lsn;
-use idem_protocol::idem::{IdemRecord, IdemState};
-use idem_protocol::resp::value::{ReplyDecoder, Value};
+use idem_protocol::resp::value::Value;
 
-use crate::invariants::at_most_one_acquired::Stage;
+use crate::model::{self, Attempt, Begin, Payload};
 use crate::rng::Rng;
 
 /// The lifetime of every fourth key. The other keys outlive the run, but not a jump to another machine's wall clock.
-pub(super) const SHORT_TTL_MS: u64 = 3000;
+const SHORT_TTL_MS: u64 = 3000;
 const LONG_TTL_MS: u64 = 600_000;
 /// The lifetime after a deadline edit. It belongs to another class of files.
 pub(super) const EDITED_TTL_MS: u64 = 2_000_000;
-/// The deadline of a merged result. It is years ahead of every clock.
-pub(super) const MERGED_DEADLINE_MS: u64 = 4_000_000_000_000;
 /// The length of a result that should fill a small disk.
 const LARGE_RESULT_BYTES: usize = 2000;
 /// The hold and the lifetime of a job. EXTEND asks for the same times again.
 pub(super) const HOLD_MS: u64 = 1500;
-pub(super) const JOB_TTL_MS: u64 = 5000;
+const JOB_TTL_MS: u64 = 5000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -76,55 +73,56 @@ impl Command {
         }
     }
 
-    pub(super) fn line(&self) -> String {
-        let Command { key, owner, .. } = self;
+    pub(super) fn for_model(&self) -> model::Command {
+        let attempt = Attempt {
+            fingerprint: "fingerprint".to_owned(),
+            owner: self.owner.clone(),
+        };
+        let result = |padding: usize| Payload::new(&self.owner, self.owner.len() + padding);
         let ttl_ms = self.ttl_ms();
-        match self.action {
+        let action = match self.action {
             // An operation of age 0 is never in doubt. The simulation in `forgetting` has the other ages.
             Action::Begin if self.is_kept => {
-                format!(
-                    "IDEM {key} BEGIN fingerprint {owner} {ttl_ms} HOLD {ttl_ms} KEEP AGE 0 RETRYABLE FENCE"
-                )
-            }
-            Action::Begin => format!("IDEM {key} BEGIN fingerprint {owner} {ttl_ms}"),
-            Action::Complete => format!("IDEM {key} COMPLETE fingerprint {owner} {owner}"),
-            Action::CompleteLarge => format!(
-                "IDEM {key} COMPLETE fingerprint {owner} {owner}{}",
-                ".".repeat(LARGE_RESULT_BYTES)
-            ),
-            Action::Merge => {
-                let record = IdemRecord {
-                    state: IdemState::Completed,
-                    fingerprint: b"fingerprint",
-                    owner: owner.as_bytes(),
-                    result: owner.as_bytes(),
+                let begin = Begin {
+                    age_ms: Some(0),
+                    ..Begin::of_library(ttl_ms, ttl_ms)
                 };
-                let mut packed = Vec::new();
-                record.encode(&mut packed);
-                let packed = String::from_utf8(packed).expect("the lengths are below a space in ASCII");
-                format!("IDEMMERGE {key} {MERGED_DEADLINE_MS} {packed}")
+                model::Action::Begin(attempt, begin)
             }
-            Action::Delete => format!("DEL {key}"),
-            Action::Prolong => format!("PEXPIRE {key} {EDITED_TTL_MS} GT"),
-            Action::Inspect => format!("IDEM {key} INSPECT"),
+            Action::Begin => model::Action::Begin(attempt, Begin::plain(ttl_ms)),
+            Action::Complete => model::Action::Complete(attempt, result(0)),
+            Action::CompleteLarge => model::Action::Complete(attempt, result(LARGE_RESULT_BYTES)),
+            Action::Merge => model::Action::Merge {
+                attempt,
+                result: Some(result(0)),
+                supersede: None,
+            },
+            Action::Delete => model::Action::Delete,
+            Action::Prolong => model::Action::Prolong(EDITED_TTL_MS),
+            Action::Inspect => model::Action::Inspect,
             Action::Claim | Action::ClaimAgain => {
-                let keep = if self.is_kept { " KEEP" } else { "" };
-                format!("IDEM {key} BEGIN fingerprint {owner} {ttl_ms} HOLD {HOLD_MS}{keep} RETRYABLE FENCE")
+                let begin = Begin {
+                    has_keep: self.is_kept,
+                    ..Begin::of_library(ttl_ms, HOLD_MS)
+                };
+                model::Action::Begin(attempt, begin)
             }
-            Action::Renew => format!("IDEM {key} EXTEND fingerprint {owner} HOLD {HOLD_MS}"),
-            Action::Keep => format!("IDEM {key} EXTEND fingerprint {owner} TTL {JOB_TTL_MS}"),
-            Action::Release | Action::Resolve => format!("IDEM {key} ABORT fingerprint {owner}"),
-        }
+            Action::Renew => model::Action::ExtendHold(attempt, HOLD_MS),
+            Action::Keep => model::Action::ExtendTtl(attempt, JOB_TTL_MS),
+            Action::Release | Action::Resolve => model::Action::Abort(attempt),
+        };
+        action.on(&self.key)
     }
 }
 
 /// A command, and the clients' knowledge of its key when it was sent.
 #[derive(Debug)]
 pub(super) struct Request {
+    /// Unique in the run.
+    pub(super) id: u64,
     pub(super) command: Command,
     pub(super) session: Session,
     pub(super) sent_at: u64,
-    pub(super) stage: Stage,
     pub(super) known_versions: usize,
 }
 
@@ -157,10 +155,7 @@ pub(super) enum Answer {
 
 impl Answer {
     /// Returns `None` for an error reply.
-    pub(super) fn parse(command: &Command, bytes: &[u8]) -> Option<Answer> {
-        let mut decoder = ReplyDecoder::new();
-        decoder.push(bytes);
-        let value = decoder.next().ok()??;
+    pub(super) fn parse(command: &Command, value: &Value) -> Option<Answer> {
         let text = |value: &Value| {
             Some(
                 String::from_utf8_lossy(value.as_bytes()?)
@@ -169,7 +164,7 @@ impl Answer {
                     .to_owned(),
             )
         };
-        Some(match (command.action, &value) {
+        Some(match (command.action, value) {
             (Action::Delete, Value::Int(1)) => Answer::Deleted,
             (Action::Prolong, Value::Int(1)) => Answer::Prolonged,
             (_, Value::Null | Value::Int(0)) => Answer::Absent,
@@ -215,6 +210,7 @@ impl Answer {
 #[derive(Debug)]
 pub(super) struct Reply {
     pub(super) request: Request,
+    pub(super) value: Value,
     pub(super) answer: Answer,
     pub(super) epoch: u64,
     pub(super) depends_on: Lsn,

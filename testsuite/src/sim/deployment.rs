@@ -13,6 +13,7 @@ use super::mix::HEALED_AT;
 use super::node::Process;
 use super::wire::{NodeIndex, PARTS, Packet, SHARDS, Wire, part, shard_id, shard_nodes};
 use super::world::{Callers, World};
+use crate::model::Clocks;
 use crate::rng::Rng;
 
 pub(super) struct Deployment<'a> {
@@ -74,7 +75,7 @@ impl<'a> Deployment<'a> {
             for world in &mut self.worlds {
                 let request = world
                     .checker
-                    .request(command.clone(), &self.callers.acquisitions, self.now);
+                    .request(self.callers.next_id(), command.clone(), self.now);
                 primaries(&mut world.machines)
                     .next()
                     .expect("the shard has settled")
@@ -83,7 +84,8 @@ impl<'a> Deployment<'a> {
             }
         }
         self.run_until(self.now + 1000, |_| false)?;
-        self.worlds.iter_mut().try_for_each(World::check_disks)
+        self.worlds.iter_mut().try_for_each(World::check_disks)?;
+        self.callers.history.check(Clocks::Sharded)
     }
 
     /// The clients pause until the files of both shards have settled.

@@ -14,6 +14,7 @@ use idem_wal::storage::sim::{SimDisk, SimStorage};
 use super::mix::{EAGER, MACHINES, Mix, Slowness, timeouts};
 use super::network::{Network, Packet, Plane};
 use super::rule::Rule;
+use crate::model::Command;
 use crate::rng::Rng;
 
 /// The events that runs have reached. A count near zero means that the runs prove little about that path.
@@ -135,6 +136,8 @@ pub(super) struct Env<'a> {
     pub(super) removed_early: [BTreeSet<FileId>; MACHINES],
     /// The first sign of damage in the present step.
     pub(super) doubt: Option<String>,
+    /// The requests that a node has executed in the present step: their ids, commands and times of sending.
+    pub(super) executed: Vec<(u64, Command, u64)>,
     /// The disks from which a repair can read.
     pub(super) served_disks: [Option<SimStorage>; MACHINES],
     /// The epoch and the end of the written log of the last primary that was killed before a write.
@@ -188,6 +191,7 @@ impl<'a> Env<'a> {
             damaged_bytes: BTreeSet::new(),
             removed_early: Default::default(),
             doubt: None,
+            executed: Vec::new(),
             served_disks: Default::default(),
             killed_before_write: None,
             variation: (seed & !EAGER) >> 32,

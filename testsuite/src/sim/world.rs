@@ -14,23 +14,30 @@ use super::disks;
 use super::env::{Actor, Env};
 use super::faults::{Faults, inject_lasting};
 use super::invariants::{
-    Acquisitions, Checker, Times, Tokens, Violation, files_settle, liveness, named, no_doubt_without_damage,
-    same_files, state_equals_replay,
+    Checker, History, Violation, files_settle, liveness, named, no_doubt_without_damage, same_files,
+    state_equals_replay,
 };
 use super::jobs::Jobs;
 use super::machine::{Machine, restore_lost_files};
 use super::mix::{HEALED_AT, MACHINES, Noise, address, name};
 use super::node::start::Refused;
 use super::register::Raft;
+use crate::model::Clocks;
 
-/// The clients, and the check of their replies. Two shards have the same ones.
+/// The clients, and the history of their calls. Two shards have the same ones.
 #[derive(Default)]
 pub(super) struct Callers {
     pub(super) clients: Clients,
-    pub(super) acquisitions: Acquisitions,
+    pub(super) history: History,
     jobs: Jobs,
-    tokens: Tokens,
-    times: Times,
+    requests: u64,
+}
+
+impl Callers {
+    pub(super) fn next_id(&mut self) -> u64 {
+        self.requests += 1;
+        self.requests
+    }
 }
 
 /// One cluster.
@@ -75,7 +82,12 @@ impl<'a> World<'a> {
     }
 
     pub(super) fn run(mut self) -> Result<(), Violation> {
-        let callers = &mut Callers::default();
+        let mut callers = Callers::default();
+        self.run_phases(&mut callers)?;
+        callers.history.check(Clocks::Lagging)
+    }
+
+    fn run_phases(&mut self, callers: &mut Callers) -> Result<(), Violation> {
         let has_small_disks = self.env.mix.store.capacities.is_some();
         (callers.clients.has_short_keys, callers.clients.fills_disks) = (has_small_disks, has_small_disks);
         self.run_until(callers, HEALED_AT, |_, _| false)?;
@@ -250,6 +262,9 @@ impl<'a> World<'a> {
         }
         let (machine, seen) = (&mut self.machines[index], &mut self.seen_files[index]);
         let result = machine.step(env);
+        for (id, command, sent_at) in env.executed.drain(..) {
+            callers.history.note_execution(id, command, sent_at, env.now);
+        }
         if was_down {
             seen.clear();
         }
@@ -296,12 +311,7 @@ impl<'a> World<'a> {
                 env.coverage.extensions += u64::from(reply.answer == Answer::Extended);
                 env.coverage.abandoned += u64::from(matches!(reply.answer, Answer::Abandoned { .. }));
                 self.checker.check_reply(&reply, &process.log)?;
-                named(
-                    "at_most_one_acquired",
-                    callers.acquisitions.check(&reply, env.now),
-                )?;
-                named("tokens_never_fall", callers.tokens.check(&reply, env.now))?;
-                named("times_never_shrink", callers.times.check(&reply, env.now))?;
+                callers.history.note_reply(&reply, env.now);
                 callers.jobs.receive(&reply);
                 callers.clients.receive(reply, env.now);
             }
@@ -397,12 +407,8 @@ impl<'a> World<'a> {
                 } else {
                     callers.clients.next_command(&mut env.rng)
                 };
-                callers.acquisitions.note_sent(&command, env.now);
-                callers.tokens.note_sent(&command);
-                callers.times.note_sent(&command);
-                process
-                    .requests
-                    .push_back(self.checker.request(command, &callers.acquisitions, env.now));
+                let request = self.checker.request(callers.next_id(), command, env.now);
+                process.requests.push_back(request);
                 env.wake_in(Actor::Machine(index), 0, 0);
             }
         }

@@ -115,7 +115,7 @@ fn a_primary_alone_refuses_commands_and_closes_its_connections() {
             .since(start)
             .calls
             .iter()
-            .any(|call| call.was_refused_with("NOREPLICAS"))
+            .any(|call| call.has_error("NOREPLICAS"))
     });
     assert_eq!(cluster[primary].number("wal_lsn"), lsn);
     assert_eq!(cluster[primary].info("cluster_state"), "noreplicas");

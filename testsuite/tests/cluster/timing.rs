@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use idem_testsuite::cluster::outage::{DiskFault, FileKind, NameFault, Outage, Stage};
 use idem_testsuite::cluster::{Cluster, Writers, is_long};
-use idem_testsuite::ledger::Outcome;
 use idem_testsuite::nodes::{options, receive, send};
 use idem_testsuite::wait::assert_within;
 
@@ -83,7 +82,7 @@ fn switch_over(cluster: &Cluster, writers: &Writers) -> Duration {
     assert_ne!(cluster.wait_until_whole(), old);
     for call in writers.since(start).calls {
         assert!(
-            matches!(call.outcome, Outcome::Acknowledged(_)) || call.was_refused_with("READONLY"),
+            (call.reply().is_some() && !call.has_error("")) || call.has_error("READONLY"),
             "{call:?}"
         );
     }

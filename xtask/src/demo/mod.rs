@@ -11,14 +11,13 @@
 
 mod client;
 mod cluster;
+mod crash;
 mod flush;
 mod output;
 mod payment;
-mod recovery;
 mod restore;
 mod server;
 mod walctl;
-mod writers;
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -31,10 +30,10 @@ use crate::failure::Failure;
 use client::{Client, bulks, expect};
 use output::{say, title};
 use server::Server;
-use writers::{Ledger, TTL_MS};
 
 /// The operation that is begun, completed and repeated.
 const KEY: &str = "order:1001";
+const TTL_MS: u64 = 600_000;
 const RESULT: &str = r#"{"charge":"ch_42","paid":true}"#;
 
 /// Builds the binaries and runs the demo in a temporary directory.
@@ -89,7 +88,7 @@ fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failure> {
     one_operation(&mut server.connect()?)?;
 
     title("3. Kill the server while several connections write")?;
-    let ledger = write_and_kill(server)?;
+    let ledger = crash::write_and_kill(server)?;
     say("\nCheck the log that the killed server left:")?;
     let verdict = walctl::verify(walctl, root)?;
     if !verdict.starts {
@@ -101,7 +100,8 @@ fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failure> {
 
     title("4. Restart and verify every acknowledged write")?;
     let server = start(idemd, root)?;
-    verify_recovery(&server, &ledger)?;
+    crash::verify(&server, &ledger)?;
+    replay(&mut server.connect()?)?;
 
     title("5. Stop the server cleanly and inspect the log")?;
     say(&format!("$ kill -TERM {}", server.id()))?;
@@ -117,44 +117,12 @@ fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failure> {
     walctl::dump_key(walctl, root, KEY)?;
     if let Some(key) = ledger.completed_key() {
         say("")?;
-        walctl::dump_key(walctl, root, key)?;
+        walctl::dump_key(walctl, root, &key)?;
     }
     Ok(())
 }
 
-/// Kills the server under load. Returns the replies that the writers received.
-fn write_and_kill(server: Server) -> Result<Ledger, Failure> {
-    let (writers, acknowledged) = writers::start(&server)?;
-    say(&format!(
-        "{} connections begin and complete operations; after {acknowledged} acknowledged writes:\n$ kill -9 {}",
-        writers::WRITERS,
-        server.id()
-    ))?;
-    server.kill()?;
-    let ledger = writers.collect()?;
-    say(&format!(
-        "acknowledged  {:>6}   BEGINs and COMPLETEs whose reply arrived\nunknown       {:>6}   in flight at \
-         the kill; each may or may not have taken effect",
-        ledger.acknowledged(),
-        ledger.unknown()
-    ))?;
-    Ok(ledger)
-}
-
-fn verify_recovery(server: &Server, ledger: &Ledger) -> Result<(), Failure> {
-    let mut client = server.connect()?;
-    let counts = recovery::check(&mut client, ledger)?;
-    say(&format!(
-        "verified      {:>6}   of {} acknowledged: state, owner, fingerprint, deadline and result are \
-         unchanged\nunknown       {:>6}   of {} took effect",
-        counts.verified,
-        ledger.acknowledged(),
-        counts.unknown_applied,
-        ledger.unknown()
-    ))?;
-    if counts.verified != ledger.acknowledged() {
-        return Err(Failure::new("not every acknowledged write was verified"));
-    }
+fn replay(client: &mut Client) -> Result<(), Failure> {
     say("\nA duplicate of the first operation still gets the stored result:")?;
     let begin = [
         "IDEM",
@@ -164,7 +132,7 @@ fn verify_recovery(server: &Server, ledger: &Ledger) -> Result<(), Failure> {
         "attempt-91d7",
         "600000",
     ];
-    expect(&mut client, &begin, &replayed())
+    expect(client, &begin, &replayed())
 }
 
 fn start(idemd: &Path, root: &Path) -> Result<Server, Failure> {

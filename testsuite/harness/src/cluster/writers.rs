@@ -27,11 +27,8 @@ impl Writers {
             options: node.options.clone(),
             pause: Duration::from_millis(15),
             only_writes: index < 3,
-            inspects: index >= 3,
-            old_keys_percent: 0,
-            pending_max: 0,
         });
-        Writers::spawn(roles.collect(), nodes[0].dir.seed(), 15)
+        Writers::spawn(roles.collect(), nodes[0].dir.seed(), 30)
     }
 
     /// Ends a test: waits until the cluster is whole, checks every reply against the primary, and compares the nodes.

@@ -23,6 +23,7 @@ use idem_protocol::slot::slot;
 pub use self::gate::Gate;
 pub use self::router::Router;
 use crate::cluster::Cluster;
+use crate::model::Clocks;
 use crate::nodes::Node;
 use crate::process::program::{self, Output};
 use crate::process::{IdemdOptions, binaries};
@@ -212,22 +213,17 @@ impl Shards {
             options: first.options.clone(),
             pause: Duration::from_millis(4),
             only_writes: false,
-            // A move converts deadlines to the target's clock.
-            inspects: false,
-            old_keys_percent: 30,
-            pending_max: 16,
         };
         Writers::spawn(vec![role; 4], first.dir.seed(), 30)
     }
 
-    /// Stops the writers, and checks every reply against the other replies and the final records.
+    /// Stops the writers, and lets the model judge their calls.
     #[track_caller]
     pub fn check(&self, writers: Writers) {
         writers.advance();
         let mut router = self.router();
-        writers
-            .stop()
-            .check_with(|command| router.call(&Vec::from_iter(command.split(' ').map(str::as_bytes))));
+        let ledger = writers.stop();
+        ledger.assert_none(&ledger.violations_with(Clocks::Sharded, |words| router.call(words)));
     }
 
     /// The command `idemctl ARGUMENTS`. `@N` stands for the first node of shard N, and `@N,` for all its nodes.

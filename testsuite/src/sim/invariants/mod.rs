@@ -1,10 +1,10 @@
 //! The properties of every run, one per file. Each file explains why the other checks do not imply its property.
 
 mod acked_is_durable;
-mod at_most_one_acquired;
 mod completed_has_deadline;
 mod epochs_never_fork_silently;
 pub(super) mod files_settle;
+mod linearizable;
 pub(super) mod liveness;
 mod log_order;
 pub(super) mod no_doubt_without_damage;
@@ -19,7 +19,6 @@ mod revealed;
 pub(super) mod same_files;
 pub(super) mod state_equals_replay;
 mod times_never_shrink;
-mod tokens_never_fall;
 
 use idem_cluster::register::Register;
 use idem_engine::Session;
@@ -27,9 +26,7 @@ use idem_protocol::Lsn;
 use idem_protocol::shard::Ownership;
 use idem_protocol::wal::scan;
 
-pub(super) use self::at_most_one_acquired::Acquisitions;
-pub(super) use self::times_never_shrink::Times;
-pub(super) use self::tokens_never_fall::Tokens;
+pub(super) use self::linearizable::History;
 use super::clients::{Command, Reply, Request};
 use super::machine::Machine;
 use super::mix::MACHINES;
@@ -66,11 +63,11 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    pub(super) fn request(&self, command: Command, acquisitions: &Acquisitions, now: u64) -> Request {
+    pub(super) fn request(&self, id: u64, command: Command, now: u64) -> Request {
         Request {
+            id,
             session: Session::default(),
             sent_at: now,
-            stage: acquisitions.lasting.before(&command.key),
             known_versions: self.revealed.versions(&command.key).len(),
             command,
         }
@@ -131,7 +128,7 @@ impl Checker {
             "reply_reveals_only_durable",
             reply_reveals_only_durable::check(reply, versions, log, self.revealed.time_ms),
         )?;
-        named("times_never_shrink", times_never_shrink::in_log(versions))?;
+        named("times_never_shrink", times_never_shrink::check(versions))?;
         named("no_stale_read", no_stale_read::check(reply, versions))?;
         named("completed_has_deadline", completed_has_deadline::in_reply(reply))?;
         named(

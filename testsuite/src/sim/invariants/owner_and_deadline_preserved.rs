@@ -7,7 +7,8 @@
 use idem_protocol::Deadline;
 
 use super::revealed::Version;
-use crate::sim::clients::{Command, EDITED_TTL_MS, MERGED_DEADLINE_MS, Reply};
+use crate::model::FAR_FUTURE_MS;
+use crate::sim::clients::{Command, EDITED_TTL_MS, Reply};
 
 pub(super) fn check(reply: &Reply, versions: &[Version]) -> Result<(), String> {
     let command = &reply.request.command;
@@ -33,7 +34,7 @@ fn has_terms_of(command: &Command, version: &Version) -> bool {
 /// `old` is the key's live record.
 fn may_follow(old: Option<&Version>, new: &Version) -> bool {
     match old {
-        _ if new.is_merged => old.is_none() && new.deadline_ms == MERGED_DEADLINE_MS,
+        _ if new.is_merged => old.is_none() && new.deadline_ms == FAR_FUTURE_MS,
         Some(old) if new.is_completed => {
             let deadline_ms = old
                 .kept_ttl_ms

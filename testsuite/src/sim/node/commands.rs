@@ -3,6 +3,7 @@
 use idem_cluster::role::{Access, Admission};
 use idem_engine::{NoHost, Request, Retry};
 use idem_protocol::resp::Args;
+use idem_protocol::resp::value::ReplyDecoder;
 
 use super::Process;
 use crate::sim::clients::{Answer, Reply};
@@ -17,8 +18,11 @@ impl Process {
             .front()
             .filter(|_| !self.is_paused && !self.workers.blocks_clients)
         {
-            let (line, appended, mut out) = (request.command.line(), self.engine.appended(), Vec::new());
-            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            let command = request.command.for_model();
+            let words = command.words();
+            let words = Vec::from_iter(words.iter().map(Vec::as_slice));
+            let appended = self.engine.appended();
+            let mut out = Vec::new();
             let resolved =
                 Request::resolve(Args::from(&words[..]), self.time(env)).expect("the command is valid");
             let access = if resolved.may_write() {
@@ -80,8 +84,14 @@ impl Process {
             );
             let epoch = self.engine.epoch().number;
             env.coverage.deposed_requests += u64::from(epoch < env.topology().register.epoch);
+            env.executed.push((request.id, command, request.sent_at));
+            let mut decoder = ReplyDecoder::new();
+            decoder.push(&out);
+            let value = decoder.next().ok().flatten().expect("the engine has replied");
             self.waiting.push(Reply {
-                answer: Answer::parse(&request.command, &out).expect("an open primary gives no other error"),
+                answer: Answer::parse(&request.command, &value)
+                    .expect("an open primary gives no other error"),
+                value,
                 request: self.requests.pop_front().expect("the loop has checked it"),
                 epoch,
                 depends_on,

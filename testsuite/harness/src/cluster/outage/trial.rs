@@ -156,7 +156,7 @@ impl Stage {
         if unreadable.is_some() {
             ledger
                 .calls
-                .retain(|call| call.node != unreadable || !call.was_refused_with("IOERR"));
+                .retain(|call| call.node != unreadable || !call.has_error("IOERR"));
         }
         ledger.check(&mut cluster[cluster.primary()].client());
         if self.compares_directories {

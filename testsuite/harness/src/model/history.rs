@@ -1,0 +1,95 @@
+//! A history is a list of calls. Each test records one, whether its server is a process or a simulation.
+
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use idem_protocol::resp::value::Value;
+
+use super::command::{Action, Command};
+
+/// A fault can cause these errors, and each one promises that the command was not executed.
+const REFUSALS: [&str; 6] = [
+    "CLUSTERDOWN",
+    "LOADING",
+    "MISCONF",
+    "MOVED",
+    "NOREPLICAS",
+    "READONLY",
+];
+
+/// The outcome of a call, as its client knows it.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// The node has executed the command. No failure may undo what the reply reveals.
+    ///
+    /// This includes all errors that are not refusals, because the model must explain them.
+    Answered(Value),
+    /// The node has sent an error that a fault can cause, so the command must have no effect.
+    Refused(String),
+    /// No reply has arrived. The command can take effect at any later time, or never.
+    Unknown,
+    /// No reply has arrived, and the process has ended since. The command took effect by the call's end, or never.
+    Interrupted,
+    /// The node has neither replied nor closed the connection.
+    TimedOut,
+}
+
+impl From<Value> for Outcome {
+    fn from(reply: Value) -> Outcome {
+        match reply {
+            Value::Error(error) if REFUSALS.iter().any(|code| error.starts_with(code)) => {
+                Outcome::Refused(error)
+            }
+            reply => Outcome::Answered(reply),
+        }
+    }
+}
+
+/// One command and its outcome.
+#[derive(Clone, Debug)]
+pub struct Call {
+    /// The commands of one client run in the order of the history, even if they are pipelined.
+    pub client: u64,
+    /// The node that received the command, if it has a TCP address.
+    pub node: Option<SocketAddr>,
+    /// The command.
+    pub command: Command,
+    /// The outcome.
+    pub outcome: Outcome,
+    /// A time before the send.
+    pub sent: Instant,
+    /// A time after the outcome.
+    pub ended: Instant,
+}
+
+impl Call {
+    /// The reply, if the node has executed the command.
+    pub fn reply(&self) -> Option<&Value> {
+        match &self.outcome {
+            Outcome::Answered(reply) => Some(reply),
+            _ => None,
+        }
+    }
+
+    /// One word of a reply to BEGIN or IDEMMERGE.
+    pub fn word(&self, index: usize) -> Option<&str> {
+        str::from_utf8(self.reply()?.as_items()?.get(index)?.as_bytes()?).ok()
+    }
+
+    /// Whether the node has confirmed a BEGIN or a COMPLETE.
+    pub fn has_written(&self) -> bool {
+        match self.command.action {
+            Action::Begin(..) => self.word(0) == Some("acquired"),
+            Action::Complete(..) => self.reply() == Some(&Value::Int(1)),
+            _ => false,
+        }
+    }
+
+    /// Whether the node has replied with an error that begins with `code`.
+    pub fn has_error(&self, code: &str) -> bool {
+        match &self.outcome {
+            Outcome::Refused(error) | Outcome::Answered(Value::Error(error)) => error.starts_with(code),
+            _ => false,
+        }
+    }
+}
