@@ -16,7 +16,7 @@
 //! | 8 | clock offset, signed milliseconds |
 //! | … | epoch history, as in a snapshot trailer |
 //! | 8, 8, 8 | start lsn of the newest snapshot, first lsn of the newest segment, clean mark; 2^64 − 1 = none |
-//! | 1, string | pending change (0 = none) and its details |
+//! | 1, string | [`PendingChange`] (0 = none) and its details |
 //! | 8 | committed floor of a cluster node; format 3 omits it if it is 0 |
 //! | 1, 1 | cause of a horizon that is due (0 = none), and whether replies precede syncs; not in format 3 |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
@@ -34,15 +34,49 @@ pub const SLOT_BYTES: usize = 64 << 10;
 /// Bytes before the body: magic, format, length.
 const PREFIX_BYTES: usize = 16;
 
-/// The pending change after REPLICAOF: the replica may resync from a primary that lacks its epoch.
-pub const PENDING_RESYNC: u8 = 1;
-/// The pending change of a new copy. Its detail names the old log's directory in `diverged/`.
-pub const PENDING_INSTALL: u8 = 2;
-/// The pending change of a cluster node that is truncating a diverged tail. The next start completes the truncation.
-pub const PENDING_REWIND: u8 = 4;
-/// The pending change of a restored directory until its first start. The detail is the restore's UTC date, as `YYYY-MM-DD`.
-/// A start on that date accepts the old time of the log.
-pub const PENDING_RESTORE: u8 = 5;
+/// A change of several steps that has begun and is not finished. [`Control::pending_detail`] has its details.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PendingChange {
+    /// No change is in progress.
+    #[default]
+    None,
+    /// REPLICAOF has named a primary. The replica may resync from it, even if that primary lacks the replica's epoch.
+    Resync,
+    /// This is the control file of a new copy. The detail names the old log's directory in `diverged/`.
+    Install,
+    /// A cluster node is truncating a diverged tail. The next start completes the truncation.
+    Rewind,
+    /// A restored directory has not been started yet. The detail is the restore's UTC date, as `YYYY-MM-DD`.
+    /// A start on that date accepts the old time of the log.
+    Restore,
+    /// A byte that names none of these changes. It has no effect, and is written back as it was read.
+    Unknown(u8),
+}
+
+impl PendingChange {
+    /// The change that `byte` stands for on disk.
+    pub const fn decode(byte: u8) -> PendingChange {
+        match byte {
+            0 => PendingChange::None,
+            1 => PendingChange::Resync,
+            2 => PendingChange::Install,
+            4 => PendingChange::Rewind,
+            5 => PendingChange::Restore,
+            other => PendingChange::Unknown(other),
+        }
+    }
+
+    const fn encode(self) -> u8 {
+        match self {
+            PendingChange::None => 0,
+            PendingChange::Resync => 1,
+            PendingChange::Install => 2,
+            PendingChange::Rewind => 4,
+            PendingChange::Restore => 5,
+            PendingChange::Unknown(byte) => byte,
+        }
+    }
+}
 
 /// The replication role of a node. The numbers are the bytes on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -79,8 +113,8 @@ pub struct Control {
     pub newest_segment: Option<Lsn>,
     /// The clean mark: the end lsn at a clean shutdown. Cleared before the next frame.
     pub clean_end: Option<Lsn>,
-    /// The kind of multi-step change that is in progress, or 0.
-    pub pending_change: u8,
+    /// The change that is in progress.
+    pub pending_change: PendingChange,
     /// Details of the pending change.
     pub pending_detail: String,
     /// A cluster node knows that its log is committed up to here.
@@ -151,7 +185,7 @@ impl ControlCopy {
         put_lsn(&mut body, control.newest_snapshot);
         put_lsn(&mut body, control.newest_segment);
         put_lsn(&mut body, control.clean_end);
-        body.push(control.pending_change);
+        body.push(control.pending_change.encode());
         put_string(&mut body, control.pending_detail.as_bytes());
         body.extend_from_slice(&control.committed.get().to_le_bytes());
         body.push(HorizonCause::encode(control.horizon_due));
@@ -205,7 +239,7 @@ impl ControlCopy {
             newest_snapshot: read_lsn(&mut cursor)?,
             newest_segment: read_lsn(&mut cursor)?,
             clean_end: read_lsn(&mut cursor)?,
-            pending_change: cursor.u8()?,
+            pending_change: PendingChange::decode(cursor.u8()?),
             pending_detail: read_text(&mut cursor)?,
             ..Control::default()
         };

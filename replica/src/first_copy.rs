@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use idem_link::follower::{Follower, FollowerStep};
 use idem_link::history::{hello, newest_epoch};
 use idem_link::{LinkError, NodeList};
-use idem_protocol::control::{Control, PENDING_INSTALL, Role};
+use idem_protocol::control::{Control, PendingChange, Role};
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{RawRecord, Record, scan, snapshot_name};
@@ -69,7 +69,7 @@ impl Copied {
         let name = install::unused_name(&self.dir, kept);
         Ok(self.control.publish(|control| {
             control.newest_epoch = control.newest_epoch.max(old_epoch);
-            control.pending_change = PENDING_INSTALL;
+            control.pending_change = PendingChange::Install;
             control.pending_detail = name;
         })?)
     }

@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use idem_protocol::control::{Control, PENDING_INSTALL};
+use idem_protocol::control::{Control, PendingChange};
 use idem_protocol::names::NEXT_NAME;
 use idem_protocol::wal::segment_name;
 use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
@@ -75,7 +75,7 @@ pub fn commit_empty(
     let storage = create_next(dir).map_err(io::Error::other)?;
     let prepare = |control: &mut Control| {
         control.newest_epoch = newest_epoch;
-        control.pending_change = PENDING_INSTALL;
+        control.pending_change = PendingChange::Install;
         control.pending_detail = unused_name(dir, old);
     };
     create_cluster_log(&storage, params, prepare).map_err(io::Error::other)
@@ -127,7 +127,7 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     let control = Control::decode(&fs::read(next.join(CONTROL_NAME))?).ok();
     let control = control
         .filter(|control| {
-            control.pending_change == PENDING_INSTALL && is_diverged_name(&control.pending_detail)
+            control.pending_change == PendingChange::Install && is_diverged_name(&control.pending_detail)
         })
         .ok_or_else(|| {
             io::Error::other("next/control is not the control file of a new copy; move next/ away")
@@ -324,7 +324,7 @@ mod tests {
             .unwrap();
         fs::write(dir.join("snap/snapshot"), detail).unwrap();
         let control = Control {
-            pending_change: PENDING_INSTALL,
+            pending_change: PendingChange::Install,
             pending_detail: detail.to_owned(),
             ..Control::default()
         };

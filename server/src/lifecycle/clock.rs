@@ -1,6 +1,6 @@
 //! Starts the server's clock, and refuses a start as a primary if that clock is implausible.
 
-use idem_protocol::control::{PENDING_RESTORE, Role};
+use idem_protocol::control::{PendingChange, Role};
 use idem_wal::recovery::LogReport;
 use idem_wal::storage::DiskStorage;
 
@@ -32,7 +32,7 @@ pub(super) fn start(
         return Ok(clock);
     };
     let restored_on = control.pending_detail.parse().ok();
-    let restored_on = restored_on.filter(|_| control.pending_change == PENDING_RESTORE);
+    let restored_on = restored_on.filter(|_| control.pending_change == PendingChange::Restore);
     let mut dates = options.confirm_date.into_iter().chain(restored_on);
     if dates.any(|date| downtime.is_confirmed_by(date)) {
         return Ok(clock);

@@ -2,7 +2,7 @@
 
 use idem_engine::snapshot::SnapshotCursor;
 use idem_protocol::Lsn;
-use idem_protocol::control::{Control, PENDING_RESTORE};
+use idem_protocol::control::{Control, PendingChange};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_wal::control::ControlFile;
 use idem_wal::recovery::OpenParams;
@@ -73,7 +73,8 @@ pub(crate) fn write(storage: &impl Storage, state: &State, origin: &Origin) -> R
 /// Stores today's date. The server would otherwise take the age of the backup for a wrong clock, and refuse to start.
 pub(crate) fn confirm_date(storage: &impl Storage, mut control: Control) -> Result<()> {
     let today = TimeZone::UTC.to_datetime(Timestamp::now()).date();
-    (control.pending_change, control.pending_detail) = (PENDING_RESTORE, today.to_string());
+    control.pending_change = PendingChange::Restore;
+    control.pending_detail = today.to_string();
     ControlFile::create(storage.clone(), control).context("writing the control file")?;
     Ok(())
 }

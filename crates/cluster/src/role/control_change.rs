@@ -1,7 +1,7 @@
 //! The updates of the control file that the state machine asks for.
 
 use idem_protocol::Epoch;
-use idem_protocol::control::{Control, PENDING_RESYNC, Role};
+use idem_protocol::control::{Control, PendingChange, Role};
 use idem_protocol::horizon::HorizonCause;
 
 /// An update of the control file.
@@ -41,14 +41,14 @@ impl ControlChange {
                     control.horizon_due = Some(HorizonCause::Promotion);
                 }
                 (control.role, control.pending_change) = match primary {
-                    Some(_) => (Role::Replica, PENDING_RESYNC),
-                    None => (Role::Primary, 0),
+                    Some(_) => (Role::Replica, PendingChange::Resync),
+                    None => (Role::Primary, PendingChange::None),
                 };
                 control.primary_address = primary.clone().unwrap_or_default();
                 control.pending_detail.clear();
             }
             ControlChange::LosslessPromotion => {
-                (control.role, control.pending_change) = (Role::Primary, 0);
+                (control.role, control.pending_change) = (Role::Primary, PendingChange::None);
                 control.primary_address.clear();
                 control.pending_detail.clear();
             }
@@ -64,7 +64,7 @@ impl ControlChange {
             } => {
                 control.newest_epoch = control.newest_epoch.max(*epoch);
                 control.clock_offset_ms = *clock_offset_ms;
-                control.pending_change = 0;
+                control.pending_change = PendingChange::None;
                 control.pending_detail = String::new();
                 control.horizon_due = None;
             }

@@ -32,7 +32,7 @@ mod upstream;
 use std::time::Duration;
 
 use idem_link::{LinkEvent, NodeList, Progress, SourceRole};
-use idem_protocol::control::{self, Control, PENDING_RESYNC};
+use idem_protocol::control::{self, Control, PendingChange};
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::{Address, NodeId};
 
@@ -85,7 +85,7 @@ impl RoleMachine {
             (Some(settings), _) => Role::ClusterNode(Box::new(ClusterNode::new(settings, control, now))),
             (None, control::Role::Replica) => {
                 let (address, nodes) = NodeList::split(&control.primary_address);
-                let may_resync = control.pending_change == PENDING_RESYNC;
+                let may_resync = control.pending_change == PendingChange::Resync;
                 Role::Replica(Box::new(Upstream::new(
                     address.parse()?,
                     nodes,

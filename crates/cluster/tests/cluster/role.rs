@@ -8,7 +8,7 @@ use std::time::Duration;
 use idem_cluster::failover::Timeouts;
 use idem_cluster::role::{Effect, Event, Inputs, LinkId, RoleMachine, Terms};
 use idem_link::{LinkError, LinkEvent, NodeList, SourceRole};
-use idem_protocol::control::{Control, PENDING_RESYNC, Role};
+use idem_protocol::control::{Control, PendingChange, Role};
 use idem_protocol::{Address, Epoch, Lsn, NodeId, UnixMs};
 
 #[derive(Clone, Copy, Debug)]
@@ -83,7 +83,7 @@ impl Driver {
             Effect::Connect { link, address, terms } => {
                 assert!(self.is_replica && !self.is_closing);
                 assert_eq!(address.to_string(), self.control.primary_address);
-                let may_resync = self.control.pending_change == PENDING_RESYNC;
+                let may_resync = self.control.pending_change == PendingChange::Resync;
                 assert_eq!(
                     terms,
                     Terms::Replica { may_resync },

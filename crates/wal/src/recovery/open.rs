@@ -13,7 +13,7 @@
 //!
 //! The server serves only after the last step, so a second crash cannot take back data that a reply revealed.
 
-use idem_protocol::control::{Control, PENDING_RESTORE, PENDING_REWIND, Role};
+use idem_protocol::control::{Control, PendingChange, Role};
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name};
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId};
@@ -207,7 +207,8 @@ fn recover_log<S: Storage>(
         .expect("an accepted log has a control file");
     // Otherwise the next start would truncate the records of this run.
     assert_ne!(
-        control.pending_change, PENDING_REWIND,
+        control.pending_change,
+        PendingChange::Rewind,
         "the caller has finished the rewind"
     );
     let (lsn, writer) = (report.end_lsn, writer_position(report, end));
@@ -272,8 +273,9 @@ fn recover_log<S: Storage>(
             (control.clean_end, control.replies_before_sync) = (None, false);
             control.newest_segment = Some(end.segment_first);
             control.history = merged_history(&control.history, &report.epochs, lsn);
-            if control.pending_change == PENDING_RESTORE {
-                (control.pending_change, control.pending_detail) = (0, String::new());
+            if control.pending_change == PendingChange::Restore {
+                control.pending_change = PendingChange::None;
+                control.pending_detail = String::new();
             }
         })
         .map_err(OpenError::control)?;

@@ -15,7 +15,7 @@ use std::io;
 
 use idem_protocol::Lsn;
 use idem_protocol::UnixMs;
-use idem_protocol::control::{Control, PENDING_REWIND};
+use idem_protocol::control::{Control, PendingChange};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record, SegmentHeader, parse_segment_name, segment_name, snapshot_name};
 
@@ -51,7 +51,7 @@ impl Rewind {
         let name = control.pending_detail.as_str();
         let (epoch, lsn) = name.trim_end_matches('+').split_once('-')?;
         let lsn = Lsn::new(epoch.parse::<u64>().and(lsn.parse()).ok()?);
-        (control.pending_change == PENDING_REWIND).then(|| Rewind {
+        (control.pending_change == PendingChange::Rewind).then(|| Rewind {
             lsn,
             name: name.to_owned(),
         })
@@ -108,7 +108,8 @@ pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
     save_tail(storage, segments, &control, &rewind)
         .map_err(|error| OpenError::io("saving the diverged tail", error))?;
 
-    (control.pending_change, control.pending_detail) = (PENDING_REWIND, rewind.name);
+    control.pending_change = PendingChange::Rewind;
+    control.pending_detail = rewind.name;
     ControlFile::create(storage.clone(), control).map_err(OpenError::control)?;
     Ok(true)
 }
@@ -120,7 +121,7 @@ pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
 /// unless a sync has failed.
 pub fn finish<S: Storage>(storage: &S) -> Result<Option<Rewind>, OpenError> {
     let control = match read_control(storage, &mut Vec::new()) {
-        ControlStatus::Valid(control) if control.pending_change == PENDING_REWIND => *control,
+        ControlStatus::Valid(control) if control.pending_change == PendingChange::Rewind => *control,
         _ => return Ok(None),
     };
     let (Some(rewind), Some(last_kept)) = (Rewind::pending(&control), control.newest_segment) else {
@@ -141,7 +142,8 @@ pub fn finish<S: Storage>(storage: &S) -> Result<Option<Rewind>, OpenError> {
         .map_err(|error| OpenError::io(format!("replacing wal/{name}"), error))?;
     sync_directory(storage, Dir::Wal)?;
     let clear = |control: &mut Control| {
-        (control.pending_change, control.pending_detail) = (0, String::new());
+        control.pending_change = PendingChange::None;
+        control.pending_detail = String::new();
         control.clean_end = Some(rewind.lsn);
     };
     control.try_update(clear).map_err(OpenError::control)?;

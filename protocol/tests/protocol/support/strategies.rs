@@ -1,7 +1,7 @@
 //! Proptest strategies for every format, biased towards boundary values.
 
 use super::owned::{Owned, OwnedIdem};
-use idem_protocol::control::{Control, Role};
+use idem_protocol::control::{Control, PendingChange, Role};
 use idem_protocol::horizon::{HorizonCause, Loss};
 use idem_protocol::idem::{IdemState, Kept, Origin, TOKEN_BYTES_MAX};
 use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
@@ -200,7 +200,7 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
             newest_snapshot: positions.0,
             newest_segment: positions.1,
             clean_end: positions.2,
-            pending_change: pending.0,
+            pending_change: PendingChange::decode(pending.0),
             pending_detail: pending.1,
             committed: pending.2.unwrap_or_default(),
             horizon_due: losses.0,

@@ -3,7 +3,7 @@
 use super::owned::{Owned, OwnedIdem};
 use super::records::{hash_put, string_put};
 use super::snapshot::SnapshotFile;
-use idem_protocol::control::{Control, ControlCopy, Role};
+use idem_protocol::control::{Control, ControlCopy, PendingChange, Role};
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::idem::IdemState;
 use idem_protocol::limit::{LimitRecord, Usage};
@@ -208,7 +208,7 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
         newest_snapshot: Some(Lsn::new(5000)),
         newest_segment: Some(Lsn::new(4096)),
         clean_end: Some(Lsn::new(7000)),
-        pending_change: 2,
+        pending_change: PendingChange::Install,
         pending_detail: "zurück".to_owned(),
         ..Control::default()
     };

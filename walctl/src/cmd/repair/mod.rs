@@ -11,7 +11,7 @@ mod results;
 mod segment;
 mod site;
 
-use idem_protocol::control::PENDING_RESTORE;
+use idem_protocol::control::PendingChange;
 use idem_protocol::names::NEXT_NAME;
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::advice::has_other_nodes;
@@ -129,7 +129,7 @@ fn can_start(report: &LogReport) -> bool {
 /// Whether a restore or a repair has written this log, and no server has opened it yet.
 fn is_unused_new_log(report: &LogReport) -> bool {
     let control = report.control.as_ref();
-    report.verdict.starts() && control.is_some_and(|control| control.pending_change == PENDING_RESTORE)
+    report.verdict.starts() && control.is_some_and(|control| control.pending_change == PendingChange::Restore)
 }
 
 /// Reports a directory that keeps its log.
