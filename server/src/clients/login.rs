@@ -5,8 +5,19 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use idem_protocol::resp::decode::Limits;
+
 use super::permits::SMALL_POOL_MAX;
 use crate::acl::{DEFAULT_USER, User};
+
+/// Redis's limits for every command before a login. The longest HELLO has seven arguments.
+///
+/// They also apply to a later AUTH or HELLO, because hashing a password of megabytes would block the other clients.
+pub(crate) const LOGIN_LIMITS: Limits = Limits {
+    bulk_bytes: 16 << 10,
+    array_count: 10,
+    inline_bytes: 16 << 10,
+};
 
 /// A client that must log in is dropped after this time.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -33,6 +33,7 @@ pub(crate) use self::descriptors::{
     clients_possible,
 };
 pub use self::log::{ClientLine, ClientLog};
+pub(crate) use self::login::LOGIN_LIMITS;
 pub use self::login::Login;
 use self::login::Logins;
 pub use self::output_buffer::OutputBuffer;

@@ -12,6 +12,7 @@ use super::client::parse_name;
 use super::context::Context;
 use super::reply::{CommandResult, int};
 use crate::acl::DEFAULT_USER;
+use crate::clients::LOGIN_LIMITS;
 use crate::core::ServerAction;
 use crate::core::figures::{REDIS_VERSION, SERVER_NAME};
 use crate::pubsub::Subscriber;
@@ -31,10 +32,13 @@ pub(super) fn deployment<'a>(context: &Context<'_>) -> CommandResult<'a> {
     Ok(Reply::Owned(id.to_string().into_bytes()))
 }
 
-/// The limits from before a login. Hashing a password of megabytes would block the other clients.
-fn check_size(request: Request<'_>) -> Result<(), &'static str> {
-    if request.args.len() > 10 || request.args.iter().any(|argument| argument.len() > 16 << 10) {
-        return Err("ERR syntax error: a login has at most 10 words of 16384 bytes");
+fn check_size(request: Request<'_>) -> Result<(), String> {
+    let words_max = LOGIN_LIMITS.array_count;
+    let bytes_max = LOGIN_LIMITS.bulk_bytes;
+    if request.args.len() > words_max || request.args.iter().any(|word| word.len() > bytes_max) {
+        return Err(format!(
+            "ERR syntax error: a login has at most {words_max} words of {bytes_max} bytes"
+        ));
     }
     Ok(())
 }

@@ -5,16 +5,10 @@ use std::rc::Rc;
 use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::decode::Limits;
 
-use crate::clients::Login;
+use crate::clients::{LOGIN_LIMITS, Login};
 use crate::config::Options;
 
-/// Redis's limits before login. The longest HELLO has seven arguments.
-pub(super) const BEFORE_LOGIN: Limits = Limits {
-    bulk_bytes: 16 << 10,
-    array_count: 10,
-    inline_bytes: 16 << 10,
-};
-pub(super) const QUERY_BYTES_BEFORE_LOGIN: usize = 32 << 10;
+const QUERY_BYTES_BEFORE_LOGIN: usize = 32 << 10;
 const OUTPUT_BYTES_BEFORE_LOGIN: usize = 4 << 10;
 
 #[derive(Debug)]
@@ -36,7 +30,7 @@ impl ClientLimits {
             return ClientLimits {
                 options,
                 is_before_login,
-                decoder: BEFORE_LOGIN,
+                decoder: LOGIN_LIMITS,
                 query_bytes: QUERY_BYTES_BEFORE_LOGIN,
                 output_bytes: OUTPUT_BYTES_BEFORE_LOGIN,
             };
