@@ -12,8 +12,9 @@ use idem_engine::Session;
 use idem_replica::Progress;
 
 use super::login::Login;
-use super::settings::{ClientState, Quorum};
+use super::redirects::Redirects;
 use super::waits::{Slots, Wait};
+use crate::pubsub::Subscriber;
 
 /// A client that reads none of its pending output for this long is dropped.
 pub const STUCK_AFTER: Duration = Duration::from_secs(60);
@@ -116,6 +117,34 @@ impl From<SocketAddr> for Endpoint {
             descriptor: -1,
         }
     }
+}
+
+/// A client's name, settings and subscriptions. The state of data commands is in [`Session`].
+#[derive(Debug, Default)]
+pub struct ClientState {
+    /// `CLIENT SETNAME`; empty if unset.
+    pub name: String,
+    /// `CLIENT SETINFO LIB-NAME`.
+    pub library_name: String,
+    /// `CLIENT SETINFO LIB-VER`.
+    pub library_version: String,
+    /// The full name of the last command. `None` before the first command and after an unknown one.
+    pub last_command: Option<&'static str>,
+    /// `READONLY`: the replica of a shard answers reads instead of redirecting them.
+    pub reads_from_replica: bool,
+    /// The replies that sent the client to another node.
+    pub(crate) redirects: Redirects,
+    /// The client's subscriptions.
+    pub subscriber: Subscriber,
+}
+
+/// The number of replicas that a reply waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Quorum {
+    /// Replicas that must have synced the data.
+    pub replicas: usize,
+    /// `None` waits without limit.
+    pub timeout: Option<Duration>,
 }
 
 /// The shared part of one connection.

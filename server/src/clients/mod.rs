@@ -7,14 +7,12 @@
 
 mod audit;
 mod client;
-mod descriptors;
 mod log;
 mod login;
 mod output_buffer;
 mod pause;
 mod permits;
 mod redirects;
-mod settings;
 mod wait_lists;
 mod waits;
 
@@ -26,11 +24,8 @@ use idem_protocol::lsn::Lsn;
 
 pub(crate) use self::audit::{Action, Actor, AuditLog};
 pub use self::client::{
-    BackgroundResult, Client, DropReason, Endpoint, FULL_AFTER, PARTIAL_AFTER, STUCK_AFTER, UNIX_ADDRESS,
-};
-pub(crate) use self::descriptors::{
-    METRICS_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX, SHARD_LINKS_MAX, client_bounds, clients_allowed,
-    clients_possible,
+    BackgroundResult, Client, ClientState, DropReason, Endpoint, FULL_AFTER, PARTIAL_AFTER, Quorum,
+    STUCK_AFTER, UNIX_ADDRESS,
 };
 pub use self::log::{ClientLine, ClientLog};
 pub(crate) use self::login::LOGIN_LIMITS;
@@ -39,7 +34,10 @@ use self::login::Logins;
 pub use self::output_buffer::OutputBuffer;
 pub use self::pause::Pause;
 pub use self::permits::{Bounds, Permits, Socket};
-pub use self::settings::{ClientState, Quorum};
+pub(crate) use self::permits::{
+    METRICS_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX, SHARD_LINKS_MAX, client_bounds, clients_allowed,
+    clients_possible,
+};
 pub use self::wait_lists::WaitLists;
 pub use self::waits::Wait;
 use crate::acl::User;

@@ -2,8 +2,7 @@
 
 use idem_cluster::role::Event as RoleEvent;
 
-use super::Connection;
-use super::stopped::Stopped;
+use super::{Connection, Stopped};
 use crate::clients::Wait;
 use crate::core::{Core, ServerAction};
 

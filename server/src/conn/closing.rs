@@ -14,8 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::timeout;
 
-use super::stopped::Stopped;
-use super::{Connection, socket};
+use super::{Connection, Stopped, socket};
 use crate::clients::{DropReason, Wait};
 
 /// A client that is silent for this long has written its whole pipeline.

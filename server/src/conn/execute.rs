@@ -11,9 +11,8 @@ use idem_protocol::resp::decode::DecodeStep;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs, command};
 
-use super::stopped::Stopped;
 use super::time_slice::CommandBatch;
-use super::{Connection, read_ahead, socket};
+use super::{Connection, Stopped, read_ahead, socket};
 use crate::clients::{DropReason, Wait};
 use crate::commands::{self, Context};
 use crate::core::Core;

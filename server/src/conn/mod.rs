@@ -24,7 +24,6 @@ mod query_buffer;
 mod read_ahead;
 mod replica_waits;
 mod socket;
-mod stopped;
 mod time_slice;
 mod tls;
 
@@ -45,13 +44,27 @@ pub(crate) use self::listener::{Listener, accept};
 use self::query_buffer::QueryBuffer;
 use self::read_ahead::ReadAhead;
 use self::replica_waits::ReplicaWaits;
-use self::stopped::Stopped;
 use self::time_slice::TimeSlice;
 use crate::clients::{Client, DropReason, OutputBuffer, Socket, Wait};
 use crate::core::Shared;
 
 /// Maximum decoder memory kept between commands. A command with a million arguments needs much more.
 const DECODER_BYTES_KEPT: usize = 16 << 10;
+
+/// The reason why command execution stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stopped {
+    /// No complete command is left in the buffer.
+    NeedsInput,
+    /// The client is on a wait list, and its next command waits.
+    Blocked,
+    /// The client must read some replies first.
+    Backpressure,
+    /// The time slice is used up.
+    Yield,
+    /// QUIT, a protocol error or a limit closes the connection.
+    Closing,
+}
 
 /// The event that ended a wait.
 enum Ready {

@@ -11,7 +11,6 @@ use idem_protocol::lsn::Lsn;
 use idem_wal::batch::Group;
 use idem_wal::thread::{Job, Policy, WalThread};
 
-use super::commit_delay::CommitDelay;
 use idem_store::StoreLog;
 
 /// Idle time after the last record before a proof frame is written.
@@ -19,6 +18,13 @@ const PROOF_AFTER: Duration = Duration::from_millis(100);
 
 /// Maximum capacity of a reused buffer, so that one huge value does not pin its memory.
 const BUFFER_KEPT_MAX: usize = 9 << 20;
+
+/// Only a group of this size delays the next one. With few clients, the wait costs more than it saves.
+const BUSY_RECORDS: u32 = 8;
+/// A group of this size is worth its syncs and messages.
+const DELAYED_RECORDS_MAX: u32 = 32;
+/// Distant members must not limit the primary to one group per round trip.
+const COMMIT_DELAY_MAX: Duration = Duration::from_millis(1);
 
 /// The core's handle to the wal thread.
 pub(super) struct Commit {
@@ -170,5 +176,42 @@ impl Commit {
     /// The result of closing the log, once the wal thread has reported it.
     pub(super) fn outcome(&self) -> Option<&Result<(), String>> {
         self.closed.as_ref()
+    }
+}
+
+/// The wait that one group imposes on the next.
+#[derive(Clone, Copy)]
+pub(super) struct CommitDelay {
+    end: Lsn,
+    deadline: Instant,
+}
+
+impl CommitDelay {
+    /// The delay after a group of `records` that ends at `end`.
+    fn after(records: u32, end: Lsn, submitted_at: Instant) -> Option<CommitDelay> {
+        (records >= BUSY_RECORDS).then(|| CommitDelay {
+            end,
+            deadline: submitted_at + COMMIT_DELAY_MAX,
+        })
+    }
+
+    /// The time up to which an open group of `records` waits.
+    pub(super) fn until(self, records: u32, barrier: Lsn) -> Option<Instant> {
+        (records < DELAYED_RECORDS_MAX && barrier < self.end).then_some(self.deadline)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CommitDelay, Duration, Instant, Lsn};
+
+    #[test]
+    fn only_a_small_group_behind_a_large_unacknowledged_one_waits() {
+        let now = Instant::now();
+        let until = |last, open, barrier| {
+            CommitDelay::after(last, Lsn::new(100), now)?.until(open, Lsn::new(barrier))
+        };
+        assert_eq!(until(8, 31, 99), Some(now + Duration::from_millis(1)));
+        assert_eq!([until(7, 31, 99), until(8, 32, 99), until(8, 31, 100)], [None; 3]);
     }
 }
