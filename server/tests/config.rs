@@ -10,17 +10,17 @@ use idem_server::config::{self, Flags, LogFormat, Options, file};
 /// Loads the options from the contents of a file and from flags.
 fn load(file: Option<&str>, flags: &[&str]) -> Result<Options, String> {
     let mut arguments = vec!["idemd".to_owned()];
-    let mut kept = None;
+    let mut temporary = None;
     if let Some(text) = file {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(text.as_bytes()).unwrap();
         arguments.extend(["--config".to_owned(), file.path().display().to_string()]);
-        kept = Some(file);
+        temporary = Some(file);
     }
     arguments.extend(flags.iter().map(|flag| (*flag).to_owned()));
     let flags = Flags::parse(arguments).map_err(|error| error.to_string())?;
     let options = config::load(&flags).map_err(|error| error.to_string());
-    drop(kept);
+    drop(temporary);
     options
 }
 

@@ -4,7 +4,7 @@
 //!
 //! * A [`User`] is immutable once a client holds it. A change builds a new user, so a rejected rule changes nothing.
 //! * The user `default` always exists.
-//! * Only SHA-256 digests of passwords are kept, and no error quotes a password.
+//! * Only SHA-256 digests of passwords are stored, and no error quotes a password.
 //!
 //! # Deliberately absent
 //!

@@ -245,7 +245,7 @@ impl Client {
         Poll::Pending
     }
 
-    /// Marks the client for disconnection. The first reason is kept.
+    /// Marks the client for disconnection. The first reason wins.
     pub fn disconnect(&self, reason: DropReason) {
         if self.dropped.get().is_none() {
             self.dropped.set(Some(reason));

@@ -30,7 +30,7 @@ impl Throttle {
     }
 
     /// Returns whether a line may be written now. Counts the line as suppressed otherwise.
-    fn admits(&mut self, now: Instant) -> bool {
+    fn admit(&mut self, now: Instant) -> bool {
         if self.is_over(now) {
             self.began = Some(now);
             self.lines = 0;
@@ -156,7 +156,7 @@ impl ClientLog {
         if let Some(count) = throttle.take_suppressed(now) {
             kind.log_suppressed(count);
         }
-        if throttle.admits(now) {
+        if throttle.admit(now) {
             line();
         }
     }
@@ -246,7 +246,7 @@ mod tests {
         let mut reported = Vec::new();
         for ms in 0..3500 {
             reported.extend(throttle.take_suppressed(at(ms)).map(|count| (ms, count)));
-            if throttle.admits(at(ms)) {
+            if throttle.admit(at(ms)) {
                 written.push(ms);
             }
         }
@@ -267,15 +267,15 @@ mod tests {
     fn admits_every_line_below_the_limit() {
         let (mut throttle, start) = (Throttle::new(1), Instant::now());
         for second in [0, 1, 2, 60] {
-            assert!(throttle.admits(start + Duration::from_secs(second)));
+            assert!(throttle.admit(start + Duration::from_secs(second)));
             assert_eq!(
                 throttle.take_suppressed(start + Duration::from_secs(second)),
                 None
             );
         }
-        assert!(!throttle.admits(start + Duration::from_secs(60)));
+        assert!(!throttle.admit(start + Duration::from_secs(60)));
         // An earlier time counts toward the current window.
-        assert!(!throttle.admits(start));
+        assert!(!throttle.admit(start));
         assert_eq!(throttle.take_all(), Some(2));
     }
 

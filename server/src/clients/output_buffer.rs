@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use idem_protocol::lsn::Lsn;
 
 /// An emptied buffer keeps at most this much memory for the next replies.
-const KEPT_BYTES_MAX: usize = 16 << 10;
+const REUSED_BYTES_MAX: usize = 16 << 10;
 
 /// The next reply starts a new chunk above this size. Growing or compacting one large buffer would block all clients.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -125,7 +125,7 @@ impl OutputBuffer {
         }
         if self.is_empty() {
             self.tail.clear();
-            self.tail.shrink_to(KEPT_BYTES_MAX);
+            self.tail.shrink_to(REUSED_BYTES_MAX);
             self.front = 0;
         }
     }

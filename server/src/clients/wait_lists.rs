@@ -70,11 +70,11 @@ impl WaitLists {
 
     /// Wakes and removes the clients whose position is at most `limit`.
     pub(super) fn wake_up_to(&mut self, wait: Wait, limit: u64) {
-        let mut kept = 0;
+        let mut remaining = 0;
         self.0[wait as usize].retain(|waiter| {
             let stays = waiter.position > limit;
-            waiter.set_index(wait as usize, stays.then_some(kept));
-            kept += usize::from(stays);
+            waiter.set_index(wait as usize, stays.then_some(remaining));
+            remaining += usize::from(stays);
             if !stays {
                 waiter.client.wake();
             }

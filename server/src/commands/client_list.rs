@@ -224,9 +224,9 @@ pub(super) fn describe(client: &Client, session: &Session, running: Option<&'sta
     };
     let state = client.state.borrow();
     let queued = session.queued().map_or(-1, |queue| count(queue.len()));
-    let kept_bytes = session.memory_bytes() + state.subscriber.memory_bytes();
+    let session_bytes = session.memory_bytes() + state.subscriber.memory_bytes();
     let ((input_bytes, output_bytes), (query_bytes, unsent_bytes)) = (client.buffers(), client.sizes());
-    let free_bytes = input_bytes.saturating_sub(query_bytes + kept_bytes);
+    let free_bytes = input_bytes.saturating_sub(query_bytes + session_bytes);
     put("id", &client.id);
     put("addr", &client.address);
     put(
@@ -246,7 +246,7 @@ pub(super) fn describe(client: &Client, session: &Session, running: Option<&'sta
     put("qbuf", &query_bytes);
     put("qbuf-free", &free_bytes);
     put("argv-mem", &0);
-    put("multi-mem", &kept_bytes);
+    put("multi-mem", &session_bytes);
     put("rbs", &output_bytes);
     put("rbp", &output_bytes);
     put("obl", &unsent_bytes);

@@ -48,8 +48,8 @@ use self::time_slice::TimeSlice;
 use crate::clients::{Client, DropReason, OutputBuffer, Socket, Wait};
 use crate::core::Shared;
 
-/// Maximum decoder memory kept between commands. A command with a million arguments needs much more.
-const DECODER_BYTES_KEPT: usize = 16 << 10;
+/// Maximum decoder memory retained between commands. A command with a million arguments needs much more.
+const DECODER_BYTES_MAX: usize = 16 << 10;
 
 /// The reason why command execution stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -329,17 +329,17 @@ impl Connection {
 
     /// Records the buffer sizes and checks the output limit.
     fn limit_reached(&mut self) -> Option<DropReason> {
-        if self.input.bytes().is_empty() && self.decoder.held_bytes() > DECODER_BYTES_KEPT {
+        if self.input.bytes().is_empty() && self.decoder.held_bytes() > DECODER_BYTES_MAX {
             // The decoder frees the last command's memory only on its next step.
             self.decoder.step(&[], &self.limits.decoder);
         }
-        let kept = self.client.session.borrow().memory_bytes()
+        let other_bytes = self.client.session.borrow().memory_bytes()
             + self.client.state.borrow().subscriber.memory_bytes()
             + self.read_ahead.as_ref().map_or(0, |ahead| ahead.memory_bytes())
             + self.socket.stream.buffered_bytes();
         self.client
             .note_sizes(self.input.bytes().len(), self.output.unsent_bytes());
-        let input_bytes = self.input.memory_bytes() + self.decoder.held_bytes() + kept;
+        let input_bytes = self.input.memory_bytes() + self.decoder.held_bytes() + other_bytes;
         self.record_buffers(input_bytes, self.output.memory_bytes());
         self.backpressure
             .has_timed_out()

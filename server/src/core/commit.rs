@@ -17,7 +17,7 @@ use idem_store::StoreLog;
 const PROOF_AFTER: Duration = Duration::from_millis(100);
 
 /// Maximum capacity of a reused buffer, so that one huge value does not pin its memory.
-const BUFFER_KEPT_MAX: usize = 9 << 20;
+const REUSED_BYTES_MAX: usize = 9 << 20;
 
 /// Only a group of this size delays the next one. With few clients, the wait costs more than it saves.
 const BUSY_RECORDS: u32 = 8;
@@ -116,7 +116,7 @@ impl Commit {
         self.in_flight -= 1;
         if let Some(mut buffer) = buffer {
             buffer.clear();
-            buffer.shrink_to(BUFFER_KEPT_MAX);
+            buffer.shrink_to(REUSED_BYTES_MAX);
             self.buffer = buffer;
             // Count from the end of the sync. Otherwise a slow disk makes the proof frame due immediately, and a single
             // client's next command waits for two syncs.

@@ -20,7 +20,7 @@ impl Serving<'_> {
     /// Starts a pass if one is due.
     pub(super) fn tick_scrubber(&mut self, now: Instant) {
         let interval = Duration::from_secs(self.state.config.options().scrub_interval_seconds);
-        let Some(kind) = self.state.scrubber.due(interval, now) else {
+        let Some(kind) = self.state.scrubber.take_due(interval, now) else {
             return;
         };
         let mut plan = Plan {

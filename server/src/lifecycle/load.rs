@@ -53,7 +53,7 @@ pub(super) struct Loader {
     single_shard: Option<(PeerPort, NodeAddress)>,
     previous: Option<PreviousRun>,
     /// The filters of a run that ends for a truncation. A month of results has gigabytes of them.
-    kept_index: Option<Index>,
+    reused_index: Option<Index>,
 }
 
 /// The remains of a run that has closed its log for a restart.
@@ -125,7 +125,7 @@ impl Loader {
             voter: None,
             single_shard: None,
             previous: None,
-            kept_index: None,
+            reused_index: None,
         }
     }
 
@@ -164,7 +164,7 @@ impl Loader {
         truncate_at: Option<Lsn>,
     ) {
         self.options = Options::clone(core.state.config.options());
-        self.kept_index = core.state.index.clone().filter(|_| truncate_at.is_some());
+        self.reused_index = core.state.index.clone().filter(|_| truncate_at.is_some());
         let (node, backend) = core.retire();
         self.previous = Some(PreviousRun {
             node,
@@ -229,7 +229,7 @@ impl Loader {
         if let Some(previous) = self.previous.take() {
             self.finish_restart(previous)?;
         }
-        let kept_index = self.kept_index.take();
+        let reused_index = self.reused_index.take();
         let (storage, options) = (self.storage()?, &self.options);
         let path = storage.current_path();
         copy::install_committed(&path)?;
@@ -257,7 +257,7 @@ impl Loader {
                     &report,
                     options,
                     self.index_params(),
-                    kept_index,
+                    reused_index,
                     self.voter.is_some(),
                 )
                 .inspect_err(|error| is_damaged = error.exit == Exit::Refused)

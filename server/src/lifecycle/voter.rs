@@ -222,8 +222,8 @@ pub(super) fn start(
             options.dir.display()
         )));
     }
-    let kept = control.filter(|_| stored.is_some() || has_data);
-    let control = match kept {
+    let surviving = control.filter(|_| stored.is_some() || has_data);
+    let control = match surviving {
         Some(control) => control.clone(),
         None => start_empty(storage, report, &raft, options)?,
     };
@@ -231,7 +231,7 @@ pub(super) fn start(
         fs::remove_file(dir.join(FILE_NAME)).map_err(|error| raft_error(&dir, &error.into()))?;
     }
     let node = prepared.start(&dir, &control, has_data)?;
-    Ok(if kept.is_some() {
+    Ok(if surviving.is_some() {
         Start::Started(node)
     } else {
         Start::StartedEmpty(node)
@@ -292,8 +292,8 @@ fn start_empty(
     let params = open_params(UnixMs::ZERO, options.wal_segment_bytes);
     let create = || {
         if let Some(end) = &report.end {
-            let kept = loss.is_some().then_some((end.epoch.number, report.end_lsn));
-            install::commit_empty(&dir, kept, newest_epoch, params)?;
+            let old_log = loss.is_some().then_some((end.epoch.number, report.end_lsn));
+            install::commit_empty(&dir, old_log, newest_epoch, params)?;
             if let Some(path) = install::finish(&dir)? {
                 tracing::warn!("the old log of this node is in {}", path.display());
             }

@@ -42,7 +42,7 @@ impl Scrubber {
         }
     }
 
-    /// The scrubber after a restart inside the process. The new log may or may not have kept a damaged file.
+    /// The scrubber after a restart inside the process. The new log may still have a damaged file.
     pub(crate) fn successor(&self, had_damage: bool) -> Scrubber {
         Scrubber {
             is_urgent_wanted: had_damage,
@@ -59,7 +59,7 @@ impl Scrubber {
     }
 
     /// The pass to start now. A zero `interval` ends the regular passes.
-    pub(crate) fn due(&mut self, interval: Duration, now: Instant) -> Option<Kind> {
+    pub(crate) fn take_due(&mut self, interval: Duration, now: Instant) -> Option<Kind> {
         if self.is_urgent_wanted && self.urgent.is_none() && now >= self.urgent_not_before {
             self.is_urgent_wanted = false;
             return Some(Kind::Urgent);

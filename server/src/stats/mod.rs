@@ -20,7 +20,7 @@ pub(crate) use self::histograms::Histograms;
 pub(crate) use self::page::{Metric, Page, approximate};
 use self::result_reads::ResultReads;
 
-/// Samples kept for the command rate. At one per tick they cover about 1.6 seconds, as in Redis.
+/// The samples for the command rate. At one per tick they cover about 1.6 seconds, as in Redis.
 const RATE_SAMPLES: usize = 16;
 
 const SAMPLE_GAP_MIN: Duration = Duration::from_millis(50);

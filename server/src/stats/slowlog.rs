@@ -113,12 +113,12 @@ impl SlowLog {
 
 /// Copies the arguments, truncated and redacted.
 fn shortened(args: Args<'_>) -> Vec<Vec<u8>> {
-    let kept = if args.len() > ARGS_MAX {
+    let shown_count = if args.len() > ARGS_MAX {
         ARGS_MAX - 1
     } else {
         args.len()
     };
-    let mut shown: Vec<Vec<u8>> = (0..kept)
+    let mut shown: Vec<Vec<u8>> = (0..shown_count)
         .map(|index| {
             let argument = args.get(index).unwrap_or_default();
             if is_secret(args, index) {
@@ -133,8 +133,8 @@ fn shortened(args: Args<'_>) -> Vec<Vec<u8>> {
             }
         })
         .collect();
-    if kept < args.len() {
-        shown.push(format!("... ({} more arguments)", args.len() - kept).into_bytes());
+    if shown_count < args.len() {
+        shown.push(format!("... ({} more arguments)", args.len() - shown_count).into_bytes());
     }
     shown
 }
