@@ -89,7 +89,8 @@ fn the_memory_of_a_long_pipeline_follows_its_unsent_bytes() {
         .map(|byte| [byte; 20_000])
         .collect::<Vec<_>>()
         .concat();
-    let (mut output, mut received) = (OutputBuffer::default(), Vec::new());
+    let mut output = OutputBuffer::default();
+    let mut received = Vec::new();
     for reply in replies.chunks(20_000) {
         output.buffer().extend_from_slice(reply);
         output.mark(Lsn::ZERO);

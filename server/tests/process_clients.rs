@@ -71,7 +71,8 @@ fn a_silent_client_loses_its_slot_after_an_oversized_command() {
     let mut client = server.connect();
     client.send(b"*1\r\n$99999999\r\n");
     assert!(client.line().contains("proto-max-bulk-len"));
-    let (mut other, deadline) = (server.connect(), Instant::now() + TIMEOUT);
+    let mut other = server.connect();
+    let deadline = Instant::now() + TIMEOUT;
     while other.info("connected_clients") != "1" {
         assert!(Instant::now() < deadline, "the connection slot was not freed");
         std::thread::sleep(Duration::from_millis(20));
@@ -407,7 +408,8 @@ fn a_pipeline_gets_its_replies_when_a_request_in_its_middle_closes_the_connectio
 fn shutdown_in_the_middle_of_a_pipeline_answers_every_executed_command() {
     for (count, limit) in [(5, "64mb"), (150, "64mb"), (150, "1mb")] {
         let (dir, server) = server(&["--client-output-buffer-limit", limit]);
-        let (mut client, pipeline) = (server.connect(), increments(count + 400));
+        let mut client = server.connect();
+        let pipeline = increments(count + 400);
         client.check("INCR n", ":1\r\n");
         let (before, after) = pipeline.split_at(count * 100_000);
         client.send(before);
@@ -423,11 +425,13 @@ fn shutdown_in_the_middle_of_a_pipeline_answers_every_executed_command() {
 
 /// Begins a shutdown, and returns a client that has not read the replies of its five increments.
 fn stop_with_unread_replies(server: &Server) -> Client {
-    let (mut client, mut idle) = (server.connect(), server.connect());
+    let mut client = server.connect();
+    let mut idle = server.connect();
     idle.check("PING", "+PONG\r\n");
     client.send(&[increments(5), "CLIENT SETNAME done\r\n".into()].concat());
     // The name shows that the whole pipeline has run.
-    let (begun, mut list) = (Instant::now(), String::new());
+    let begun = Instant::now();
+    let mut list = String::new();
     while !list.contains("name=done") {
         assert!(
             begun.elapsed() < Duration::from_secs(60),

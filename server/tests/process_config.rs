@@ -81,7 +81,8 @@ fn debug_sleep_blocks_all_clients() {
     const SLEEP: Duration = Duration::from_millis(1000);
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &["--enable-debug-command", "yes"]);
-    let (mut sleeper, mut other) = (server.connect(), server.connect());
+    let mut sleeper = server.connect();
+    let mut other = server.connect();
     other.check("SET k v", "+OK\r\n");
     let began = Instant::now();
     let mut pipeline = encode(&[b"DEBUG", b"SLEEP", b"1"]);

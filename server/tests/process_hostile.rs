@@ -37,7 +37,8 @@ fn flood(address: SocketAddr, bytes: &[u8], stop: &AtomicBool, made: &AtomicUsiz
 
 /// Checks that `writer` can fill many segments and take snapshots while two threads flood the server with connections.
 fn check_flooded(server: &Server, writer: &mut Client, bytes: &[u8]) {
-    let (stop, made) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let stop = AtomicBool::new(false);
+    let made = AtomicUsize::new(0);
     let address = server.address;
     let value = vec![b'x'; 30_000];
     let mut open_max = 0;
@@ -147,7 +148,8 @@ fn a_pipeline_in_a_transaction() {
 
 #[test]
 fn an_http_request_closes_the_connection_without_running_its_body() {
-    let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
+    let dir = tempfile::tempdir().unwrap();
+    let began = Instant::now();
     let server = Server::start(dir.path(), &[]);
     let body = "SET stolen yes\r\n";
     let requests: Vec<Vec<u8>> = vec![
@@ -195,7 +197,8 @@ fn an_http_request_closes_the_connection_without_running_its_body() {
 #[test]
 fn protocol_errors_log_at_most_ten_lines_a_second() {
     const ERRORS: usize = 300;
-    let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
+    let dir = tempfile::tempdir().unwrap();
+    let began = Instant::now();
     let server = Server::start(dir.path(), &["--maxclients", "1"]);
     for _ in 0..ERRORS {
         let mut client = server.connect();

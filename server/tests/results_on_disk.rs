@@ -47,7 +47,8 @@ struct Server {
 
 impl Server {
     fn start(disk: &SimDisk, removes_early: bool) -> Outcome<Server> {
-        let (storage, mut replay) = (disk.storage(), Replay(node()));
+        let storage = disk.storage();
+        let mut replay = Replay(node());
         let options = VerifyOptions {
             retain_tail: true,
             ..VerifyOptions::default()
@@ -56,7 +57,8 @@ impl Server {
         assert!(report.verdict.starts(), "{report:?}");
         let checked = disk::check(&storage, &report, Params::new([7; 16]), None)
             .map_err(|unknown| format!("{unknown:?}"))?;
-        let (opened, mut node) = (open(&storage, report, open_params())?, replay.0);
+        let opened = open(&storage, report, open_params())?;
+        let mut node = replay.0;
         let (results, found) = checked.open(&mut node)?.finish(&mut node, 1)?;
         node.open(opened.end_lsn, opened.log_time, opened.epoch);
         Ok(Server {
@@ -77,7 +79,8 @@ impl Server {
     fn run(&mut self, line: &str) -> Outcome<String> {
         let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
         let request = Request::resolve(Args::from(&words[..]), self.now).unwrap();
-        let (mut session, mut reply) = (Session::default(), Vec::new());
+        let mut session = Session::default();
+        let mut reply = Vec::new();
         while let Err(retry) =
             self.node
                 .execute(&mut session, request, &mut self.log, &mut NoHost, &mut reply)
@@ -168,7 +171,9 @@ impl Server {
     fn write_snapshot(&mut self, start: Lsn, mut cursor: SnapshotCursor) -> Outcome<FinishedSnapshot> {
         let mut writer = SnapshotWriter::begin(self.log.storage.clone(), self.cluster, start)?;
         self.complete(&format!("s{start}"), 600_000)?;
-        let (end_lsn, log_time, mut items) = (self.node.appended(), self.node.log_time(), Vec::new());
+        let end_lsn = self.node.appended();
+        let log_time = self.node.log_time();
+        let mut items = Vec::new();
         while !cursor.step(self.node.keyspace(), end_lsn, log_time, 1 << 20, &mut items) {}
         writer.items(&items)?;
         let batch = &self.log.inner.batch;
@@ -254,7 +259,8 @@ fn first_loss(removes_early: bool) -> Option<String> {
         }
         if is_complete {
             outcome.unwrap();
-            let (files, catalog) = (results::list(&disk.storage()).unwrap(), server.node.catalog());
+            let files = results::list(&disk.storage()).unwrap();
+            let catalog = server.node.catalog();
             assert!(
                 files.into_iter().eq(catalog.listed().map(|file| file.id)),
                 "dead files are removed"

@@ -130,7 +130,8 @@ fn found(disk: &SimDisk, what: &str) -> Option<Option<Vec<u8>>> {
 fn truncation_at_every_byte() {
     let disk = written(4, 4);
     disk.settle();
-    let (image, name) = (disk.image(), newest(&disk));
+    let image = disk.image();
+    let name = newest(&disk);
     let length = disk.bytes(Dir::Wal, &name).expect("the segment exists").len();
     let mut numbers = std::collections::BTreeSet::new();
     for cut in SEGMENT_HEADER_BYTES..length {
@@ -151,7 +152,8 @@ fn truncation_at_every_byte() {
 fn bit_flip_at_every_byte() {
     let disk = written(3, 3);
     disk.settle();
-    let (image, name) = (disk.image(), newest(&disk));
+    let image = disk.image();
+    let name = newest(&disk);
     let length = disk.bytes(Dir::Wal, &name).expect("the segment exists").len();
     for at in 0..length {
         disk.restore(&image);

@@ -54,7 +54,8 @@ impl Denial<'_> {
         } else {
             "access"
         };
-        let (object, kind) = (excerpt(self.object), self.reason.name());
+        let object = excerpt(self.object);
+        let kind = self.reason.name();
         format!("User {user} has no permissions to {verb} the '{object}' {kind}")
     }
 }
@@ -102,7 +103,9 @@ impl DenialLog {
         client: String,
         now: UnixMs,
     ) {
-        let (reason, object, user) = (denial.reason, excerpt(denial.object), excerpt(user));
+        let reason = denial.reason;
+        let object = excerpt(denial.object);
+        let user = excerpt(user);
         self.totals[reason as usize] += 1;
         let equal = self.entries.iter().take(MERGE_ENTRIES).position(|old| {
             (old.reason, old.in_transaction, &old.object, &old.user)

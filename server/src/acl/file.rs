@@ -60,7 +60,8 @@ fn openness(users: &Users) -> Option<bool> {
 
 fn parse_text(path: &Path, text: &str, options: &Options) -> Result<Users, String> {
     let file = path.display();
-    let (mut users, mut names) = (Users::default(), BTreeSet::new());
+    let mut users = Users::default();
+    let mut names = BTreeSet::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim_ascii)) {
         if line.is_empty() || line.starts_with('#') {
             continue;

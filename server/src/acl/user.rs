@@ -173,7 +173,8 @@ impl User {
             CommandId::Psubscribe => true,
             _ if self.keys.is_full => return Ok(()),
             _ => {
-                let (needed, mut keys) = (Access::needed(route, args), command::keys(route.spec, args));
+                let needed = Access::needed(route, args);
+                let mut keys = command::keys(route.spec, args);
                 return deny(Reason::Key, keys.find(|key| !self.keys.allows(key, needed)));
             }
         };

@@ -239,7 +239,8 @@ mod tests {
 
     #[test]
     fn admits_ten_lines_per_second_and_counts_the_rest() {
-        let (mut throttle, start) = (Throttle::new(10), Instant::now());
+        let mut throttle = Throttle::new(10);
+        let start = Instant::now();
         let at = |ms: u64| start + Duration::from_millis(ms);
         // A thousand lines a second for three and a half seconds.
         let mut written = Vec::new();
@@ -265,7 +266,8 @@ mod tests {
 
     #[test]
     fn admits_every_line_below_the_limit() {
-        let (mut throttle, start) = (Throttle::new(1), Instant::now());
+        let mut throttle = Throttle::new(1);
+        let start = Instant::now();
         for second in [0, 1, 2, 60] {
             assert!(throttle.admit(start + Duration::from_secs(second)));
             assert_eq!(
@@ -281,7 +283,8 @@ mod tests {
 
     #[test]
     fn each_kind_has_its_own_limit() {
-        let (mut log, now) = (ClientLog::default(), Instant::now());
+        let mut log = ClientLog::default();
+        let now = Instant::now();
         let mut written = [0; ClientLine::ALL.len()];
         for kind in ClientLine::ALL {
             for _ in 0..2000 {

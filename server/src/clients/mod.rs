@@ -143,10 +143,8 @@ impl Clients {
     /// Records a client's buffer sizes. If the total grows beyond the limit, the largest clients are evicted. That may
     /// include this one.
     pub fn set_buffers(&mut self, client: &Client, input_bytes: usize, output_bytes: usize) {
-        let (before, after) = (
-            client.set_buffers(input_bytes, output_bytes),
-            input_bytes + output_bytes,
-        );
+        let before = client.set_buffers(input_bytes, output_bytes);
+        let after = input_bytes + output_bytes;
         self.buffers_total = self.buffers_total - before + after;
         if client.evicted.get() {
             return;

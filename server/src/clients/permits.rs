@@ -117,7 +117,8 @@ fn for_other_ports(options: &Options) -> usize {
 /// Raises the open file limit for `maxclients` clients as far as possible. Returns how many clients fit, at least 1.
 pub(crate) fn clients_allowed(options: &Options) -> usize {
     raise(wanted(options));
-    let (descriptors, maxclients) = (descriptors_allowed(), options.maxclients);
+    let descriptors = descriptors_allowed();
+    let maxclients = options.maxclients;
     let allowed = bounds_within(descriptors, options).served;
     if allowed < maxclients {
         tracing::warn!(

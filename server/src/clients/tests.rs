@@ -78,7 +78,8 @@ proptest! {
     /// The model of each list is a map from the client to its position.
     #[test]
     fn wait_lists_wake_exactly_their_clients_in_order(steps in vec((0..5, 0..5_usize, 0..3_usize, 0..8_u64), 0..80)) {
-        let (mut clients, woken) = (Clients::new(1000), Arc::new(Mutex::new(Vec::new())));
+        let mut clients = Clients::new(1000);
+        let woken = Arc::new(Mutex::new(Vec::new()));
         let all = [(); 5].map(|()| clients.add(address(), Instant::now()));
         let mut model = [(); 3].map(|()| BTreeMap::new());
         for (action, index, list, position) in steps {
@@ -86,7 +87,9 @@ proptest! {
                 let waker = Waker::from(Arc::new(Recorder(client.id, Arc::clone(&woken))));
                 while client.poll_woken(&mut Context::from_waker(&waker)).is_ready() {}
             }
-            let (client, wait, mut expected) = (&all[index], Wait::BLOCKING[list], Vec::new());
+            let client = &all[index];
+            let wait = Wait::BLOCKING[list];
+            let mut expected = Vec::new();
             // Distinct positions make the order unique.
             let position = 8 * position + client.id;
             match action {

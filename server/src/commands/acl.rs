@@ -40,7 +40,8 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> Co
 
 /// Applies all rules or none.
 fn set_user<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandResult<'a> {
-    let (name, users) = (request.arg(2), &mut context.state.acl.users);
+    let name = request.arg(2);
+    let users = &mut context.state.acl.users;
     let mut user = match users.get(name) {
         Some(user) => User::clone(user),
         None => User::new(name).map_err(|error| format!("ERR {error}"))?,
@@ -136,7 +137,8 @@ fn categories<'a>(name: Option<&[u8]>) -> CommandResult<'a> {
 }
 
 fn dry_run<'a>(request: Request<'_>, users: &Users) -> CommandResult<'a> {
-    let (name, args) = (request.arg(2), request.args.tail(3));
+    let name = request.arg(2);
+    let args = request.args.tail(3);
     let user = users
         .get(name)
         .ok_or_else(|| format!("ERR User '{}' not found", excerpt(name)))?;

@@ -225,7 +225,8 @@ pub(super) fn describe(client: &Client, session: &Session, running: Option<&'sta
     let state = client.state.borrow();
     let queued = session.queued().map_or(-1, |queue| count(queue.len()));
     let session_bytes = session.memory_bytes() + state.subscriber.memory_bytes();
-    let ((input_bytes, output_bytes), (query_bytes, unsent_bytes)) = (client.buffers(), client.sizes());
+    let (input_bytes, output_bytes) = client.buffers();
+    let (query_bytes, unsent_bytes) = client.sizes();
     let free_bytes = input_bytes.saturating_sub(query_bytes + session_bytes);
     put("id", &client.id);
     put("addr", &client.address);

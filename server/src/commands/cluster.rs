@@ -17,7 +17,8 @@ use super::routing::is_tls;
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &Node) -> CommandResult<'a> {
     let sharding = context.sharding()?;
-    let (shard, is_tls) = (&sharding.shard, is_tls(context.client, sharding));
+    let shard = &sharding.shard;
+    let is_tls = is_tls(context.client, sharding);
     let Some(subcommand) = request.route.subcommand else {
         // No shard sends ASK, so ASKING has no effect.
         if request.route.spec.id != CommandId::Asking {
@@ -117,7 +118,10 @@ fn nodes(rows: &[ShardRow], is_tls: bool) -> String {
                 ),
                 _ => ("slave", long_id(row.nodes[0].id), String::new()),
             };
-            let (id, peer, port, version) = (long_id(node.id), &node.peer, node.port(is_tls), row.version);
+            let id = long_id(node.id);
+            let peer = &node.peer;
+            let port = node.port(is_tls);
+            let version = row.version;
             let address = format!("{}:{port}@{}", peer.host, peer.peer_port);
             // Writing to a string cannot fail.
             let _ = writeln!(

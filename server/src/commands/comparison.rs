@@ -38,8 +38,10 @@ const VOTER_OPTIONS: [&str; 4] = [
 ];
 
 pub(super) fn page(context: &Context<'_>) -> Page {
-    let (mut page, state) = (Page::for_info(), &*context.state);
-    let (options, users) = (state.config.options(), &state.acl.users);
+    let mut page = Page::for_info();
+    let state = &*context.state;
+    let options = state.config.options();
+    let users = &state.acl.users;
     for (prefix, names) in [
         ("data_option", &DATA_OPTIONS[..]),
         ("voter_option", &VOTER_OPTIONS),

@@ -67,7 +67,8 @@ pub fn execute<L: Log>(
 ) -> Result<Lsn, Wait> {
     let session = &mut *context.client.session.borrow_mut();
     let start = out.len();
-    let (mut depends_on, mut uses_data) = (Lsn::ZERO, false);
+    let mut depends_on = Lsn::ZERO;
+    let mut uses_data = false;
     let name = match Request::resolve(args, now) {
         Ok(request) => {
             uses_data = admission::uses_data(request);

@@ -34,7 +34,8 @@ pub(super) fn check_allowed(route: Route, session: &Session) -> Result<(), Text>
 }
 
 pub(super) fn subscribe<'a>(request: Request<'a>, client: &Client, topic: Topic) -> CommandResult<'a> {
-    let (names, subscriber) = (request.args.tail(1), &mut client.state.borrow_mut().subscriber);
+    let names = request.args.tail(1);
+    let subscriber = &mut client.state.borrow_mut().subscriber;
     check_count(names.len())?;
     let all = BTreeSet::from_iter(subscriber.names(topic).chain(names.iter()));
     check_count(subscriber.len() - subscriber.names(topic).count() + all.len())?;
@@ -50,7 +51,8 @@ pub(super) fn subscribe<'a>(request: Request<'a>, client: &Client, topic: Topic)
 
 /// Without names, removes all of the client's channels or patterns. A name that is not subscribed is confirmed too.
 pub(super) fn unsubscribe<'a>(request: Request<'a>, client: &Client, topic: Topic) -> CommandResult<'a> {
-    let (names, subscriber) = (request.args.tail(1), &mut client.state.borrow_mut().subscriber);
+    let names = request.args.tail(1);
+    let subscriber = &mut client.state.borrow_mut().subscriber;
     check_count(names.len())?;
     let mut names: Vec<_> = names.iter().map(<[u8]>::to_vec).collect();
     if names.is_empty() {

@@ -20,10 +20,8 @@ pub(super) fn text<'a>(value: impl ToString) -> Reply<'a> {
 
 /// Redis's error for surplus arguments that the command table's arity allows.
 pub(super) fn unknown_arguments(request: Request<'_>) -> Text {
-    let (subcommand, command) = (
-        excerpt(request.arg(1)),
-        request.route.spec.name.to_ascii_uppercase(),
-    );
+    let subcommand = excerpt(request.arg(1));
+    let command = request.route.spec.name.to_ascii_uppercase();
     format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {command} HELP.")
         .into()
 }

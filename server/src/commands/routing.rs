@@ -18,7 +18,8 @@ pub(super) fn refusal(
     client: &Client,
     session: &Session,
 ) -> Result<Option<Text>, Wait> {
-    let (mut found, mut may_write) = (None, false);
+    let mut found = None;
+    let mut may_write = false;
     let mut add = |request: Request<'_>| {
         may_write |= request.may_write();
         let mut slots = command::keys(request.route.spec, request.args).map(slot);

@@ -23,7 +23,8 @@ use crate::core::figures::replication_offset;
 const NO_PRIMARY: &str = "MASTERDOWN This node sees no working primary; ask another node of the cluster.";
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node: &Node) -> CommandResult<'a> {
-    let (overview, options) = (context.cluster()?, context.state.config.options());
+    let overview = context.cluster()?;
+    let options = context.state.config.options();
     let name = options.cluster_name();
     // Both replies are Sentinel's. The error does not name this cluster, because a client would have no use for it.
     match request.subcommand() {

@@ -33,7 +33,9 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
 
 fn state<'a>(sharding: &Sharding, node: &Node) -> Reply<'a> {
     let shard = &sharding.shard;
-    let (hint, keyspace, machine) = (shard.hint(), node.keyspace(), shard.machine());
+    let hint = shard.hint();
+    let keyspace = node.keyspace();
+    let machine = shard.machine();
     let alone = (!shard.nodes().is_empty()).then(|| {
         let mut bytes = Vec::new();
         Layout::new(vec![(hint.shard, shard.nodes().to_vec())]).encode(&mut bytes);

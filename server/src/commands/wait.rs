@@ -52,7 +52,8 @@ pub(crate) fn check_wait<'a>(
     node: &Node,
     role: &RoleMachine,
 ) -> (bool, Reply<'a>) {
-    let (replicas, is_synced) = (role.count_durable(lsn), node.synced() >= lsn);
+    let replicas = role.count_durable(lsn);
+    let is_synced = node.synced() >= lsn;
     let reply = match wait.local {
         None => Reply::Int(count(replicas)),
         Some(_) => Reply::Array(vec![Reply::Int(is_synced.into()), Reply::Int(count(replicas))]),

@@ -9,7 +9,8 @@ const PORT_ZERO: &str =
     "port 0 opens a plaintext port with a random number, unlike in Redis; set port to off to close it";
 
 pub(super) fn check(options: &Options) -> Result<(), ConfigError> {
-    let (files, listens) = (&options.tls_files, options.tls_port.is_some());
+    let files = &options.tls_files;
+    let listens = options.tls_port.is_some();
     let verifies_clients = (listens || options.tls_metrics) && options.tls_auth_clients != ClientAuth::Off;
     let problem = if !options.has_tcp_port() && options.unixsocket.is_none() {
         "port and tls-port are both off; set one of them, or unixsocket"

@@ -62,7 +62,8 @@ impl Backpressure {
         let now = Instant::now();
         let probes = now >= *self.probe_at.get_or_insert(now + PROBE_EVERY);
         if probes {
-            (self.probe_at, self.is_stalled) = (Some(now + PROBE_EVERY), true);
+            self.probe_at = Some(now + PROBE_EVERY);
+            self.is_stalled = true;
             sent += socket::probe(stream, output)?;
         }
         let since = self.full_since.filter(|_| sent == 0).unwrap_or(now);

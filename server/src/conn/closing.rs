@@ -106,7 +106,8 @@ impl Connection {
                 .poll_read(context, &mut buffer)?
                 .is_ready()
             {
-                (self.eof, self.lingers) = (buffer.filled().is_empty(), true);
+                self.eof = buffer.filled().is_empty();
+                self.lingers = true;
                 self.slice.note_read(buffer.filled().len());
             }
             Poll::Ready(Ok(()))

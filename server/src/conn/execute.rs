@@ -149,7 +149,8 @@ impl Connection {
             self.client.disconnect(DropReason::Http);
             return Err(Stopped::Closing);
         }
-        let (position, appended) = (self.output.position(), core.node.appended());
+        let position = self.output.position();
+        let appended = core.node.appended();
         let mut context = Context {
             client: &self.client,
             state: &mut core.state,
@@ -200,7 +201,8 @@ impl Connection {
 
     /// Records the last command if it was slow. Returns the [`boot_time`] if the stopwatch has read it.
     fn time_command(&self, core: &mut Core, stopwatch: &mut Stopwatch) -> Option<Duration> {
-        let (options, args) = (core.state.config.options(), self.decoder.args(self.input.bytes()));
+        let options = core.state.config.options();
+        let args = self.decoder.args(self.input.bytes());
         let lap = stopwatch.lap(Duration::from_micros(options.slowlog_usec?));
         // As in Redis, an unknown command gets no entry. Any of its words can be a password.
         if let Some(took) = lap.took

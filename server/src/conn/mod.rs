@@ -159,7 +159,8 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         && connection.output.is_empty()
         && let Some(user) = connection.client.login.user()
     {
-        let (input, shared) = (connection.input.bytes().to_vec(), &connection.shared);
+        let input = connection.input.bytes().to_vec();
+        let shared = &connection.shared;
         if let Ok(stream) = connection.socket.stream.into_std() {
             shared
                 .core

@@ -176,7 +176,9 @@ mod tests {
     #[test]
     fn an_announced_argument_ends_in_a_buffer_of_its_size() {
         const ALL: usize = (16 << 20) + 40;
-        let (mut input, mut moved, mut memory) = (QueryBuffer::default(), 0, 0);
+        let mut input = QueryBuffer::default();
+        let mut moved = 0;
+        let mut memory = 0;
         while input.bytes().len() < ALL {
             let before = input.bytes().len();
             fill(&mut input, ALL - before, usize::MAX);

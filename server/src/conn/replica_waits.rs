@@ -81,7 +81,8 @@ impl ReplicaWaits {
     /// Holds the reply at `position`, and all later ones, until the quorum has `lsn`.
     pub(super) fn hold(&mut self, position: u64, lsn: Lsn, quorum: Quorum) {
         if let Some(last) = self.holds.get_mut(HOLDS_MAX - 1) {
-            (last.lsn, last.replicas) = (last.lsn.max(lsn), last.replicas.max(quorum.replicas));
+            last.lsn = last.lsn.max(lsn);
+            last.replicas = last.replicas.max(quorum.replicas);
             last.deadline = last.deadline.into_iter().chain(deadline(quorum)).min();
         } else {
             self.holds.push_back(Hold {

@@ -63,8 +63,11 @@ impl Backend {
         // A send fails only after the run has ended.
         let sender = events.clone();
         let send = move |event| drop(sender.send(event));
-        let (for_tasks, for_wal, for_raft) = (send.clone(), send.clone(), send.clone());
-        let (for_results, pins) = (send.clone(), Pins::default());
+        let for_tasks = send.clone();
+        let for_wal = send.clone();
+        let for_raft = send.clone();
+        let for_results = send.clone();
+        let pins = Pins::default();
         let results = ResultThread::spawn(results, move |report, index| {
             for_results(Event::Worked(report, index))
         })?;
@@ -83,9 +86,8 @@ impl Backend {
             report,
             |reason| end_at_once(&reason),
         )?;
-        let (policy, report) = (sync_policy(options.appendfsync), move |event| {
-            for_wal(Event::Wal(event))
-        });
+        let policy = sync_policy(options.appendfsync);
+        let report = move |event| for_wal(Event::Wal(event));
         let wal = WalThread::spawn(opened.writer, policy, report, |reason| end_at_once(&reason))?;
         if let Some(peers) = &peers {
             let for_peers = send.clone();

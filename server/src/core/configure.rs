@@ -33,7 +33,8 @@ use crate::os::exit::end_at_once;
 impl Serving<'_> {
     /// Puts the current options into effect, in place of `old`. The caller must wake the core loop afterwards.
     pub(crate) fn configure(&mut self, old: &Options) {
-        let (now, new) = (Instant::now(), self.state.config.options().clone());
+        let now = Instant::now();
+        let new = self.state.config.options().clone();
         let warned = warnings(old);
         for warning in warnings(&new)
             .into_iter()

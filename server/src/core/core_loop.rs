@@ -170,7 +170,8 @@ impl CoreLoop {
     async fn gather(&self) {
         let state = || {
             let core = self.shared.core.borrow();
-            let (batch, clients) = (&core.log.batch, &core.state.clients);
+            let batch = &core.log.batch;
+            let clients = &core.state.clients;
             (
                 batch.appended(),
                 batch.open_records(),

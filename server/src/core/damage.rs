@@ -76,8 +76,10 @@ impl Serving<'_> {
 
     /// Replaces a damaged result file, on a thread of its own.
     pub(super) fn repair(&mut self, file: ListedFile, mut bad: BadCopies) {
-        let (storage, events) = (self.backend.storage.clone(), self.backend.events.clone());
-        let (peers, hello) = (self.other_nodes(), self.hello());
+        let storage = self.backend.storage.clone();
+        let events = self.backend.events.clone();
+        let peers = self.other_nodes();
+        let hello = self.hello();
         let body = move || {
             // Without the mark, a restart delays the repair until the next scrub pass.
             let _ = marks::set(&storage, file.id);
@@ -104,7 +106,8 @@ impl Serving<'_> {
 
     /// The other data nodes of the cluster, or the primary of a replica.
     fn other_nodes(&self) -> Vec<(Address, Dialer)> {
-        let (role, dialer) = (&self.state.role, self.state.config.dialer());
+        let role = &self.state.role;
+        let dialer = self.state.config.dialer();
         let Some(cluster) = role.cluster() else {
             return Vec::from_iter(
                 role.upstream()

@@ -14,7 +14,8 @@ const STACKEXCHANGE_REDIS: &str = "SE.Redis";
 ///
 /// node-redis does not receive `+switch-master`, because its pattern lacks the plus. It needs the other events.
 pub(super) fn announce(state: &State, announcement: &Announcement) {
-    let (clients, name) = (&state.clients, state.config.options().cluster_name());
+    let clients = &state.clients;
+    let name = state.config.options().cluster_name();
     let spaced = |address: &Address| format!("{} {}", address.host, address.port);
     let master = |primary| format!("master {name} {}", spaced(primary));
     match announcement {

@@ -82,7 +82,8 @@ impl LongDowntime {
         if unapplied.is_empty() {
             return Ok(false);
         }
-        let (mut log, mut at) = (LogReader::open(storage, unapplied.start)?, unapplied.start);
+        let mut log = LogReader::open(storage, unapplied.start)?;
+        let mut at = unapplied.start;
         while at < unapplied.end {
             let LogStep::Frame { file, frame } = log.next_step()? else {
                 return Err(io::Error::other(format!(

@@ -62,13 +62,13 @@ impl Serving<'_> {
     }
 
     fn inputs(&mut self) -> Inputs {
-        let (store, next) = (
-            &self.state.store,
-            self.backend.links.inbox().and_then(Inbox::next_record_bytes),
-        );
+        let store = &self.state.store;
+        let next = self.backend.links.inbox().and_then(Inbox::next_record_bytes);
         let is_unwritable = (self.node.is_replica() || self.state.role.is_cluster_node())
             && store.probe_unwritable(self.log, next);
-        let (node, clock, options) = (&*self.node, &self.state.clock, self.state.config.options());
+        let node = &*self.node;
+        let clock = &self.state.clock;
+        let options = self.state.config.options();
         let now = boot_time();
         let time = clock.at(now);
         Inputs {
@@ -170,7 +170,8 @@ impl Serving<'_> {
     /// Returns false without log space.
     fn promote(&mut self, number: u64, awaits_members: bool, horizon_due: Option<HorizonCause>) -> bool {
         let nonce = u64::from_le_bytes(random());
-        let (id, now) = (self.state.role.node_id(), self.state.clock.now());
+        let id = self.state.role.node_id();
+        let now = self.state.clock.now();
         if !self
             .node
             .promote(Epoch { number, nonce }, id, horizon_due, now, self.log)
@@ -228,9 +229,11 @@ impl Serving<'_> {
         role: SourceRole,
         cluster: Option<(NodeList, ClusterId)>,
     ) -> Option<RoleEvent> {
-        let (mut hello, clock) = (self.hello(), self.state.clock.clone());
+        let mut hello = self.hello();
+        let clock = self.state.clock.clone();
         if let Some(((voters, id), overview)) = cluster.zip(self.state.role.cluster()) {
-            (hello.address, hello.cluster) = (voters.join(overview.own_address()), id);
+            hello.address = voters.join(overview.own_address());
+            hello.cluster = id;
         }
         let events = self.backend.events.clone();
         let source = Source {
@@ -255,7 +258,8 @@ impl Serving<'_> {
     }
 
     pub(super) fn hello(&self) -> Hello {
-        let (role, identity) = (&self.state.role, self.state.stats.identity());
+        let role = &self.state.role;
+        let identity = self.state.stats.identity();
         let address = match role.cluster() {
             Some(overview) => overview.own_address().to_string(),
             None => announced_address(self.state.config.options(), identity.tcp_port),
@@ -314,7 +318,8 @@ impl Serving<'_> {
             PeerEvent::Link(link) => {
                 let (stream, input, hello) = *link;
                 self.audit_peer(&stream, "all data");
-                let (link, peer) = (self.state.role.new_link(), Some(hello.node));
+                let link = self.state.role.new_link();
+                let peer = Some(hello.node);
                 self.backend.links.hold(link, stream, input, None);
                 self.drive(RoleEvent::Incoming { link, peer });
             }

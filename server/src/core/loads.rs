@@ -86,7 +86,8 @@ async fn attempt(
     mut budget: Budget,
 ) -> (Vec<(Read, Answer)>, Budget, Vec<Fault>) {
     let index = shared.core.borrow().state.index.clone().expect("the log is open");
-    let ((report, job), (_taken, until_taken)) = (oneshot::channel(), oneshot::channel::<()>());
+    let (report, job) = oneshot::channel();
+    let (_taken, until_taken) = oneshot::channel::<()>();
     spawn_read(move || {
         // The read was cancelled while it waited for a reader.
         if report.is_closed() {

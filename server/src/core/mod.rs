@@ -89,7 +89,9 @@ impl Core {
 
     /// Begins to serve. The state already has the role and the clock of this log.
     pub(crate) fn open(&mut self, node: Node, log: StoreLog, backend: Backend) {
-        (self.node, self.log, self.backend) = (node, log, Some(backend));
+        self.node = node;
+        self.log = log;
+        self.backend = Some(backend);
         configure::limit_memory(&mut self.node, &self.state);
         self.state.phase = Phase::Serving;
         self.timers.start_ticks(self.state.role.is_cluster_node());

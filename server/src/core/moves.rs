@@ -72,7 +72,8 @@ impl Moves {
     pub(crate) fn start(shared: &Rc<Shared>, ports: Ports) {
         let core = &mut *shared.core.borrow_mut();
         let mut serving = core.serving();
-        let (port, events) = (serving.peers(), serving.backend.events.clone());
+        let port = serving.peers();
+        let events = serving.backend.events.clone();
         let connector = Connector::new(serving.state.config.dialer().clone(), &port.auth, serving.hello());
         // A send fails only after the run has ended.
         let report = Arc::new(move |peer, outcome| drop(events.send(Event::Hint(Box::new((peer, outcome))))));
@@ -142,7 +143,8 @@ impl Moves {
         let mut link = self.connector.open(target).await?;
         let source = self.with_core(|core| core.shard.hint().shard);
         call(&mut link, &ShardMessage::Start { source, id }).await?;
-        let (mut pace, mut last_sent) = (Pace::default(), Instant::now());
+        let mut pace = Pace::default();
+        let mut last_sent = Instant::now();
         loop {
             let began = Instant::now();
             let next = self.with_core(|core| core.shard.export(id, core.node, boot_time(), core.time));
@@ -153,7 +155,8 @@ impl Moves {
                 NextMessage::End => return call(&mut link, &ShardMessage::End).await,
                 NextMessage::Stop => return Ok(()),
             };
-            let (worked, records) = (began.elapsed(), records_of(batch)?);
+            let worked = began.elapsed();
+            let records = records_of(batch)?;
             // A long pass over other slots' keys must not look like a broken link.
             if !records.is_empty() || last_sent.elapsed() >= SILENCE_MAX / 4 {
                 let time = self.with_core(|core| core.time.max(core.node.log_time()));
@@ -292,7 +295,8 @@ fn check_room(core: &Core, bytes: u64) -> Result<(), String> {
             "the target's disk would be too full for its own clients; free space, or add a shard".to_owned(),
         );
     }
-    let (cluster, end) = (core.state.role.cluster(), core.node.appended().plus(bytes));
+    let cluster = core.state.role.cluster();
+    let end = core.node.appended().plus(bytes);
     match cluster.and_then(|cluster| cluster.member_without_room(end)) {
         Some(replica) => Err(format!(
             "the disk of the target's replica {replica} would be too full for its own clients; free space there, or add a shard"

@@ -88,7 +88,8 @@ impl Serving<'_> {
     }
 
     fn wal_event(&mut self, event: WalEvent, now: Instant) {
-        let (state, commit) = (&mut *self.state, &mut self.backend.commit);
+        let state = &mut *self.state;
+        let commit = &mut self.backend.commit;
         match event {
             WalEvent::Progress {
                 written,
@@ -181,7 +182,8 @@ impl Serving<'_> {
     }
 
     fn timer(&mut self, now: Instant) {
-        let (role, time) = (&self.state.role, self.state.clock.now());
+        let role = &self.state.role;
+        let time = self.state.clock.now();
         if self.timers.is_tick_due(now) {
             let mut has_more = false;
             let is_waiting = self.log.waits_for_spare() || self.node.waits_for_files();
@@ -217,7 +219,8 @@ impl Serving<'_> {
         }
         self.advance_shard();
         self.advance_store();
-        let (backend, log) = (&mut *self.backend, &mut *self.log);
+        let backend = &mut *self.backend;
+        let log = &mut *self.log;
         backend.housekeeping.set_urgent(
             log.waits_for_spare() || log.batch.needs_spare_soon() || self.state.store.lacks_space(),
         );
@@ -247,10 +250,8 @@ impl Serving<'_> {
 
     /// Submits the waiting groups and wakes the clients that wait for the log.
     pub(super) fn submit(&mut self) {
-        let (links, leads) = (
-            &mut self.backend.links,
-            self.state.role.is_cluster_node() && !self.node.is_replica(),
-        );
+        let links = &mut self.backend.links;
+        let leads = self.state.role.is_cluster_node() && !self.node.is_replica();
         // The members have the longer way, so they get a group before the local disk does.
         let send = |group: &mut _| {
             if leads {

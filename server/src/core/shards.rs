@@ -136,7 +136,8 @@ impl Sharding {
 
     /// This node's view of its shard, without the Ownership record.
     fn hint(&self, core: &Context<'_>) -> Hint {
-        let (node, [plain_port, tls_port]) = (core.role.node_id(), self.ports.public);
+        let node = core.role.node_id();
+        let [plain_port, tls_port] = self.ports.public;
         let mut hint = Hint {
             shard: core.log_id,
             node,
@@ -148,12 +149,14 @@ impl Sharding {
             record: None,
         };
         if let Some(cluster) = core.role.cluster() {
-            let (topology, register) = (cluster.topology(), &cluster.topology().register);
+            let topology = cluster.topology();
+            let register = &topology.register;
             // The log of a witness or of a new node has another id than the cluster.
             let ownership = core.node.keyspace().ownership();
             hint.shard = ownership.map_or(topology.cluster, |record| record.shard);
-            (hint.epoch, hint.primary, hint.is_serving) =
-                (register.epoch, register.primary, cluster.is_serving());
+            hint.epoch = register.epoch;
+            hint.primary = register.primary;
+            hint.is_serving = cluster.is_serving();
         }
         hint
     }

@@ -30,8 +30,11 @@ impl Serving<'_> {
     }
 
     fn store_inputs(&self) -> Inputs {
-        let (role, options, now) = (&self.state.role, self.state.config.options(), boot_time());
-        let (cluster, time) = (role.cluster(), self.state.clock.at(now));
+        let role = &self.state.role;
+        let options = self.state.config.options();
+        let now = boot_time();
+        let cluster = role.cluster();
+        let time = self.state.clock.at(now);
         Inputs {
             now,
             time: role.trusted_time(time, self.node.log_time()),
@@ -53,7 +56,8 @@ impl Serving<'_> {
     }
 
     fn perform_for_store(&mut self, effect: Effect, now: Instant) {
-        let (state, backend) = (&mut *self.state, &mut *self.backend);
+        let state = &mut *self.state;
+        let backend = &mut *self.backend;
         match effect {
             Effect::Work(job) => backend.results.send(job),
             Effect::Housekeep(task) => backend.housekeeping.send(task),
@@ -106,12 +110,11 @@ impl Serving<'_> {
     }
 
     fn read_for_store(&self, read: Read) {
-        let (index, events) = (
-            self.state.index.clone().expect("the log is open"),
-            self.backend.events.clone(),
-        );
+        let index = self.state.index.clone().expect("the log is open");
+        let events = self.backend.events.clone();
         spawn_read(move || {
-            let (mut budget, mut faults) = (Budget::UNLIMITED, Vec::new());
+            let mut budget = Budget::UNLIMITED;
+            let mut faults = Vec::new();
             let answer = StoreEvent::Read(index.read(&read, &mut budget, &mut faults));
             for event in faults.into_iter().map(StoreEvent::Fault).chain([answer]) {
                 // A send fails only after the run has ended.

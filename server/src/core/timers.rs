@@ -29,7 +29,8 @@ impl Timers {
 
     pub(super) fn start_ticks(&mut self, is_cluster_node: bool) {
         let now = Instant::now();
-        (self.tick_at, self.role_tick_at) = (Some(now + TICK_EVERY), is_cluster_node.then_some(now));
+        self.tick_at = Some(now + TICK_EVERY);
+        self.role_tick_at = is_cluster_node.then_some(now);
     }
 
     pub(super) fn stop_ticks(&mut self) {

@@ -73,11 +73,9 @@ fn apply(
     mut after_batch: impl FnMut(&mut Node) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut batch_end = rest.start.plus(batch_bytes);
-    let (mut log, mut expiry, mut at) = (
-        LogReader::open(storage, rest.start)?,
-        Expiry::default(),
-        rest.start,
-    );
+    let mut log = LogReader::open(storage, rest.start)?;
+    let mut expiry = Expiry::default();
+    let mut at = rest.start;
     let changed = |at| io::Error::other(format!("the log at lsn {at} has changed since its verdict"));
     while at < rest.end {
         let LogStep::Frame { file, frame } = log.next_step()? else {

@@ -62,7 +62,8 @@ pub(super) fn start(
 }
 
 fn resume(report: &LogReport) -> Clock {
-    let (wall, log_time) = (wall_time(), report.log_time);
+    let wall = wall_time();
+    let log_time = report.log_time;
     let offset_ms = report
         .control
         .as_ref()

@@ -37,7 +37,8 @@ pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf) {
         core.state.role.trusted_time(time, log_time)
     };
     let expire = async |all| {
-        let (dir, now) = (dir.clone(), now());
+        let dir = dir.clone();
+        let now = now();
         let next = tokio::task::spawn_blocking(move || install::expire_diverged(&dir, now, all));
         next.await.ok().flatten()
     };
@@ -149,13 +150,13 @@ pub(super) fn make_first(
         )));
     }
     tracing::info!("copying the primary {primary}");
-    let (began, mut last_errors) = (Instant::now(), BTreeMap::new());
-    let (mut primary, mut nodes) = (primary.clone(), NodeList::default());
+    let began = Instant::now();
+    let mut last_errors = BTreeMap::new();
+    let mut primary = primary.clone();
+    let mut nodes = NodeList::default();
     loop {
-        let (address, params) = (
-            announced_address(options, port),
-            copy_params(&primary, dialer, options),
-        );
+        let address = announced_address(options, port);
+        let params = copy_params(&primary, dialer, options);
         let error = match first_copy::into_new_directory(dir, LinkKind::Replica, address, params) {
             Ok(_) => return Ok(()),
             Err(error @ (LinkError::Disk(_) | LinkError::Fatal(_))) => {

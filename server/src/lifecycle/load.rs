@@ -230,7 +230,8 @@ impl Loader {
             self.finish_restart(previous)?;
         }
         let reused_index = self.reused_index.take();
-        let (storage, options) = (self.storage()?, &self.options);
+        let storage = self.storage()?;
+        let options = &self.options;
         let path = storage.current_path();
         copy::install_committed(&path)?;
         let links = Links {
@@ -358,9 +359,12 @@ impl Loader {
 
     /// Truncates a torn tail, and on a primary begins a new epoch.
     pub(super) fn open(&self, recovered: Recovered) -> Result<Behind, StartError> {
-        let (storage, report, files) = (recovered.storage, recovered.report, recovered.files);
+        let storage = recovered.storage;
+        let report = recovered.report;
+        let files = recovered.files;
         let rest = recovered.rebuild.unapplied(&report);
-        let (records, clock) = (report.records, recovered.clock);
+        let records = report.records;
+        let clock = recovered.clock;
         let params = open_params(clock.now(), self.options.wal_segment_bytes);
         let dir = self.options.dir.display();
         let failed = |error| StartError::failure(format!("cannot open the log in {dir}: {error}"));
@@ -387,9 +391,12 @@ impl Loader {
 
     /// Opens the result files, and applies the records that [`Loader::recover`] has left.
     pub(super) fn catch_up(&self, behind: Behind) -> Result<Loaded, StartError> {
-        let (mut log, mut checked) = (behind.log, behind.files);
-        let (node, opened) = (&mut log.node, &log.opened);
-        let (dir, limit_bytes) = (self.options.dir.display(), self.options.result_limit_bytes());
+        let mut log = behind.log;
+        let mut checked = behind.files;
+        let node = &mut log.node;
+        let opened = &log.opened;
+        let dir = self.options.dir.display();
+        let limit_bytes = self.options.result_limit_bytes();
         let failed =
             |error: &dyn Display| StartError::failure(format!("cannot load the results in {dir}: {error}"));
         let role = opened.control.read().role;

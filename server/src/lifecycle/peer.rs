@@ -63,7 +63,8 @@ pub(super) fn open_for_single_node(
     client_port: u16,
     links: Links<'_>,
 ) -> Result<(PeerPort, NodeAddress), StartError> {
-    let (options, secrets) = (links.options, read_secrets(links.options)?);
+    let options = links.options;
+    let secrets = read_secrets(options)?;
     let mut address = options.cluster_address()?;
     // A node on any free client port also takes any free peer port.
     let has_free_port = address.client.port == 0;

@@ -142,8 +142,10 @@ impl Process {
         let shared = core_loop.shared();
         let mut core = shared.core.borrow_mut();
         let options = Rc::clone(core.state.config.options());
-        let (control, dir) = (opened.control.read(), options.dir.display());
-        let ((peers, own), cluster) = (loader.peer_port().unzip(), loader.cluster_settings());
+        let control = opened.control.read();
+        let dir = options.dir.display();
+        let (peers, own) = loader.peer_port().unzip();
+        let cluster = loader.cluster_settings();
         let role_name = match &cluster {
             Some(settings) if settings.is_witness => "witness",
             None if control.role != control::Role::Replica => "primary",
@@ -169,10 +171,13 @@ impl Process {
         if role.is_cluster_node() {
             state.config.restrict_to_cluster();
         }
-        (state.role, state.control) = (role, ControlStore::new(opened.control.clone()));
+        state.role = role;
+        state.control = ControlStore::new(opened.control.clone());
         state.note_sync_policy();
-        (state.clock, state.snapshots) = (clock, Snapshots::new());
-        (state.store, state.index) = (idem_store::Store::new(found), Some(results.reader()));
+        state.clock = clock;
+        state.snapshots = Snapshots::new();
+        state.store = idem_store::Store::new(found);
+        state.index = Some(results.reader());
         state.stats.set_cluster(control.cluster);
         let budget = state.store.budget().clone();
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]

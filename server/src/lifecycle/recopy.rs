@@ -46,8 +46,10 @@ pub(super) fn run(dir: &Path, log: DamagedLog, voter: &Voter, links: Links<'_>) 
     let (sender, events) = channel();
     let consensus = &voter.consensus;
     consensus.subscribe(Box::new(move |event| drop(sender.send(event))));
-    let (recopy, mut topology) = (Recopy(&log.control), Topology::default());
-    let (mut retry_at, mut last_problem) = (Instant::now(), String::new());
+    let recopy = Recopy(&log.control);
+    let mut topology = Topology::default();
+    let mut retry_at = Instant::now();
+    let mut last_problem = String::new();
     // The node must go on reporting during the copy. Otherwise the last intact member could not replace a failed primary.
     let failure = std::thread::scope(|scope| {
         let mut attempt: Option<(Fence, LinkHandle, ScopedJoinHandle<'_, _>)> = None;
@@ -92,7 +94,9 @@ pub(super) fn run(dir: &Path, log: DamagedLog, voter: &Voter, links: Links<'_>) 
                 (None, None) => "the register names no other primary".to_owned(),
                 (None, Some((primary, fence))) => match LinkHandle::new() {
                     Ok(handle) => {
-                        let (primary, link, end) = (primary.clone(), handle.clone(), log.end);
+                        let primary = primary.clone();
+                        let link = handle.clone();
+                        let end = log.end;
                         let run = move || {
                             copy(dir, recopy, (&primary, fence, link), voter, links)?
                                 .commit(recopy.0.newest_epoch, end)
@@ -129,10 +133,8 @@ fn copy(
     voter: &Voter,
     links: Links<'_>,
 ) -> Result<Copied, LinkError> {
-    let (node, dialer) = (
-        recopy.0.node,
-        links.dialer.to_peer_port(primary.peer_port, &voter.peers.auth),
-    );
+    let node = recopy.0.node;
+    let dialer = links.dialer.to_peer_port(primary.peer_port, &voter.peers.auth);
     let mut params = copy_params(&primary.address, &dialer, links.options);
     params.cluster_node = Some(node);
     let hello = history::hello(node, LinkKind::Replica, voter.settings.address.to_string(), None);

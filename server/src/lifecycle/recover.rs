@@ -86,8 +86,11 @@ fn databases_of(db: u8, record: &Record<'_>) -> u16 {
 impl Sink for Rebuild {
     fn reset(&mut self) {
         self.node.reset();
-        (self.was_restored, self.fits) = (false, Ok(()));
-        (self.stopped_at, self.databases_needed, self.has_ownership) = (None, 0, false);
+        self.was_restored = false;
+        self.fits = Ok(());
+        self.stopped_at = None;
+        self.databases_needed = 0;
+        self.has_ownership = false;
     }
 
     fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &SnapshotItem<'_>) {
@@ -240,7 +243,9 @@ fn check_verdict(report: &LogReport, options: &Options) -> Result<(), StartError
             message: refusal(report, options, refused_by_option),
         });
     }
-    let (letter, word, lsn) = (report.letter(), report.verdict.word(), report.end_lsn);
+    let letter = report.letter();
+    let word = report.verdict.word();
+    let lsn = report.end_lsn;
     match report.verdict {
         Verdict::UnprovenTail | Verdict::TornTail => {
             for finding in report.reasons() {

@@ -26,7 +26,8 @@ pub(super) async fn follow_file(shared: Rc<Shared>, path: PathBuf) {
             return;
         };
         let core = &mut *shared.core.borrow_mut();
-        let (acl, options) = (&mut core.state.acl, core.state.config.options());
+        let acl = &mut core.state.acl;
+        let options = core.state.config.options();
         let watch = acl.watch.as_mut().expect("a users file has a watch");
         let Some(checked) = watch.poll(contents) else {
             reload::publish(watch);

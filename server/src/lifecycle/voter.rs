@@ -195,7 +195,9 @@ pub(super) fn start(
     was_restored: bool,
     links: Links<'_>,
 ) -> Result<Start, StartError> {
-    let (dir, control, options) = (storage.current_path(), report.control.as_ref(), links.options);
+    let dir = storage.current_path();
+    let control = report.control.as_ref();
+    let options = links.options;
     let raft = RaftFile::read(&dir, report)?;
     let loss = raft.loss(control);
     let has_role = control.is_some_and(|control| control.role == Role::ClusterNode);
@@ -275,7 +277,8 @@ fn start_empty(
     raft: &RaftFile,
     options: &Options,
 ) -> Result<Control, StartError> {
-    let (dir, old) = (storage.current_path(), report.control.as_ref());
+    let dir = storage.current_path();
+    let old = report.control.as_ref();
     let loss = raft.loss(old);
     let must_join = loss.is_some() && (raft.may_have_cluster() || old.is_some_and(knows_of_cluster));
     if let Some(reason) = loss.as_ref().filter(|_| must_join) {

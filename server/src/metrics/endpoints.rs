@@ -40,7 +40,8 @@ impl Service for Status {
     }
 
     fn report(&self, address: SocketAddr, failure: Failure) {
-        let (mut log, now) = (self.log.borrow_mut(), Instant::now());
+        let mut log = self.log.borrow_mut();
+        let now = Instant::now();
         match failure {
             Failure::Handshake(error) => log.write(ClientLine::Handshake, now, || {
                 tracing::warn!(%address, "TLS handshake failed on the metrics port: {error}");
@@ -87,7 +88,8 @@ impl Endpoints for Status {
     async fn metrics(&self) -> Exposition {
         let sample = sampler::request(self.source.clone()).await;
         let is_ready = self.check_certificate().and(sample.readiness).is_ok();
-        let (process, mut exposition) = (self.process(is_ready), Exposition::default());
+        let process = self.process(is_ready);
+        let mut exposition = Exposition::default();
         for (metric, labels, value) in process.series().iter().chain(sample.page.series()) {
             let labels = labels.iter().map(|(name, value)| (*name, value.as_str()));
             exposition.add((metric.name, metric.help, metric.kind), labels, *value);
@@ -111,7 +113,8 @@ impl Status {
     }
 
     fn process(&self, is_ready: bool) -> Page {
-        let (mut page, (user, system)) = (Page::for_metrics(), procfs::cpu_seconds());
+        let mut page = Page::for_metrics();
+        let (user, system) = procfs::cpu_seconds();
         let build = Metric::gauge("idem_build_info", "The version of idemd.").by("version");
         page.value(true).series(build, env!("CARGO_PKG_VERSION"));
         page.value(self.is_healthy())

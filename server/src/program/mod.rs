@@ -65,7 +65,8 @@ pub fn main(mut settings: Settings) -> Exit {
     for warning in config::warnings(&options) {
         tracing::warn!("{warning}");
     }
-    (settings.config_file, settings.levels) = (flags.config().cloned(), levels);
+    settings.config_file = flags.config().cloned();
+    settings.levels = levels;
     platform::use_small_pages();
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = match builder.enable_all().build_local(LocalOptions::default()) {

@@ -27,7 +27,8 @@ fn announced(options: &Options, port: u16) -> Address {
 /// Whether `address` names the server that listens on `port`. The check resolves no names, because DNS would block all
 /// clients. A node that reaches itself under another name refuses the link.
 pub(crate) fn is_own_address(address: &Address, options: &Options, port: u16) -> bool {
-    let (bind, host) = (options.bind, address.host.as_str());
+    let bind = options.bind;
+    let host = address.host.as_str();
     let is_own_host = || match host.parse::<IpAddr>() {
         Ok(ip) if bind.is_unspecified() => ip.is_ipv4() == bind.is_ipv4() && UdpSocket::bind((ip, 0)).is_ok(),
         Ok(ip) => ip == bind,

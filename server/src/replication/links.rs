@@ -112,7 +112,8 @@ impl Links {
         link: LinkId,
         body: impl FnOnce(LinkHandle, &dyn Fn(Report)) -> Result<Report, LinkError> + Send + 'static,
     ) -> io::Result<()> {
-        let (handle, reporter) = (LinkHandle::new()?, Arc::clone(&self.report));
+        let handle = LinkHandle::new()?;
+        let reporter = Arc::clone(&self.report);
         self.open.insert(link, (handle.clone(), Progress::default()));
         std::thread::Builder::new()
             .name("link".to_owned())

@@ -93,7 +93,8 @@ impl Scrubber {
             }
         }
         if is_complete && kind == Kind::Regular {
-            (self.passes, self.last_pass_seconds) = (self.passes + 1, wall_time().get() / 1000);
+            self.passes += 1;
+            self.last_pass_seconds = wall_time().get() / 1000;
         }
     }
 

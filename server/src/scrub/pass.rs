@@ -40,8 +40,10 @@ impl Pass {
         budget: IoBudget,
         report: impl Fn(ScrubReport) + Send + 'static,
     ) -> io::Result<Pass> {
-        let (is_dropped, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
-        let (seen, resumed) = (Arc::clone(&is_dropped), Mutex::new(began));
+        let is_dropped = Arc::new(AtomicBool::new(false));
+        let began = Instant::now();
+        let seen = Arc::clone(&is_dropped);
+        let resumed = Mutex::new(began);
         let pace: Pace = Arc::new(move || {
             if kind == Kind::Regular {
                 let mut resumed = resumed.lock().unwrap_or_else(PoisonError::into_inner);

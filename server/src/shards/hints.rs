@@ -47,7 +47,8 @@ impl Publisher {
         expected: Option<ShardId>,
         is_trusted: impl Fn() -> bool,
     ) -> io::Result<()> {
-        let (mut hints, expected) = (self.hint.subscribe(), expected.map(Arc::new));
+        let mut hints = self.hint.subscribe();
+        let expected = expected.map(Arc::new);
         self.expected().extend(expected.as_ref().map(Arc::downgrade));
         hints.mark_changed();
         while is_trusted() {
@@ -132,10 +133,8 @@ impl Subscriptions {
 
     /// Opens every link again, so that each node proves a present secret.
     pub(crate) fn reconnect(&mut self) {
-        let (peers, own) = (
-            self.tasks.keys().cloned().collect(),
-            self.own_shard().unwrap_or_default(),
-        );
+        let peers = self.tasks.keys().cloned().collect();
+        let own = self.own_shard().unwrap_or_default();
         self.set(Vec::new(), own);
         self.set(peers, own);
     }

@@ -26,15 +26,13 @@ pub(crate) struct Connector {
 
 impl Connector {
     pub(crate) fn new(dialer: Dialer, auth: &PeerAuth, hello: Hello) -> Connector {
-        let (kind, history, mut bytes) = (LinkKind::Shard, Vec::new(), Vec::new());
-        repl::encode(
-            &Message::Hello(Hello {
-                kind,
-                history,
-                ..hello
-            }),
-            &mut bytes,
-        );
+        let hello = Hello {
+            kind: LinkKind::Shard,
+            history: Vec::new(),
+            ..hello
+        };
+        let mut bytes = Vec::new();
+        repl::encode(&Message::Hello(hello), &mut bytes);
         Connector {
             dialer,
             auth: auth.for_shards(),
@@ -100,7 +98,8 @@ impl Link {
     ) -> io::Result<ShardMessage> {
         let read = async {
             let mut reader = AsyncReadExt::chain(&mut self.input, &mut self.stream);
-            let (mut prefix, mut bytes) = ([0; FRAME_PREFIX_BYTES], Vec::new());
+            let mut prefix = [0; FRAME_PREFIX_BYTES];
+            let mut bytes = Vec::new();
             reader.read_exact(&mut prefix).await?;
             let length = ShardMessage::length(prefix)
                 .filter(|length| *length <= bytes_max)

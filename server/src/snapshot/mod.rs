@@ -71,7 +71,8 @@ impl Snapshots {
     fn start(&mut self) {
         if !self.is_running() {
             self.running_since = Some(Instant::now());
-            (self.requested, self.is_manual) = (true, true);
+            self.requested = true;
+            self.is_manual = true;
         }
     }
 
@@ -89,7 +90,8 @@ impl Snapshots {
     /// Ends the running snapshot, and returns the clients that wait for it.
     pub(crate) fn finish(&mut self, is_published: bool) -> Vec<u64> {
         self.last_took = self.running_since.take().map(|since| since.elapsed());
-        (self.last_failed, self.is_manual) = (!is_published, false);
+        self.last_failed = !is_published;
+        self.is_manual = false;
         if is_published {
             self.count += 1;
             self.records_at_last = self.records_at_start;

@@ -242,7 +242,8 @@ impl Stats {
 
     /// Records the size of the log directory.
     pub fn set_log_size(&mut self, segments: u64, bytes: u64) {
-        (self.log_segments, self.log_bytes) = (segments, bytes);
+        self.log_segments = segments;
+        self.log_bytes = bytes;
     }
 
     /// Samples the total of commands for their rate. The core calls this at least ten times a second.

@@ -64,12 +64,11 @@ pub(crate) struct Metric {
 
 impl Metric {
     pub(crate) fn gauge(name: &'static str, help: &'static str) -> Metric {
-        let (kind, label) = (Kind::Gauge, None);
         Metric {
             name,
             help,
-            kind,
-            label,
+            kind: Kind::Gauge,
+            label: None,
         }
     }
 

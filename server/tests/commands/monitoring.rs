@@ -5,7 +5,8 @@ use idem_protocol::resp::Args;
 use crate::commands::support::{World, check_lines};
 
 fn slow(world: &mut World, words: &[&[u8]], usec: u64) {
-    let (args, address) = (Args::from(words), "127.0.0.1:9".to_owned());
+    let args = Args::from(words);
+    let address = "127.0.0.1:9".to_owned();
     world
         .state
         .slowlog

@@ -33,7 +33,8 @@ const RANGES: &[(&str, &str, &str, &str)] = &[
 
 #[test]
 fn errors_name_the_argument_and_its_range() {
-    let (mut world, huge) = (World::new(), "9".repeat(129));
+    let mut world = World::new();
+    let huge = "9".repeat(129);
     for (command, outside, start, end) in RANGES {
         for value in outside.split_whitespace().chain(["\"\"", &huge]) {
             let line = command.replace('$', value);

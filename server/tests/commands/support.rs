@@ -129,7 +129,9 @@ impl World {
     }
 
     pub(crate) fn run(&mut self, words: &[&[u8]]) -> Executed {
-        let (args, now, mut bytes) = (Args::from(words), UnixMs::new(self.now), Vec::new());
+        let args = Args::from(words);
+        let now = UnixMs::new(self.now);
+        let mut bytes = Vec::new();
         self.state.clock = Clock::start(now, now, boot_time());
         let mut context = Context {
             client: &self.client,
@@ -155,7 +157,8 @@ impl World {
 
     /// Runs an inline command.
     pub(crate) fn line(&mut self, line: &str) -> Executed {
-        let (mut decoder, input) = (Decoder::default(), format!("{line}\r\n").into_bytes());
+        let mut decoder = Decoder::default();
+        let input = format!("{line}\r\n").into_bytes();
         decoder.step(&input, &Limits::with_bulk_bytes(16 << 20));
         self.run(&decoder.args(&input).iter().collect::<Vec<_>>())
     }

@@ -12,7 +12,9 @@ use crate::os::{disk, procfs};
 use crate::stats::{Metric, Page, approximate};
 
 pub(super) fn memory(page: &mut Page, state: &State, node: &Node) {
-    let (used, limit, keyspace) = (node.used_bytes(), node.memory_limit(), node.keyspace());
+    let used = node.used_bytes();
+    let limit = node.memory_limit();
+    let keyspace = node.keyspace();
     let process = LazyCell::new(procfs::memory);
     page.bytes("used_memory", used)
         .gauge("idem_memory_used_bytes", "Memory that counts against maxmemory.");
@@ -46,7 +48,8 @@ pub(super) fn memory(page: &mut Page, state: &State, node: &Node) {
 }
 
 pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
-    let (stats, snapshots) = (&state.stats, &state.snapshots);
+    let stats = &state.stats;
+    let snapshots = &state.snapshots;
     let status = |failed| if failed { "err" } else { "ok" };
     let seconds = |time: Option<Duration>| time.map_or(-1, |time| i128::from(time.as_secs()));
     let ahead = Duration::from_millis(state.clock.ahead_ms());
@@ -90,15 +93,14 @@ pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
 }
 
 pub(super) fn keyspace(page: &mut Page, state: &State, node: &Node) {
-    let (keyspace, mut total) = (node.keyspace(), 0);
+    let keyspace = node.keyspace();
+    let mut total = 0;
     for db in (0..=u8::MAX).filter(|db| keyspace.owned_len(*db) > 0) {
         let keys = keyspace.owned_len(db);
         total += keys;
         page.lazy(format_args!("db{db}"), || {
-            let (expires, ttl_ms) = (
-                keyspace.expires(db).min(keys),
-                keyspace.ttl_ms_avg(db, state.clock.now()),
-            );
+            let expires = keyspace.expires(db).min(keys);
+            let ttl_ms = keyspace.ttl_ms_avg(db, state.clock.now());
             format!("keys={keys},expires={expires},avg_ttl={ttl_ms}")
         });
     }
@@ -106,7 +108,8 @@ pub(super) fn keyspace(page: &mut Page, state: &State, node: &Node) {
 }
 
 pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
-    let (counters, keyspace) = (node.counters(), node.keyspace());
+    let counters = node.counters();
+    let keyspace = node.keyspace();
     let begins = Metric::counter("idem_begins_total", "Replies to BEGIN.").by("outcome");
     let completes =
         Metric::counter("idem_completes_total", "Results that COMPLETE stored or refused.").by("outcome");
@@ -209,7 +212,8 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
 }
 
 pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
-    let (end, snapshot) = (node.appended(), state.store.newest_snapshot().unwrap_or_default());
+    let end = node.appended();
+    let snapshot = state.store.newest_snapshot().unwrap_or_default();
     page.field("wal_lsn", end.get())
         .gauge("idem_wal_lsn", "The end of the log.");
     page.field("wal_written_lsn", node.written());
@@ -239,7 +243,8 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
 }
 
 pub(super) fn results(page: &mut Page, state: &State, node: &Node) {
-    let (keyspace, store) = (node.keyspace(), &state.store);
+    let keyspace = node.keyspace();
+    let store = &state.store;
     page.field("results_in_memory_bytes", keyspace.resident_bytes())
         .gauge("idem_results_in_memory_bytes", "Completed records in memory.");
     page.field(

@@ -18,7 +18,8 @@ pub(super) fn server(page: &mut Page, state: &State, _: &Node) {
     if !page.is_info() {
         return;
     }
-    let (identity, uptime) = (state.stats.identity(), state.stats.uptime().as_secs());
+    let identity = state.stats.identity();
+    let uptime = state.stats.uptime().as_secs();
     page.field("redis_version", REDIS_VERSION);
     page.field("server_name", SERVER_NAME);
     page.field("idemd_version", env!("CARGO_PKG_VERSION"));
@@ -45,7 +46,8 @@ pub(super) fn server(page: &mut Page, state: &State, _: &Node) {
 }
 
 pub(super) fn clients(page: &mut Page, state: &State, _: &Node) {
-    let (clients, options) = (&state.clients, state.config.options());
+    let clients = &state.clients;
+    let options = state.config.options();
     page.field("connected_clients", clients.len())
         .gauge("idem_clients", "Connected clients.");
     page.field("cluster_connections", 0);

@@ -73,7 +73,8 @@ pub(crate) fn log_position(node: &Node) -> String {
 }
 
 pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
-    let (machine, own_offset) = (&state.role, replication_offset(node, node.appended()));
+    let machine = &state.role;
+    let own_offset = replication_offset(node, node.appended());
     own_role(page, state, node);
     if node.is_replica() && page.is_info() {
         replica(page, state, own_offset);
@@ -135,7 +136,8 @@ fn own_role(page: &mut Page, state: &State, node: &Node) {
 /// Only INFO shows these fields. Clients expect `master_host` with `role:slave`.
 fn replica(page: &mut Page, state: &State, offset: u64) {
     let role = &state.role;
-    let (primary, upstream) = (shown_primary(role), role.upstream());
+    let primary = shown_primary(role);
+    let upstream = role.upstream();
     let error = match upstream {
         _ if state.phase.is_loading() => Some("this node is loading its data"),
         None => Some("this node follows no primary"),
@@ -187,7 +189,8 @@ fn replicas(page: &mut Page, machine: &RoleMachine, node: &Node) {
 }
 
 fn cluster_node(page: &mut Page, overview: Overview<'_>) {
-    let (topology, present) = (overview.topology(), overview.state());
+    let topology = overview.topology();
+    let present = overview.state();
     let register = &topology.register;
     page.field("cluster_state", present.name());
     let states = Metric::gauge("idem_cluster_state", "1 for the state of this node.").by("state");
