@@ -77,7 +77,10 @@ impl Users {
     /// Returns whether the user existed.
     pub(crate) fn remove(&mut self, name: &[u8]) -> bool {
         assert_ne!(name, DEFAULT_USER.as_bytes(), "the default user always exists");
-        std::str::from_utf8(name).is_ok_and(|name| self.0.remove(name).is_some())
+        let Ok(name) = std::str::from_utf8(name) else {
+            return false;
+        };
+        self.0.remove(name).is_some()
     }
 
     /// Applies `requirepass`. The empty password means `nopass`.

@@ -168,12 +168,16 @@ impl Pool {
         }
     }
 
+    fn has_free(&self) -> bool {
+        self.taken.get() < self.bound.get()
+    }
+
     fn take(&self) -> Option<Permit> {
-        let taken = self.taken.get();
-        (taken < self.bound.get()).then(|| {
-            self.taken.set(taken + 1);
-            Permit(Rc::clone(&self.taken))
-        })
+        if !self.has_free() {
+            return None;
+        }
+        self.taken.set(self.taken.get() + 1);
+        Some(Permit(Rc::clone(&self.taken)))
     }
 }
 
@@ -259,12 +263,12 @@ impl Permits {
 
     /// Whether [`Permits::serve`] has a free permit.
     pub fn can_serve(&self) -> bool {
-        self.served.taken.get() < self.served.bound.get()
+        self.served.has_free()
     }
 
     /// Whether [`Permits::reserve`] has a free permit.
     pub fn can_reserve(&self) -> bool {
-        self.reserved.taken.get() < self.reserved.bound.get()
+        self.reserved.has_free()
     }
 
     /// Exchanges a client's permit for a lingering permit. Closes the socket if no permit is free.

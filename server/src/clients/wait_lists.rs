@@ -52,9 +52,9 @@ impl WaitLists {
     fn remove_from(&mut self, list: usize, client: &Client) {
         if let Some(index) = client.slots.0[list].take().map(|index| index as usize) {
             self.0[list].swap_remove(index);
-            self.0[list]
-                .get(index)
-                .inspect(|moved| moved.set_index(list, Some(index)));
+            if let Some(moved) = self.0[list].get(index) {
+                moved.set_index(list, Some(index));
+            }
         }
     }
 
@@ -70,16 +70,18 @@ impl WaitLists {
 
     /// Wakes and removes the clients whose position is at most `limit`.
     pub(super) fn wake_up_to(&mut self, wait: Wait, limit: u64) {
+        let list = &mut self.0[wait as usize];
         let mut remaining = 0;
-        self.0[wait as usize].retain(|waiter| {
-            let stays = waiter.position > limit;
-            waiter.set_index(wait as usize, stays.then_some(remaining));
-            remaining += usize::from(stays);
-            if !stays {
+        for waiter in list.iter() {
+            if waiter.position > limit {
+                waiter.set_index(wait as usize, Some(remaining));
+                remaining += 1;
+            } else {
+                waiter.set_index(wait as usize, None);
                 waiter.client.wake();
             }
-            stays
-        });
+        }
+        list.retain(|waiter| waiter.position > limit);
     }
 
     /// The number of clients in one list.

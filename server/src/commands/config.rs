@@ -61,23 +61,20 @@ fn get<'a>(patterns: Args<'a>, options: &Options) -> Reply<'a> {
     for pattern in patterns.iter() {
         let exact = !pattern.iter().any(|byte| b"*?[".contains(byte));
         let glob = (!exact).then(|| Glob::new(pattern, true));
-        left.retain(|(name, value)| {
-            let matches = match &glob {
-                None => name.as_bytes().eq_ignore_ascii_case(pattern),
-                Some(glob) => glob.matches(name.as_bytes()),
+        let is_match = |name: &str| match &glob {
+            None => name.as_bytes().eq_ignore_ascii_case(pattern),
+            Some(glob) => glob.matches(name.as_bytes()),
+        };
+        for (name, value) in left.extract_if(.., |(name, _)| is_match(name)) {
+            // redis_exporter sends `CONFIG GET *`, and crashes unless this value has Redis's four words.
+            let value = if !exact && name == "client-output-buffer-limit" {
+                text(format_args!("normal {value} 0 0"))
+            } else {
+                text(value)
             };
-            if matches {
-                // redis_exporter sends `CONFIG GET *`, and crashes unless this value has Redis's four words.
-                let value = if !exact && *name == "client-output-buffer-limit" {
-                    text(format_args!("normal {value} 0 0"))
-                } else {
-                    text(value)
-                };
-                let name = if exact { pattern } else { name.as_bytes() };
-                found.push((Reply::Bulk(name), value));
-            }
-            !matches
-        });
+            let name = if exact { pattern } else { name.as_bytes() };
+            found.push((Reply::Bulk(name), value));
+        }
         if left.is_empty() {
             break;
         }

@@ -42,11 +42,12 @@ pub(super) fn subscribe<'a>(request: Request<'a>, client: &Client, topic: Topic)
     if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
         return Err(format!("ERR a channel or pattern can have at most {NAME_BYTES_MAX} bytes").into());
     }
-    let frames = names.iter().map(|name| {
+    let mut frames = Vec::new();
+    for name in names.iter() {
         subscriber.subscribe(topic, name);
-        confirmation(request, Reply::Bulk(name), subscriber)
-    });
-    Ok(Reply::Frames(frames.collect()))
+        frames.push(confirmation(request, Reply::Bulk(name), subscriber));
+    }
+    Ok(Reply::Frames(frames))
 }
 
 /// Without names, removes all of the client's channels or patterns. A name that is not subscribed is confirmed too.
@@ -61,11 +62,12 @@ pub(super) fn unsubscribe<'a>(request: Request<'a>, client: &Client, topic: Topi
     if names.is_empty() {
         return Ok(confirmation(request, Reply::Null, subscriber));
     }
-    let frames = names.into_iter().map(|name| {
+    let mut frames = Vec::new();
+    for name in names {
         subscriber.unsubscribe(topic, &name);
-        confirmation(request, Reply::Owned(name), subscriber)
-    });
-    Ok(Reply::Frames(frames.collect()))
+        frames.push(confirmation(request, Reply::Owned(name), subscriber));
+    }
+    Ok(Reply::Frames(frames))
 }
 
 fn check_count(subscriptions: usize) -> Result<(), Text> {

@@ -20,21 +20,24 @@ pub(super) fn refusal(
 ) -> Result<Option<Text>, Wait> {
     let mut found = None;
     let mut may_write = false;
+    let mut is_one_slot = true;
     let mut add = |request: Request<'_>| {
         may_write |= request.may_write();
-        let mut slots = command::keys(request.route.spec, request.args).map(slot);
-        slots.all(|slot| *found.get_or_insert(slot) == slot)
+        for slot in command::keys(request.route.spec, request.args).map(slot) {
+            let first = *found.get_or_insert(slot);
+            is_one_slot &= slot == first;
+        }
     };
-    let is_one_slot = match session
+    match session
         .queued()
         .filter(|_| request.route.spec.id == CommandId::Exec)
     {
         Some(queue) => queue
             .iter()
             .filter_map(|args| Request::resolve(args, request.now).ok())
-            .all(add),
+            .for_each(add),
         None => add(request),
-    };
+    }
     let Some(slot) = found else { return Ok(None) };
     if !is_one_slot {
         return Ok(Some(CROSSSLOT.into()));

@@ -60,7 +60,8 @@ impl Backpressure {
             return Ok(sent);
         }
         let now = Instant::now();
-        let probes = now >= *self.probe_at.get_or_insert(now + PROBE_EVERY);
+        let probe_at = *self.probe_at.get_or_insert(now + PROBE_EVERY);
+        let probes = now >= probe_at;
         if probes {
             self.probe_at = Some(now + PROBE_EVERY);
             self.is_stalled = true;

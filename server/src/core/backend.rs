@@ -125,8 +125,10 @@ impl Backend {
     pub(crate) fn join(self) {
         self.housekeeping.join();
         self.results.join();
-        // The panic hook has already ended the process after any panic.
-        let _ = self.repair.map(JoinHandle::join);
+        if let Some(repair) = self.repair {
+            // The panic hook has already ended the process after any panic.
+            let _ = repair.join();
+        }
         self.links.join();
     }
 }

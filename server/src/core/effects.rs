@@ -116,9 +116,8 @@ impl Serving<'_> {
                 awaits_members,
                 horizon_due,
             } => {
-                return self
-                    .promote(number, awaits_members, horizon_due)
-                    .then_some(RoleEvent::EpochStarted);
+                let is_appended = self.promote(number, awaits_members, horizon_due);
+                return is_appended.then_some(RoleEvent::EpochStarted);
             }
             Effect::Demote => {
                 self.node.demote();

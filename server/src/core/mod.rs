@@ -183,11 +183,10 @@ impl Core {
     }
 
     fn poll_links(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        match self
-            .backend
-            .as_mut()
-            .is_some_and(|backend| backend.links.poll_ready(context))
-        {
+        let Some(backend) = &mut self.backend else {
+            return Poll::Pending;
+        };
+        match backend.links.poll_ready(context) {
             true => Poll::Ready(()),
             false => Poll::Pending,
         }

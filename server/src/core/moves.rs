@@ -52,7 +52,8 @@ impl Pace {
         yield_now().await;
         let commands = shared.core.borrow().node.counters().commands;
         // A progress bar's polls are not load.
-        let is_loaded = commands.abs_diff(std::mem::replace(&mut self.commands, commands)) > 1;
+        let is_loaded = commands.abs_diff(self.commands) > 1;
+        self.commands = commands;
         if is_loaded {
             sleep((worked * (SHARE - 1)).min(RECHECK_EVERY)).await;
         }
@@ -242,18 +243,17 @@ impl Moves {
         let mut pace = Pace::default();
         loop {
             let began = Instant::now();
-            let step = self.with_core(|core| {
-                (core.shard.is_cleaning() && core.may_append)
-                    .then(|| core.shard.clean(core.node, core.log, core.time))
-            });
-            if step.is_some() {
-                self.shared.wake_core();
+            if !self.with_core(|core| core.shard.is_cleaning() && core.may_append) {
+                self.progress.notified().await;
+                continue;
             }
-            match step {
-                Some(true) => pace.rest(&self.shared, began.elapsed()).await,
+            let can_continue =
+                self.with_core_and_wake(|core| core.shard.clean(core.node, core.log, core.time));
+            if can_continue {
+                pace.rest(&self.shared, began.elapsed()).await;
+            } else {
                 // Waiting for the event that this task has just caused would spin.
-                Some(false) => sleep(Duration::from_millis(5)).await,
-                None => self.progress.notified().await,
+                sleep(Duration::from_millis(5)).await;
             }
         }
     }

@@ -86,10 +86,13 @@ impl Serving<'_> {
             Effect::SyncLog => backend.commit.sync(),
             Effect::Read(read) => self.read_for_store(read),
             Effect::Repair(file, bad) => self.repair(file, bad),
-            Effect::CheckPins if backend.pins.take_activity() => backend.housekeeping.send(Task::Retain {
-                end: self.node.synced(),
-            }),
-            Effect::CheckPins => {}
+            Effect::CheckPins => {
+                let has_activity = backend.pins.take_activity();
+                if has_activity {
+                    let end = self.node.synced();
+                    backend.housekeeping.send(Task::Retain { end });
+                }
+            }
             Effect::BreakPins => backend.pins.break_all(),
             Effect::ResumeClients => {
                 state.clients.waits.wake(Wait::LogSpace);

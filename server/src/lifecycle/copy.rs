@@ -74,30 +74,29 @@ fn retry_on_full_disk<T>(
     dir: &Path,
     step: impl Fn() -> Result<T, OpenError>,
 ) -> Result<T, StartError> {
-    // The storage refuses this after a failed sync, which must not be retried even if it reports a full disk.
-    let remove_partial_copy = || match storage.remove(Dir::Wal, NEW_SEGMENT_TEMPORARY) {
-        Ok(()) => true,
-        Err(error) => error.kind() == ErrorKind::NotFound,
-    };
-    let can_retry = |error: &OpenError| error.is_no_space() && remove_partial_copy();
-    let retry = || loop {
-        std::thread::sleep(RETRY_AFTER);
-        match step() {
-            Err(error) if can_retry(&error) => {}
-            result => return result,
+    let mut has_logged = false;
+    loop {
+        let error = match step() {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
+        };
+        if !error.is_no_space() {
+            return Err(StartError::rewind(dir, &error));
         }
-    };
-    let result = match step() {
-        Err(error) if can_retry(&error) => {
+        // The storage refuses this after a failed sync, which must not be retried even if it reports a full disk.
+        let removed = storage.remove(Dir::Wal, NEW_SEGMENT_TEMPORARY);
+        if removed.is_err_and(|error| error.kind() != ErrorKind::NotFound) {
+            return Err(StartError::rewind(dir, &error));
+        }
+        if !has_logged {
             tracing::error!(
                 "cannot truncate the diverged log in {}: {error}; commands get LOADING until disk space is freed",
                 dir.display()
             );
-            retry()
+            has_logged = true;
         }
-        result => result,
-    };
-    result.map_err(|error| StartError::rewind(dir, &error))
+        std::thread::sleep(RETRY_AFTER);
+    }
 }
 
 /// Notes the truncation of a diverged tail. Returns false if the log cannot be truncated at `lsn`.
@@ -164,7 +163,8 @@ pub(super) fn make_first(
             }
             Err(error) => error,
         };
-        if last_errors.insert(primary.to_string(), error.to_string()) != Some(error.to_string()) {
+        let previous = last_errors.insert(primary.to_string(), error.to_string());
+        if previous != Some(error.to_string()) {
             tracing::warn!("cannot copy the primary {primary}: {error}; retrying");
         }
         primary = nodes.next_after(&primary, &error);

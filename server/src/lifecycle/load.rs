@@ -176,7 +176,9 @@ impl Loader {
 
     /// Waits for the threads of the previous run, frees its data, and notes the truncation that it has asked for.
     fn finish_restart(&mut self, previous: PreviousRun) -> Result<(), StartError> {
-        previous.backend.into_iter().for_each(Backend::join);
+        if let Some(backend) = previous.backend {
+            backend.join();
+        }
         for thread in previous.threads {
             // The panic hook has already ended the process after any panic.
             let _ = thread.join();
@@ -250,19 +252,21 @@ impl Loader {
             .as_ref()
             .map_or(Ok(()), |_| recover::check_floor(&report, options));
         let mut is_damaged = floor_check.is_err() || matches!(report.verdict, Verdict::Rot | Verdict::Hole);
-        let checked = floor_check
-            .and_then(|()| recover::check(&rebuild, &report, options))
-            .and_then(|()| {
-                recover::check_files(
+        let checked = match floor_check.and_then(|()| recover::check(&rebuild, &report, options)) {
+            Ok(()) => {
+                let files = recover::check_files(
                     &storage,
                     &report,
                     options,
                     self.index_params(),
                     reused_index,
                     self.voter.is_some(),
-                )
-                .inspect_err(|error| is_damaged = error.exit == Exit::Refused)
-            });
+                );
+                is_damaged = files.as_ref().is_err_and(|error| error.exit == Exit::Refused);
+                files
+            }
+            Err(refusal) => Err(refusal),
+        };
         let files = match checked {
             Ok(files) => files,
             Err(refusal) => {

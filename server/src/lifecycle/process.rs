@@ -58,7 +58,8 @@ impl Process {
             loader = returned;
             let ready = self.open(&core_loop, &loader, loaded, began)?;
             if !core_loop.is_shutting_down() {
-                if !std::mem::replace(&mut is_announced, true) {
+                if !is_announced {
+                    is_announced = true;
                     ready.print();
                     if let Some(on_ready) = self.on_ready {
                         on_ready(self.addresses.plain);

@@ -107,7 +107,8 @@ pub(super) fn run(dir: &Path, log: DamagedLog, voter: &Voter, links: Links<'_>) 
                     Err(error) => error.to_string(),
                 },
             };
-            if std::mem::replace(&mut last_problem, problem) != last_problem {
+            if problem != last_problem {
+                last_problem = problem;
                 tracing::warn!(
                     "cannot replace the damaged log yet: {last_problem}; the old files are unchanged"
                 );

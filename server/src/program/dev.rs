@@ -1,6 +1,7 @@
 //! `idemd --dev`: the defaults and the temporary directory of a server for development.
 //!
-//! The server itself runs as in production, with real syncs. Only its new log differs; see [`Settings::is_development`].
+//! The server itself runs as in production, with real syncs. Only its new log differs; see
+//! [`Settings::is_development`](crate::lifecycle::Settings::is_development).
 
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind, Write};
@@ -12,7 +13,6 @@ use std::time::Duration;
 use tracing::level_filters::LevelFilter;
 
 use crate::config::{Flags, Options};
-use crate::lifecycle::Settings;
 
 /// These flags could lead to real data, or make other nodes rely on a server that forgets everything.
 const REFUSED_FLAGS: [&str; 10] = [
@@ -71,12 +71,6 @@ impl DevServer {
             ..Options::default()
         }
     }
-
-    /// Selects the log for development, and the greeting.
-    pub(super) fn adjust(&self, settings: &mut Settings) {
-        settings.is_development = true;
-        settings.on_ready = Some(greet);
-    }
 }
 
 impl Drop for DevServer {
@@ -95,7 +89,7 @@ impl Drop for DevServer {
 }
 
 /// Writes to stderr, because scripts expect only the ready line on stdout.
-fn greet(plaintext: Option<SocketAddr>) {
+pub(super) fn greet(plaintext: Option<SocketAddr>) {
     let warning = "This server is for development only. Its data is temporary: Ctrl-C stops it and deletes all records.";
     let first_steps = plaintext.map(first_steps).unwrap_or_default();
     let _ = io::stderr().write_all(format!("\n{warning}\n\n{first_steps}").as_bytes());

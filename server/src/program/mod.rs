@@ -39,17 +39,16 @@ pub fn main(mut settings: Settings) -> Exit {
         };
     }
     // The temporary directory lives until this function returns.
-    let dev = match flags.has("dev").then(|| DevServer::create(&flags)).transpose() {
-        Ok(dev) => dev,
-        Err(message) => return fail(Exit::Usage, &message),
-    };
-    let defaults = match &dev {
-        Some(dev) => {
-            dev.adjust(&mut settings);
-            dev.defaults()
+    let mut dev = None;
+    if flags.has("dev") {
+        match DevServer::create(&flags) {
+            Ok(server) => dev = Some(server),
+            Err(message) => return fail(Exit::Usage, &message),
         }
-        None => Options::default(),
-    };
+        settings.is_development = true;
+        settings.on_ready = Some(dev::greet);
+    }
+    let defaults = dev.as_ref().map_or_else(Options::default, DevServer::defaults);
     let options = match config::load_over(defaults.within_cgroup(cgroup::memory_limit_bytes()), &flags) {
         Ok(options) => options,
         Err(error) => return fail(Exit::Usage, &error.to_string()),

@@ -60,11 +60,9 @@ impl DirectLink {
     pub(super) fn receive(&mut self, mut report: impl FnMut(Report)) -> Result<(), LinkError> {
         match &mut self.end {
             End::Sending(sender, _) => {
-                sender
-                    .receive()?
-                    .map(|ack| Report::Event(LinkEvent::Acknowledged(ack)))
-                    .into_iter()
-                    .for_each(report);
+                if let Some(ack) = sender.receive()? {
+                    report(Report::Event(LinkEvent::Acknowledged(ack)));
+                }
                 Ok(())
             }
             End::Receiving(receiver) => receiver.take_steps(|step| match step {

@@ -152,17 +152,26 @@ impl Links {
             handle.advance(position.lsn.min(written));
             handle.send_read_index(position.read_index);
         }
-        let behind = self
-            .direct
-            .extract_if(.., |_, direct| !direct.send(&self.backlog, time));
-        behind.for_each(|(_, direct)| direct.return_to_thread());
+        let mut behind = Vec::new();
+        for (link, direct) in &mut self.direct {
+            let is_current = direct.send(&self.backlog, time);
+            if !is_current {
+                behind.push(*link);
+            }
+        }
+        for link in behind {
+            let direct = self.direct.remove(&link).expect("the link is direct");
+            direct.return_to_thread();
+        }
     }
 
     /// Whether a direct link can make progress. Otherwise the task is woken when one can.
     pub(crate) fn poll_ready(&mut self, context: &mut Context<'_>) -> bool {
-        self.direct
-            .values_mut()
-            .fold(false, |any, direct| direct.poll_ready(context) | any)
+        let mut is_ready = false;
+        for direct in self.direct.values_mut() {
+            is_ready |= direct.poll_ready(context);
+        }
+        is_ready
     }
 
     /// Whether the last [`Links::read`] has left input in a socket.
@@ -173,17 +182,23 @@ impl Links {
     /// Reads the direct links. The caller passes each report to [`Links::receive`].
     pub(crate) fn read(&mut self) -> Vec<(LinkId, Report)> {
         let mut reports = Vec::new();
-        self.direct.retain(|link, direct| {
-            let result = direct.receive(|report| reports.push((*link, report)));
-            result
-                .map_err(|error| reports.push((*link, Report::Event(LinkEvent::Ended(error)))))
-                .is_ok()
-        });
+        let mut ended = Vec::new();
+        for (link, direct) in &mut self.direct {
+            if let Err(error) = direct.receive(|report| reports.push((*link, report))) {
+                reports.push((*link, Report::Event(LinkEvent::Ended(error))));
+                ended.push(*link);
+            }
+        }
+        for link in ended {
+            self.direct.remove(&link);
+        }
         reports
     }
 
     pub(crate) fn close(&mut self, link: LinkId) {
-        self.open.remove(&link).inspect(|(handle, _)| handle.stop());
+        if let Some((handle, _)) = self.open.remove(&link) {
+            handle.stop();
+        }
         self.direct.remove(&link);
         self.users.remove(&link);
         self.unanswered.remove(&link);

@@ -124,9 +124,9 @@ impl PeerPort {
         let mut removals = self.removals();
         if self.auth.set_secrets(secrets) {
             *removals += 1;
-            self.consensus
-                .as_ref()
-                .inspect(|consensus| consensus.close_links());
+            if let Some(consensus) = &self.consensus {
+                consensus.close_links();
+            }
             self.report(PeerEvent::SecretRemoved);
         }
     }
@@ -151,7 +151,8 @@ impl PeerPort {
             handshakes.retain(|task| !task.is_finished());
             // The oldest handshake makes room, so that silent strangers lock no node out.
             if handshakes.len() >= PEER_HANDSHAKES_MAX {
-                handshakes.pop_front().inspect(JoinHandle::abort);
+                let oldest = handshakes.pop_front().expect("the queue is full");
+                oldest.abort();
             }
             handshakes.push_back(tokio::spawn(self.clone().admit(socket, source, tls.clone())));
             // The aborted task closes its socket meanwhile.
@@ -198,9 +199,9 @@ impl PeerPort {
                 }
             }
             LinkKind::Replica => {
-                _ = stream
-                    .into_std()
-                    .map(|stream| self.report(PeerEvent::Link(Box::new((stream, input, hello)))))
+                if let Ok(stream) = stream.into_std() {
+                    self.report(PeerEvent::Link(Box::new((stream, input, hello))));
+                }
             }
             LinkKind::Observer => {}
         }

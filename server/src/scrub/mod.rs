@@ -64,13 +64,16 @@ impl Scrubber {
             self.is_urgent_wanted = false;
             return Some(Kind::Urgent);
         }
-        self.regular.take_if(|_| interval.is_zero());
+        if interval.is_zero() {
+            self.regular = None;
+            return None;
+        }
         let delay = if self.passes == 0 {
             interval.min(FIRST_PASS_AFTER)
         } else {
             interval
         };
-        if interval.is_zero() || self.regular.is_some() || now < self.began + delay {
+        if self.regular.is_some() || now < self.began + delay {
             return None;
         }
         self.began = now;

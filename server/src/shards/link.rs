@@ -48,11 +48,11 @@ impl Connector {
         match &opened {
             Ok(_) => self.auth.note_success(&peer.to_string()),
             // Unlike an outage, a wrong secret or certificate does not end by itself.
-            Err(error)
-                if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidData)
-                    && self.auth.note_rejection(&peer.to_string(), &error.to_string()) =>
-            {
-                tracing::warn!("cannot open a link to the shard's node {peer}: {error}; retrying");
+            Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidData) => {
+                let is_new = self.auth.note_rejection(&peer.to_string(), &error.to_string());
+                if is_new {
+                    tracing::warn!("cannot open a link to the shard's node {peer}: {error}; retrying");
+                }
             }
             Err(_) => {}
         }
