@@ -212,7 +212,7 @@ impl Serving<'_> {
     /// Starts the work that any event can make due: replication, moves, the store and proof frames.
     fn start_due_work(&mut self, now: Instant) {
         // A reply that follows a step of the wall clock must not leave before the new offset is stored.
-        self.state.clock.warn_about_step();
+        self.state.clock.update_offset();
         if self.state.role.needs_ticks(self.state.clock.lead_ms()) {
             self.read_links();
             self.tick_role();

@@ -39,7 +39,7 @@ pub struct Clock {
     base_ms: u64,
     /// [`boot_time`] at the start.
     origin: Duration,
-    /// Wall clock minus server clock at the last observation, in milliseconds.
+    /// The offset at the last observation: server clock minus wall clock, in milliseconds.
     offset_ms: i64,
 }
 
@@ -50,7 +50,7 @@ impl Clock {
         Clock {
             base_ms,
             origin: boot,
-            offset_ms: difference(wall.get(), base_ms),
+            offset_ms: difference(base_ms, wall.get()),
         }
     }
 
@@ -67,13 +67,13 @@ impl Clock {
         *self = Clock {
             base_ms: time.get(),
             origin: boot,
-            offset_ms: difference(wall.get(), time.get()),
+            offset_ms: difference(time.get(), wall.get()),
         };
     }
 
-    /// Server clock minus wall clock at the last observation, in milliseconds.
+    /// The offset at the last observation: server clock minus wall clock, in milliseconds.
     pub fn lead_ms(&self) -> i64 {
-        self.offset_ms.saturating_neg()
+        self.offset_ms
     }
 
     /// The time when [`boot_time`] is `boot`.
@@ -89,14 +89,14 @@ impl Clock {
 
     /// Returns the size in milliseconds of a wall clock step since the last call, if there was one.
     pub fn observe_wall(&mut self, wall: UnixMs, boot: Duration) -> Option<i64> {
-        let offset_ms = difference(wall.get(), self.at(boot).get());
-        let step = offset_ms.saturating_sub(self.offset_ms);
+        let offset_ms = difference(self.at(boot).get(), wall.get());
+        let step = self.offset_ms.saturating_sub(offset_ms);
         self.offset_ms = offset_ms;
         (step.abs() >= STEP_MS_MIN).then_some(step)
     }
 
-    /// Logs a step of the wall clock since the last call.
-    pub(crate) fn warn_about_step(&mut self) {
+    /// Measures the offset again, and logs a step of the wall clock since the last call.
+    pub(crate) fn update_offset(&mut self) {
         if let Some(step_ms) = self.observe_wall(wall_time(), boot_time()) {
             tracing::warn!(
                 "the wall clock was stepped by {step_ms} ms; deadlines follow the server's own clock, which does not \
@@ -109,8 +109,7 @@ impl Clock {
     /// Milliseconds by which the server clock led the wall clock at the last observation, or 0.
     pub fn ahead_ms(&self) -> u64 {
         // The wall clock reads 0 to 1 ms behind by rounding alone.
-        let ahead = self.offset_ms.saturating_neg();
-        u64::try_from(ahead).map_or(0, |ahead| if ahead <= 1 { 0 } else { ahead })
+        u64::try_from(self.offset_ms).map_or(0, |ahead| if ahead <= 1 { 0 } else { ahead })
     }
 }
 
