@@ -3,6 +3,8 @@
 //! A command travels from `conn` through [`commands`] to the engine. [`core`] submits its record to the wal thread.
 //! The folders form floors, and each imports only from lower ones. `ARCHITECTURE.md` lists them.
 //!
+//! [`os::clock`] explains how the server picks its time.
+//!
 //! # Vocabulary
 //!
 //! * **run**: one load of the log, and the service until the next restart inside the process or the exit.

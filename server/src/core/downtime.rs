@@ -1,4 +1,8 @@
-//! The check of the clock outside a cluster, where no other node can confirm it. [`idem_protocol::clock`] has the reasons.
+//! The check of the clock outside a cluster, where no other node can confirm it. [`crate::os::clock`] says when it runs.
+//!
+//! A jump shortens the life of every IDEM record, so one that was live at the log's time suffices for a refusal. Such a
+//! record can be in memory, in a result file, or in the part of the log that a start has not applied yet. Each doubt counts
+//! as a hit, because a needless refusal only costs a confirmation: an unreadable file, or a record that a later one removes.
 
 use std::fmt;
 use std::io;
@@ -54,7 +58,6 @@ impl LongDowntime {
             || files.any(|file| self.affects_item(&file, node, storage))
     }
 
-    /// An unreadable file counts as a hit.
     fn affects_item(&self, file: &ListedFile, node: &Node, storage: &DiskStorage) -> bool {
         if !self.was_live(file.last_deadline) {
             return false;
@@ -73,7 +76,6 @@ impl LongDowntime {
     }
 
     /// Like [`LongDowntime::affects_record`], for the records that a start has not applied before its first write.
-    /// A record counts even if a later one removes it.
     pub(crate) fn affects_logged_record(
         &self,
         storage: &DiskStorage,

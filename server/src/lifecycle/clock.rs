@@ -1,4 +1,4 @@
-//! Starts the server's clock, and refuses a start as a primary if that clock is implausible.
+//! Starts the server's clock, and refuses a start as a primary if that clock is implausible. [`crate::os::clock`] says why.
 
 use idem_protocol::control::{PendingChange, Role};
 use idem_wal::recovery::LogReport;

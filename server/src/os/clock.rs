@@ -1,7 +1,51 @@
-//! The server's clock: monotonic Unix milliseconds. [`idem_protocol::clock`] has the rules for time.
+//! How the server picks its time. [`idem_protocol::clock`] has the rules and their limits; this header shows where each applies.
 //!
-//! The clock advances with [`boot_time`], which includes suspend and ignores steps of the wall clock.
-//! [`Clock`] takes clock readings as arguments so that tests can control time.
+//! An operation whose record has expired can run again. A clock that is behind only delays that, but a clock that jumps
+//! ahead expires results early, on every node and for good. The server therefore tells four things apart:
+//!
+//! | term | meaning |
+//! |---|---|
+//! | wall clock | The machine's date, [`wall_time`]. NTP or an operator can *step* it, and it can be wrong after a boot. |
+//! | server's clock | [`Clock`]: a starting value plus the [`boot_time`] since then. Deadlines, holds and the horizon use it. |
+//! | offset | The server's clock minus the wall clock. The control file stores it. |
+//! | log's time | The time of the newest record. It never goes back, because the engine decides no command at an earlier time. |
+//!
+//! # While the server runs
+//!
+//! The boot time counts suspend and ignores steps, so a step changes only the offset. The core measures the offset after
+//! each event (`Serving::start_due_work`), and the role state machine has it stored once it has changed by a second. Without
+//! that, the next start would make the jump that this run has ignored.
+//!
+//! # At a start
+//!
+//! Only the wall clock knows how long the server was down. [`Clock::resume`] takes the wall clock, adds the stored offset
+//! only if that gives an earlier time, and never starts before the log's time. The result can still be days ahead, and a
+//! jump looks just like a long downtime. The next step depends on whether another node can give a second opinion:
+//!
+//! * **A single primary** has none. If its clock is more than `max-downtime-seconds` past the log's time, and the log has a
+//!   live IDEM record, it refuses to start until the operator confirms the date (`lifecycle/clock.rs`, `core/downtime.rs`).
+//!   The check precedes the run's first record, which would make the jump permanent. An idle primary logs the time, so
+//!   that idleness does not look like downtime (`needs_idle_clock` in `crates/store`).
+//! * **A replica or a cluster node** starts, but *doubts* its clock. Meanwhile it appends no record of its own, and removes
+//!   result files only by the log's time (`RoleMachine::trusted_time`). The primary's heartbeats set its clock and end
+//!   the doubt (`crates/cluster/src/role/upstream.rs`). It keeps that time as a primary, so a failover causes no jump.
+//!   A replica that is promoted while in doubt must pass the check of a single primary (`commands/replication.rs`).
+//! * **A cluster node that is elected while in doubt**, as after a restart of all nodes, first takes the lower median of the
+//!   voters' times (`crates/cluster/src/role/cluster_node/time_vote.rs`). One wrong clock of three is thus outvoted.
+//!   The role state machine passes the result, like a heartbeat's time, to [`Clock::set`].
+//!
+//! # The horizon
+//!
+//! The vote can be wrong too, but a cluster must resume without an operator. After a stop of more than
+//! `max-downtime-seconds`, its new primary therefore does not refuse, but sets the *horizon* to the time of its EpochStart
+//! (`long_stop` in `crates/cluster/src/role/cluster_node/tick.rs`). Results may then have expired early. But a BEGIN whose
+//! AGE reaches back before the horizon, and that finds no record, is in doubt instead of acquired. [`idem_protocol::horizon`]
+//! lists the other events that set the horizon, and [`idem_protocol::idem::keep`] has the rule for BEGIN.
+//!
+//! # The cost
+//!
+//! A single server needs an operator after a long outage, and a jump below `max-downtime-seconds` passes as downtime.
+//! After a step, the server's clock stays apart from the wall clock, and INFO shows that as `clock_offset_ms`.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -32,7 +76,7 @@ pub fn wall_time() -> UnixMs {
     clamped(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Converts boot time to server time.
+/// The server's clock. Its methods take clock readings as arguments, so that tests can control time.
 #[derive(Clone, Debug)]
 pub struct Clock {
     /// Server time at `origin`.
@@ -62,7 +106,7 @@ impl Clock {
         clock
     }
 
-    /// Sets the clock. A replica takes the time from its primary.
+    /// Sets the clock to a time that other nodes have confirmed. That time can be earlier than the present one.
     pub fn set(&mut self, time: UnixMs, wall: UnixMs, boot: Duration) {
         *self = Clock {
             base_ms: time.get(),
