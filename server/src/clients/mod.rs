@@ -1,9 +1,15 @@
 //! All clients: their buffer memory and their wait lists.
 //!
-//! [`Clients::sweep`] checks the timeouts once a second, so idle connections need no timers.
+//! Each client's buffers are bounded, but ten thousand clients can still exhaust the memory together. Each connection therefore
+//! reports its sizes, and above `client-buffers-total` the largest clients are evicted. They are indexed by size, because at
+//! that limit every read needs the largest one.
 //!
-//! Clients are indexed by buffer size. At `client-buffers-total`, every read needs the largest client, and a linear
-//! search over ten thousand clients would be too slow.
+//! An eviction only marks the client. Its task frees the memory when it next runs, and thousands of other tasks can run first.
+//! Two totals follow from that. `retained_bytes` omits evicted clients, and decides whether to evict another one, so that one
+//! excess does not evict many. `buffers_total` includes them, and while it is above the limit, all connections yield instead of
+//! growing their buffers. The cost is a pause of all clients until the evicted tasks have run.
+//!
+//! [`Clients::sweep`] checks the timeouts once a second, so idle connections need no timers.
 
 mod audit;
 mod client;
@@ -108,8 +114,7 @@ impl Clients {
         self.buffers_total
     }
 
-    /// Whether evicted clients still hold memory above the limit. They free it when their tasks next run. Until then,
-    /// no connection may grow its buffers: thousands of other tasks could run first.
+    /// Whether evicted clients still hold memory above the limit. No connection may grow its buffers meanwhile.
     pub fn are_over_limit(&self) -> bool {
         self.buffers_total > self.buffers_limit
     }
@@ -189,7 +194,6 @@ impl Clients {
         self.drop_largest();
     }
 
-    /// Evicts the largest clients until the rest are within the limit.
     fn drop_largest(&mut self) {
         while self.retained_bytes > self.buffers_limit {
             let (bytes, id) = self

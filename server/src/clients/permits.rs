@@ -1,21 +1,21 @@
-//! Limits the number of open client sockets.
+//! Decides which connections get a socket, and fits `maxclients` to the open file limit.
 //!
-//! The log needs file descriptors for segments, snapshots and directory syncs. Clients that used up all descriptors would
-//! stop the server. Each socket therefore holds a permit from one of three pools until it is closed:
+//! The log needs file descriptors for segments, snapshots and directory syncs, so clients that used up all descriptors would
+//! stop the server. The server sets aside its own descriptors and those of its other ports, and divides the rest into three
+//! pools. Each client socket holds a permit from one of them until it is closed:
 //!
 //! ```text
 //!   accepted ─┬─▶ served ───┬─(QUIT, protocol error)──▶ lingering ─▶ closed
 //!             └─▶ reserved ─┘
 //! ```
 //!
-//! A connection above `maxclients` takes a reserved permit. Only an operator may stay on it, so that a leaking application
-//! cannot lock out the user that can end the leak. Any other client gets an error.
+//! A socket that gets no permit is closed at once, so the pools bound the descriptors. Lowering a bound closes no socket.
 //!
-//! # Invariants
-//!
-//! * The [`Bounds`] of the pools leave `RESERVED` descriptors free. Lowering a bound closes no socket.
-//! * A socket that gets no permit is closed immediately.
-//! * A [`Socket`] closes before it releases its permit.
+//! A limit also lets one party lock out the others, and `place` in `conn/listener.rs` prevents two cases of that. Strangers
+//! can fill the served pool with connections that never log in, so a new connection displaces the oldest of those
+//! (`login.rs`). An application can fill it by leaking connections, so a connection above `maxclients` takes a reserved permit.
+//! Only an operator, who can end the leak, may stay on it, and any other client gets an error. Operators get at most
+//! `RESERVED_LOGINS_MAX` of these permits, so that the server can still send that error.
 
 use std::cell::Cell;
 use std::rc::Rc;

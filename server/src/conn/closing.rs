@@ -1,9 +1,22 @@
 //! Ends a connection without losing the replies of executed commands.
 //!
-//! A closing connection discards further input, for two reasons:
+//! A client that loses a reply cannot tell whether its command has run. A plain close loses replies in two ways. A client
+//! that writes its whole pipeline first cannot read before the server has taken all of it. And input that is unread at the
+//! close, or arrives after it, causes a TCP reset, which drops the replies in the kernel's send buffer. A closing connection
+//! therefore executes nothing more, but reads and discards input until it has sent its last reply.
 //!
-//! * A client that writes its whole pipeline first cannot read before the server has taken all of it.
-//! * Closing a socket with unread input causes a TCP reset, which drops the replies in the kernel's send buffer.
+//! A shutdown must also end although clients keep sending. Each connection notes how many bytes have arrived, and answers
+//! only the commands in those ([`Connection::read_in_flight`]). It then waits until the kernel has transmitted the replies.
+//! If there are signs of a longer pipeline, it closes its sending side and discards input until the client closes or is
+//! quiet. An idle client thus causes no delay, and `lifecycle/shutdown.rs` drops a client that takes too long.
+//!
+//! A logged-in client that is writing an oversized command gets the same time, so that it can read its error. Both stay
+//! registered meanwhile, because shutdown does not wait for lingering sockets, and their permits are few. After QUIT or
+//! any other protocol error, the socket only lingers briefly ([`socket::linger`]).
+//!
+//! A connection learns that its client has left by reading to the end of input. One that waits for a pause or for replicas
+//! may wait for ever, and dead clients would fill `maxclients`. It therefore keeps reading, and asks the kernel for a hang-up
+//! once its query buffer is full.
 
 use std::future::poll_fn;
 use std::io;
@@ -30,12 +43,10 @@ const TRANSMIT_CHECK_EVERY: Duration = Duration::from_millis(20);
 const HANG_UP_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 impl Connection {
-    /// Whether the connection waits for an event that may never come. It must then notice a disconnect itself.
     pub(super) fn may_wait_forever(&self) -> bool {
         self.blocked.is_some_and(Wait::is_unbounded) || !self.replica_waits.is_empty()
     }
 
-    /// Whether a full query buffer keeps such a connection from reading up to the end of input.
     fn waits_without_reading(&self) -> bool {
         self.input.bytes().len() >= self.limits.query_bytes && self.may_wait_forever()
     }
@@ -64,7 +75,6 @@ impl Connection {
             && matches!(self.stopped, Stopped::NeedsInput | Stopped::Backpressure)
     }
 
-    /// Reads the input that had arrived when shutdown began. Those commands are answered; later ones are not.
     pub(super) async fn read_in_flight(&mut self) -> io::Result<()> {
         if self.arrived.is_none() {
             self.arrived = Some(self.socket.stream.arrived_bytes()?);
@@ -115,8 +125,7 @@ impl Connection {
         .await
     }
 
-    /// During shutdown, waits until the kernel has transmitted all replies. After the close, one late command would drop
-    /// them. Returns the reason if the server drops the client first.
+    /// Returns the reason if the server drops the client before the kernel has transmitted all replies.
     pub(super) async fn finish_transmitting(&mut self) -> io::Result<Option<DropReason>> {
         while self.shared.is_stopping()
             && self.discards_input()
@@ -136,15 +145,12 @@ impl Connection {
         Ok(None)
     }
 
-    /// Whether shutdown must wait for the rest of this client's pipeline. An idle client causes no delay.
     pub(super) fn delays_shutdown(&self) -> bool {
         self.shared.is_stopping() && self.lingers && self.discards_input() && !self.has_sent_shutdown
     }
 
     /// Closes the sending side. Then discards input until the client closes, is silent for [`QUIET`], or is dropped.
     /// Stops after [`DISCARD_TIME_MAX`] at the latest.
-    ///
-    /// The client stays registered meanwhile: shutdown does not wait for lingering sockets, and their permits are few.
     pub(super) async fn discard_until_quiet(&mut self) -> io::Result<()> {
         self.socket.stream.shutdown().await?;
         let began = Instant::now();

@@ -369,7 +369,6 @@ impl Connection {
             Stopped::NeedsInput => may_read,
             // The client may be unable to read before it has written its whole pipeline.
             Stopped::Backpressure => reads_ahead,
-            // Keep reading during a pause or a wait for replicas to notice disconnects. Dead clients must not fill `maxclients`.
             Stopped::Blocked | Stopped::Closing if self.may_wait_forever() => reads_ahead,
             // Further commands can start their disk reads.
             Stopped::Blocked if self.blocked == Some(Wait::Load) => {

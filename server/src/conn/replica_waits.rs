@@ -1,4 +1,19 @@
-//! Replies that wait for replicas: `WAIT`, `WAITAOF`, `CLIENT DURABILITY`, and reads on a cluster's primary.
+//! Replies that wait for other nodes, in addition to the barrier.
+//!
+//! The barrier is one lsn for all connections. Three waits do not fit into it:
+//!
+//! * Under `CLIENT DURABILITY`, a reply waits until the client's own number of replicas has synced its lsn.
+//! * On a cluster's primary, a reply that reveals data without a record of its own could come from a primary that was
+//!   already replaced. It waits for a *read index*: the members must confirm a heartbeat that was sent after the command.
+//! * WAIT and WAITAOF block the connection, and make their reply when the wait ends.
+//!
+//! In the first two cases, the command has run, and its reply is already in the [`OutputBuffer`]. The connection notes the
+//! reply's position, and goes on executing. Replies leave in order, so it suffices to hold the output from the lowest
+//! position that still waits. [`ReplicaWaits::release`] computes that position, and must precede every send.
+//!
+//! A held reply cannot become an error, because its command has taken effect and may yet survive. After a timeout or a
+//! demotion, the server therefore closes the connection, and the client must treat the outcome as unknown. A read index has
+//! no timeout here: the role state machine drops its clients after the failover timeout.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -64,7 +79,6 @@ impl ReplicaWaits {
         self.holds
             .iter()
             .filter_map(|hold| hold.deadline)
-            // The failover timeout already bounds the wait for a read index.
             .chain(
                 self.abandon_at
                     .filter(|_| self.command.is_some() || !self.holds.is_empty()),
@@ -108,7 +122,7 @@ impl ReplicaWaits {
         self.read_indexes.back().map_or(0, |(_, read_index)| *read_index)
     }
 
-    /// Lifts the holds that the replicas have satisfied. Call it before every send.
+    /// Lifts the holds that the replicas have satisfied.
     pub(super) fn release(&mut self, role: &RoleMachine, output: &mut OutputBuffer) {
         while self
             .holds
@@ -128,7 +142,7 @@ impl ReplicaWaits {
         output.hold_from(positions.into_iter().flatten().min());
     }
 
-    /// Whether a held reply can no longer be sent. The connection must close, because the command's outcome is unknown.
+    /// Whether a held reply can no longer be sent.
     pub(super) fn has_failed(&self, is_replica: bool) -> bool {
         (is_replica && !self.holds.is_empty()) || (!self.is_empty() && has_passed(self.failure_deadline()))
     }

@@ -1,9 +1,18 @@
-//! Submits commit groups to the wal thread, using two alternating buffers.
+//! Decides when the open group goes to the wal thread.
 //!
-//! While the wal thread writes and syncs one group, the next one collects in the batch. A group has no minimum size: it
-//! contains whatever arrived during the last sync. A cluster adds a [`CommitDelay`].
+//! A sync costs about the same for one record as for hundreds, so larger groups give more throughput. But each wait for
+//! further records delays the replies of those that are already there. A group therefore has no minimum size. While the wal
+//! thread writes and syncs one group, the next one collects in a second buffer, so groups grow with the load by themselves.
+//! Two short waits add to that, and neither is needed for safety:
 //!
-//! A *proof frame* is a frame without records that proves that the last group was synced. See [`Commit::write_proof_if_due`].
+//! * Before it submits, the core loop yields while connections keep adding records (`CoreLoop::gather`).
+//! * In a cluster, each group costs three syncs and four messages. After a large group, a small one therefore stays open
+//!   until the members have acknowledged the large one, but for at most a millisecond ([`CommitDelay`]).
+//!
+//! Recovery can tell damage from a torn write only if a later frame shows that the bytes were synced. Under load, the next
+//! group does that. An idle server writes a *proof frame*, which has no records, once its last record is synced and
+//! [`PROOF_AFTER`] has passed. That time counts from the wal thread's return of the group. On a slow disk, the frame would
+//! otherwise be due at once, and a single client's next command would wait for two syncs.
 
 use std::time::{Duration, Instant};
 
@@ -45,7 +54,6 @@ pub(super) struct Commit {
 }
 
 impl Commit {
-    /// Wraps a wal thread.
     pub(super) fn new(wal: WalThread) -> Commit {
         Commit {
             wal,
@@ -118,8 +126,6 @@ impl Commit {
             buffer.clear();
             buffer.shrink_to(REUSED_BYTES_MAX);
             self.buffer = buffer;
-            // Count from the end of the sync. Otherwise a slow disk makes the proof frame due immediately, and a single
-            // client's next command waits for two syncs.
             if self.proof_follows {
                 self.proof_at = Some(now + PROOF_AFTER);
             }
@@ -168,7 +174,6 @@ impl Commit {
         self.wal.send(Job::ShutDown);
     }
 
-    /// Records the result of closing the log.
     pub(super) fn closed(&mut self, result: Result<(), String>) {
         self.closed = Some(result);
     }

@@ -1,4 +1,15 @@
 //! Reads result files for a waiting command or for a move.
+//!
+//! The command thread must not wait for the disk. A command that needs a result from a file therefore does not run, and the
+//! engine lists the reads that it wants. A task performs them on the reader threads, and the engine then decides the command
+//! again. The data can have changed meanwhile, so this module only delivers answers, and the engine judges them.
+//!
+//! A read that meets damage reports it to the store, which may get the file from another node. During the file's first repair,
+//! the read waits and then tries once more, so that the client sees a delay and no error. The wait is bounded, and the
+//! second answer is delivered as it is. An [early read](ahead) drops a faulty answer, so its command takes this path itself.
+//!
+//! `client-buffers-total` cannot see an answer before the command thread takes it. A large answer therefore occupies its reader
+//! until then, and the number of readers bounds that memory.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -12,11 +23,11 @@ use super::shared::Shared;
 use crate::clients::{Client, Wait};
 use crate::results::{READS_PER_TURN, spawn_read};
 
-/// A read that meets damage waits this long for the first repair. The client libraries give up after 2.5 s.
+/// The client libraries give up after 2.5 s.
 const REPAIR_WAIT_MAX: Duration = Duration::from_secs(2);
 const REPAIR_POLL_EVERY: Duration = Duration::from_millis(10);
 
-/// A larger answer occupies its reader until the command thread takes it. `client-buffers-total` cannot see it before.
+/// A larger answer occupies its reader until the command thread takes it.
 const UNTAKEN_BYTES_MAX: usize = 16 << 10;
 
 /// Performs the reads that the client's next command needs, and then ends its [`Wait::Load`].
@@ -35,7 +46,7 @@ pub(crate) async fn for_client(shared: Rc<Shared>, client: Rc<Client>) {
         .end_wait(Wait::Load, &client);
 }
 
-/// Performs a read that a later command may need. Returns `None` after a fault, which that command's own read then reports.
+/// Performs a read that a later command may need. Returns `None` after a fault.
 pub(crate) async fn ahead(shared: &Shared, read: Read) -> Option<(Read, Answer)> {
     let began = Instant::now();
     let (mut answers, _, faults) = attempt(shared, vec![read], Budget::UNLIMITED).await;

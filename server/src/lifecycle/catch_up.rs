@@ -1,6 +1,4 @@
-//! The last step of a start: applies the rest of the log, and writes its result files again.
-//!
-//! Nothing may be written before the verdict. The first pass therefore stops applying once a file needs a write.
+//! The last step of a [load](super::load): applies the rest of the log, and writes its result files again.
 
 use std::ops::Range;
 use std::sync::mpsc::{channel, sync_channel};

@@ -1,4 +1,18 @@
 //! The blocking steps that turn a locked directory into an open log. They run on their own thread, once per run.
+//!
+//! An operator needs a refused directory as it was, so a start must judge the whole log before it writes to it. But replay
+//! also writes: it rebuilds result files, so that the results need not fit into memory. The load therefore has three steps:
+//!
+//! 1. [`Loader::recover`] reads all records for the verdict. It applies them only until a result file needs a write. It then
+//!    checks the files, the options and the clock, and only afterwards creates a Raft file or a new cluster node's log.
+//! 2. [`Loader::open`] truncates a torn tail, and on a primary begins a new epoch.
+//! 3. [`Loader::catch_up`] reads the rest of the log again, applies it, and writes its result files.
+//!
+//! The cost is that most of a long log is read twice. Two changes to it precede the verdict, because an earlier run has already
+//! decided them, and the directory is not complete without them: installing a committed copy, and finishing a truncation.
+//!
+//! A data node of a cluster does not refuse a damaged log, because its primary has another. Step 1 then asks for a copy, as
+//! it does for a new replica, and runs again after [`Loader::make_copy`].
 
 use idem_results::{Params, Results};
 use idem_store::Inventory;
@@ -144,7 +158,6 @@ impl Loader {
         of_voter.or_else(|| self.single_shard.clone())
     }
 
-    /// The settings of a cluster node.
     pub(super) fn cluster_settings(&self) -> Option<ClusterSettings> {
         let voter = self.voter.as_ref()?;
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
@@ -226,7 +239,7 @@ impl Loader {
         Params::new(random())
     }
 
-    /// Replays the log. A new cluster node first creates an empty one.
+    /// A new cluster node creates an empty log, and then repeats this step.
     pub(super) fn recover(&mut self) -> Result<Recovery, StartError> {
         if let Some(previous) = self.previous.take() {
             self.finish_restart(previous)?;
@@ -303,7 +316,6 @@ impl Loader {
             )));
         }
         first_log::check_initialized(&report, options)?;
-        // A refusal must come before a new cluster node creates its Raft file.
         let clock = clock::start(&storage, &rebuild, &report, options)?;
         if self.voter.is_none() {
             match voter::start(&storage, &report, rebuild.was_restored, links)? {
@@ -361,7 +373,6 @@ impl Loader {
         }
     }
 
-    /// Truncates a torn tail, and on a primary begins a new epoch.
     pub(super) fn open(&self, recovered: Recovered) -> Result<Behind, StartError> {
         let storage = recovered.storage;
         let report = recovered.report;
@@ -393,7 +404,6 @@ impl Loader {
         Ok(Behind { log, files, rest })
     }
 
-    /// Opens the result files, and applies the records that [`Loader::recover`] has left.
     pub(super) fn catch_up(&self, behind: Behind) -> Result<Loaded, StartError> {
         let mut log = behind.log;
         let mut checked = behind.files;

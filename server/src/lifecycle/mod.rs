@@ -8,9 +8,7 @@
 //! Each number is the exit code when that step fails. Verification only reads. Opening is the first write to the log.
 //! Both run on another thread, so that clients get `LOADING` meanwhile.
 //!
-//! A replica that has made a new copy closes its log and repeats the steps from "verify" in a new run. It keeps the lock,
-//! the port, the options and the users. A cluster node does the same to truncate a diverged tail, and also keeps its Raft
-//! thread.
+//! `process.rs` repeats the steps from "verify" for a restart inside the process, and `load.rs` says what they write.
 
 mod catch_up;
 mod clock;

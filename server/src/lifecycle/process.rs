@@ -1,4 +1,20 @@
 //! The runs of one process. Each run loads the log, serves, and closes the log.
+//!
+//! A replica with a new copy, or a cluster node that must truncate its log, has data in memory that the log no longer has.
+//! The engine cannot undo records, so the server loads the log again, with the code of a start. It stays in the process,
+//! because the lock, the ports, the options, the users and a cluster node's vote must last.
+//!
+//! The next run begins before the old one closes its log, so that new connections get `LOADING` and no refusal. It copies
+//! the options and the users at that moment. The old run is in [`Phase::Restarting`] by then, and rejects changes to them.
+//!
+//! The two runs must never share the directory: an old thread could put the old state into the new control file. Nor may
+//! two keyspaces share the memory. [`Process::serve`] therefore ends every task of the old run, and takes its core as the
+//! only owner. The [`Loader`] then joins the old threads and frees the data, before it reads the log. A restart thus costs a
+//! whole load, and closes every connection.
+//!
+//! Reading the log and making a copy are crash-safe and can take minutes, so a signal abandons them. Opening the log removes
+//! the clean mark, so a shutdown waits for that step and writes the mark again. A signal also abandons a catch-up that has
+//! work, and the next start then finds no clean mark.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -259,7 +275,6 @@ async fn serve_until_end(core_loop: &mut CoreLoop) -> Option<Ending> {
 async fn load(core_loop: &mut CoreLoop, mut loader: Loader) -> Result<Option<(Loader, Loaded)>, StartError> {
     let phase = core_loop.shared().core.borrow().state.phase;
     let recovered = loop {
-        // These steps are crash-safe, and can take minutes or wait for a primary. A signal therefore abandons them.
         let Some((returned, recovery)) = on_thread(core_loop, loader, true, Loader::recover).await? else {
             return Ok(None);
         };
@@ -278,13 +293,11 @@ async fn load(core_loop: &mut CoreLoop, mut loader: Loader) -> Result<Option<(Lo
         loader = returned;
         core_loop.shared().core.borrow_mut().state.phase = phase;
     };
-    // Opening removes the clean mark, so a shutdown must wait for it and write the mark again.
     let Some((loader, behind)) =
         on_thread(core_loop, loader, false, |loader| loader.open(*recovered)).await?
     else {
         return Ok(None);
     };
-    // This can take as long as the first pass. A signal abandons it, and the next start finds no clean mark.
     on_thread(core_loop, loader, behind.has_work(), |loader| {
         loader.catch_up(behind)
     })

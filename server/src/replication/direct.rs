@@ -1,4 +1,4 @@
-//! A link that the core loop serves itself. It needs no disk, and each change of threads would delay every reply.
+//! A link that the core loop serves itself. [`super::links`] says when and why.
 
 use std::io;
 use std::os::fd::AsFd;

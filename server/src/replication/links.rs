@@ -1,5 +1,15 @@
-//! The open links of a node. Each link begins on a thread, because reading the log and writing a copy block on the disk.
-//! A link that needs no disk becomes [`DirectLink`].
+//! The open links of a node, and the thread that serves each.
+//!
+//! Reading the log and writing a copy block on the disk, so each link begins on a thread of its own. But a cluster's replies
+//! wait for its members, and each change of threads would delay every reply. A link that needs no disk therefore passes its
+//! socket to the core loop, and becomes a [`DirectLink`]. A replica does so as soon as it follows the stream, and its thread
+//! ends. A cluster's primary does so once the node is current, and then sends from the [`Backlog`] in memory. Its thread
+//! waits, and takes the link back when the node falls behind the backlog or a send fails.
+//!
+//! [`Links::close`] stops a thread without waiting for it, so a closed link can still report, and can still be writing
+//! `next/`. [`Links::receive`] therefore drops the records, the copy and the socket of a closed link. A thread also holds
+//! `copy_lock` while it writes a copy, and checks under that lock that its link is still open. Neither a newer link nor
+//! the next run can thus meet an old writer.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -42,7 +52,7 @@ pub(crate) struct Links {
     /// Incoming links that the state machine has not answered, with the bytes after `IDEMREPL`.
     unanswered: BTreeMap<LinkId, (Stream, Vec<u8>)>,
     outgoing: Option<Outgoing>,
-    /// Held while a thread writes `next/`. A closed link may still be writing when its successor starts.
+    /// Held while a thread writes `next/`.
     copy_lock: Arc<Mutex<()>>,
 }
 

@@ -6,6 +6,14 @@
 //!                                           ├─▶ another shard: hints from this thread, or a move for the open log
 //!                                           └─▶ a replica's link: the open log, if there is one
 //! ```
+//!
+//! An operator removes a secret because it may be stolen, so the links that it has opened must end. A link does not record
+//! which secret it has proven, so a removal closes all links, and the nodes connect again. But a handshake can prove the old
+//! secret just before the removal, and pass its link on just after the others were closed. The port therefore counts the
+//! removals, and drops a link if the count has changed since its handshake began. The comparison and the passing on happen
+//! under the lock that [`PeerPort::set_secrets`] holds, so a link is either dropped here or arrives before the order to close.
+//! A subscriber to hints stays on this thread, and compares the count before each message. A request for a result file that
+//! was passed on is still answered.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -83,7 +91,7 @@ pub(crate) struct PeerPort {
     /// The runtime of the port's thread.
     pub(crate) runtime: Handle,
     subscriber: Arc<Mutex<Option<Subscriber>>>,
-    /// The number of removed secrets. A link is passed on under this lock, so that no removal overtakes it.
+    /// The number of removed secrets.
     removals: Arc<Mutex<u64>>,
 }
 
@@ -119,7 +127,7 @@ impl PeerPort {
         *self.subscriber.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(subscriber));
     }
 
-    /// Takes the secrets after a reload. A thief of a removed secret must lose the links that it has opened.
+    /// Takes the secrets after a reload.
     pub(crate) fn set_secrets(&self, secrets: Secrets) {
         let mut removals = self.removals();
         if self.auth.set_secrets(secrets) {
@@ -173,7 +181,6 @@ impl PeerPort {
             };
         let removals = self.removals();
         match hello.kind {
-            // The proof may have used the removed secret.
             _ if *removals != removals_before => {}
             LinkKind::Shard if hello.format < FORMAT_VERSION => {
                 let error = io::Error::new(
