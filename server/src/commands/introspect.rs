@@ -1,4 +1,4 @@
-//! `COMMAND`, `ROLE` and `TIME`.
+//! `COMMAND` and `TIME`.
 
 use idem_engine::{Request, limits};
 use idem_protocol::UnixMs;

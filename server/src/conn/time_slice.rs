@@ -35,12 +35,10 @@ pub(super) struct CommandBatch {
 }
 
 impl TimeSlice {
-    /// Starts a new time slice.
     pub(super) fn begin(&mut self) {
         *self = TimeSlice::default();
     }
 
-    /// Counts bytes read.
     pub(super) fn note_read(&mut self, bytes: usize) {
         self.read_bytes += bytes;
     }

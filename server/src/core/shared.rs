@@ -26,7 +26,6 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Wraps `core`.
     pub(crate) fn new(core: Core) -> Rc<Shared> {
         Rc::new(Shared {
             permits: Rc::clone(&core.state.permits),

@@ -12,9 +12,7 @@ use idem_protocol::{Epoch, Lsn};
 pub(super) struct Ready {
     /// The plaintext address, or the TLS address with `port off`. Without either, its port is 0.
     pub(super) address: SocketAddr,
-    /// The TLS address.
     pub(super) tls: Option<SocketAddr>,
-    /// The path of the Unix socket.
     pub(super) unixsocket: Option<PathBuf>,
     /// `primary`, `replica` or `witness`. A data node of a cluster always starts as a replica.
     pub(super) role: &'static str,
@@ -24,11 +22,8 @@ pub(super) struct Ready {
     pub(super) lsn: Lsn,
     /// Records recovered.
     pub(super) records: u64,
-    /// The duration of the start.
     pub(super) took: Duration,
-    /// The address of the metrics port.
     pub(super) metrics: Option<SocketAddr>,
-    /// The data directory.
     pub(super) dir: String,
 }
 

@@ -44,7 +44,6 @@ pub(crate) struct MetricsPort {
 }
 
 impl MetricsPort {
-    /// Listens on `address`.
     pub(crate) fn open(
         address: SocketAddr,
         options: &Options,

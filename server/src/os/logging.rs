@@ -1,7 +1,7 @@
 //! The server logs to stderr, as text or JSON. Only the ready line goes to stdout.
 //!
 //! ERROR means that an operator must act. WARN means that an operator may have to act. INFO describes a healthy server.
-//! The server never logs values or tokens. Only the audit trail and `core/pending.rs` log keys.
+//! The server never logs values or tokens. Only the audit trail, `core/pending.rs` and a failed move log keys.
 
 use tracing_subscriber::filter::{LevelFilter, Targets, filter_fn};
 use tracing_subscriber::layer::SubscriberExt;

@@ -13,7 +13,6 @@ pub(crate) struct Memory {
     pub(crate) peak: u64,
 }
 
-/// Memory of this process.
 pub(crate) fn memory() -> Memory {
     let status = read_proc("self/status");
     Memory {

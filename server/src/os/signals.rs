@@ -11,7 +11,6 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Registers handlers for both signals.
     pub(crate) fn register() -> io::Result<Signals> {
         Ok(Signals {
             terminate: signal(SignalKind::terminate())?,

@@ -235,7 +235,6 @@ impl Stats {
         self.space_wait_since = is_waiting.then(|| self.space_wait_since.unwrap_or(now));
     }
 
-    /// Sets [`Stats::write_wait`].
     pub(crate) fn set_write_wait(&mut self, age: Duration) {
         self.write_wait = age;
     }
