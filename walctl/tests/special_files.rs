@@ -52,7 +52,7 @@ fn a_special_segment_or_control_file_is_a_read_error() {
                 &VerifyOptions::default(),
                 &mut NullSink,
             );
-            assert_eq!(report.row, Row::I, "{kind} as {name}");
+            assert_eq!(report.row, Row::ReadFailed, "{kind} as {name}");
             let output =
                 output_with_timeout(command(&["verify", directory.path().to_str().unwrap(), "--json"]));
             assert_eq!(code(&output), 9, "{kind} as {name}: {}", stderr(&output));

@@ -2,73 +2,79 @@
 //!
 //! [`Evidence`] has one field per condition in the table, so a test can enumerate all inputs.
 
-/// A row of the table, by its letter.
+/// A row of the table. Operators and tools know it by its [letter](Row::letter).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Row {
     /// Not a row: there is no log yet.
     New,
     /// A read failed.
-    I,
+    ReadFailed,
     /// Other format, other cluster or node, unknown opcode.
-    H,
+    Foreign,
     /// A required file is missing, misnamed or too short.
-    G,
+    Incomplete,
     /// Checksums are valid, but the contents contradict each other.
-    J,
+    Contradictory,
     /// Data that was durable is damaged or missing.
-    F,
+    DurableDataLost,
     /// Frames follow L, but none proves that the damaged data was durable.
-    D,
+    FramesAfterEnd,
     /// Clean mark at L, nothing after it.
-    A,
+    IntactAfterShutdown,
     /// Clean mark at L, junk after it.
-    C,
+    JunkAfterShutdown,
     /// No clean mark, nothing after L.
-    B,
+    IntactWithoutShutdown,
     /// No clean mark, junk after L.
-    E,
+    JunkWithoutShutdown,
 }
 
 impl Row {
     /// The rows in the order in which they are tried.
     pub const ORDER: [Row; 10] = [
-        Row::I,
-        Row::H,
-        Row::G,
-        Row::J,
-        Row::F,
-        Row::D,
-        Row::A,
-        Row::C,
-        Row::B,
-        Row::E,
+        Row::ReadFailed,
+        Row::Foreign,
+        Row::Incomplete,
+        Row::Contradictory,
+        Row::DurableDataLost,
+        Row::FramesAfterEnd,
+        Row::IntactAfterShutdown,
+        Row::JunkAfterShutdown,
+        Row::IntactWithoutShutdown,
+        Row::JunkWithoutShutdown,
     ];
 
     /// The letter; `N` for a new directory.
     pub const fn letter(self) -> char {
         match self {
             Row::New => 'N',
-            Row::I => 'I',
-            Row::H => 'H',
-            Row::G => 'G',
-            Row::J => 'J',
-            Row::F => 'F',
-            Row::D => 'D',
-            Row::A => 'A',
-            Row::C => 'C',
-            Row::B => 'B',
-            Row::E => 'E',
+            Row::ReadFailed => 'I',
+            Row::Foreign => 'H',
+            Row::Incomplete => 'G',
+            Row::Contradictory => 'J',
+            Row::DurableDataLost => 'F',
+            Row::FramesAfterEnd => 'D',
+            Row::IntactAfterShutdown => 'A',
+            Row::JunkAfterShutdown => 'C',
+            Row::IntactWithoutShutdown => 'B',
+            Row::JunkWithoutShutdown => 'E',
         }
     }
 
     /// True if the server refuses to start.
     pub const fn refuses(self) -> bool {
-        matches!(self, Row::I | Row::H | Row::G | Row::J | Row::F)
+        matches!(
+            self,
+            Row::ReadFailed | Row::Foreign | Row::Incomplete | Row::Contradictory | Row::DurableDataLost
+        )
     }
 
     /// True if a start truncates the log at L.
     pub const fn truncates(self) -> bool {
-        matches!(self, Row::C | Row::D | Row::E)
+        matches!(
+            self,
+            Row::JunkAfterShutdown | Row::FramesAfterEnd | Row::JunkWithoutShutdown
+        )
     }
 }
 
@@ -120,11 +126,11 @@ impl Evidence {
     pub const fn applies(&self, row: Row) -> bool {
         match row {
             Row::New => false,
-            Row::I => self.read_failed,
-            Row::H => self.foreign,
-            Row::G => self.incomplete,
-            Row::J => self.impossible || matches!(self.clean, CleanMark::Below),
-            Row::F => {
+            Row::ReadFailed => self.read_failed,
+            Row::Foreign => self.foreign,
+            Row::Incomplete => self.incomplete,
+            Row::Contradictory => self.impossible || matches!(self.clean, CleanMark::Below),
+            Row::DurableDataLost => {
                 self.has_successor
                     || self.successor_crc_differs
                     || self.durable_beyond_end
@@ -132,11 +138,11 @@ impl Evidence {
                     || self.header_lost
                     || matches!(self.clean, CleanMark::Above)
             }
-            Row::D => self.frames_after_end,
-            Row::A => matches!(self.clean, CleanMark::At) && !self.junk,
-            Row::C => matches!(self.clean, CleanMark::At) && self.junk,
-            Row::B => matches!(self.clean, CleanMark::None) && !self.junk,
-            Row::E => matches!(self.clean, CleanMark::None) && self.junk,
+            Row::FramesAfterEnd => self.frames_after_end,
+            Row::IntactAfterShutdown => matches!(self.clean, CleanMark::At) && !self.junk,
+            Row::JunkAfterShutdown => matches!(self.clean, CleanMark::At) && self.junk,
+            Row::IntactWithoutShutdown => matches!(self.clean, CleanMark::None) && !self.junk,
+            Row::JunkWithoutShutdown => matches!(self.clean, CleanMark::None) && self.junk,
         }
     }
 
@@ -145,7 +151,7 @@ impl Evidence {
         Row::ORDER
             .into_iter()
             .find(|row| self.applies(*row))
-            .expect("rows A, B, C, E, F and J cover every position of the clean mark")
+            .expect("some row covers each position of the clean mark")
     }
 }
 

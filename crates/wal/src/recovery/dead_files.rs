@@ -30,7 +30,7 @@ pub fn remove_dead_files<S: Storage>(storage: &S, report: &LogReport) -> Result<
         return Ok(0);
     }
     // A power loss must not take back the records that prove the deaths.
-    if report.row != Row::A {
+    if report.row != Row::IntactAfterShutdown {
         let tail = end.tail.as_ref().expect("the caller set `retain_tail`");
         prepare::rewrite_tail(storage, end, tail, end.offset)?;
     }

@@ -211,7 +211,7 @@ fn snapshot_finding(name: &str, problem: &SnapshotProblem) -> Finding {
         SnapshotProblem::Damaged { offset, crcs, .. } => (FindingKind::Warning, offset, crcs),
         SnapshotProblem::Unreadable { offset, .. } => (FindingKind::Warning, offset, None),
         SnapshotProblem::OtherFormat(_) | SnapshotProblem::OtherCluster(_) => {
-            (FindingKind::Row(Row::H), 0, None)
+            (FindingKind::Row(Row::Foreign), 0, None)
         }
     };
     Finding::new(kind, format!("snapshot cannot be used: {problem}"))

@@ -1,6 +1,6 @@
 //! Crash recovery: verifies a data directory and opens its log for writing.
 //!
-//! [`verify_log`] reads a directory and classifies it as one lettered row of the table below. It changes nothing. The
+//! [`verify_log`] reads a directory and classifies it as one row of the table below. It changes nothing. The
 //! server, `walctl verify` and the tests all call it. If the verdict allows a start, [`open()`] truncates, rewrites and
 //! syncs the log as the row requires.
 //!
@@ -17,18 +17,18 @@
 //!
 //! The first row that applies decides ([`cases`]). No row depends on the sync policy.
 //!
-//! | row | found | verdict |
-//! |---|---|---|
-//! | I | a read fails | `IO_ERROR`, refuse |
-//! | H | an unsupported format, another cluster or node, an unknown opcode | `FOREIGN`, refuse |
-//! | G | a required file is missing, misnamed or too short | `HOLE`, refuse |
-//! | J | valid checksums, contradictory contents | `BUG`, refuse |
-//! | F | data that was durable is damaged | `ROT`, refuse |
-//! | D | frames after L, but no evidence that the damaged data was durable | `TORN_TAIL`, truncate |
-//! | A | clean mark at L, only zeros after L | `CLEAN` |
-//! | C | clean mark at L, junk after L | `TORN_TAIL`, truncate |
-//! | B | no clean mark, only zeros after L | `CLEAN` |
-//! | E | no clean mark, junk after L | `UNPROVEN_TAIL`, truncate and warn |
+//! | [`Row`] | letter | found | verdict |
+//! |---|---|---|---|
+//! | `ReadFailed` | I | a read fails | `IO_ERROR`, refuse |
+//! | `Foreign` | H | an unsupported format, another cluster or node, an unknown opcode | `FOREIGN`, refuse |
+//! | `Incomplete` | G | a required file is missing, misnamed or too short | `HOLE`, refuse |
+//! | `Contradictory` | J | valid checksums, contradictory contents | `BUG`, refuse |
+//! | `DurableDataLost` | F | data that was durable is damaged | `ROT`, refuse |
+//! | `FramesAfterEnd` | D | frames after L, but no evidence that the damaged data was durable | `TORN_TAIL`, truncate |
+//! | `IntactAfterShutdown` | A | clean mark at L, only zeros after L | `CLEAN` |
+//! | `JunkAfterShutdown` | C | clean mark at L, junk after L | `TORN_TAIL`, truncate |
+//! | `IntactWithoutShutdown` | B | no clean mark, only zeros after L | `CLEAN` |
+//! | `JunkWithoutShutdown` | E | no clean mark, junk after L | `UNPROVEN_TAIL`, truncate and warn |
 //!
 //! # Deliberately absent
 //!

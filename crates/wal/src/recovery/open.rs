@@ -256,8 +256,8 @@ fn recover_log<S: Storage>(
     cut::prune(storage, notes)?;
 
     let control = ControlFile::adopt(storage.clone(), control);
-    // Row A proves that the last sync of the previous process succeeded.
-    if report.row != Row::A {
+    // A clean shutdown proves that the last sync of the previous process succeeded.
+    if report.row != Row::IntactAfterShutdown {
         prepare::rewrite_tail(storage, end, tail, tail.file_bytes())?;
     }
     prepare::complete_padding(storage, end)?;

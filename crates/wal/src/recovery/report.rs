@@ -64,14 +64,14 @@ impl From<Row> for Verdict {
     fn from(row: Row) -> Self {
         match row {
             Row::New => Verdict::New,
-            Row::I => Verdict::IoError,
-            Row::H => Verdict::Foreign,
-            Row::G => Verdict::Hole,
-            Row::J => Verdict::Bug,
-            Row::F => Verdict::Rot,
-            Row::D | Row::C => Verdict::TornTail,
-            Row::A | Row::B => Verdict::Clean,
-            Row::E => Verdict::UnprovenTail,
+            Row::ReadFailed => Verdict::IoError,
+            Row::Foreign => Verdict::Foreign,
+            Row::Incomplete => Verdict::Hole,
+            Row::Contradictory => Verdict::Bug,
+            Row::DurableDataLost => Verdict::Rot,
+            Row::FramesAfterEnd | Row::JunkAfterShutdown => Verdict::TornTail,
+            Row::IntactAfterShutdown | Row::IntactWithoutShutdown => Verdict::Clean,
+            Row::JunkWithoutShutdown => Verdict::UnprovenTail,
         }
     }
 }

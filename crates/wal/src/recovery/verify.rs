@@ -45,8 +45,8 @@ pub fn verify_log<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut d
         let message = format!("listing the data directory: {error}");
         report
             .findings
-            .insert(0, Finding::new(FindingKind::Row(Row::I), message));
-        (report.row, report.verdict) = (Row::I, Row::I.into());
+            .insert(0, Finding::new(FindingKind::Row(Row::ReadFailed), message));
+        (report.row, report.verdict) = (Row::ReadFailed, Row::ReadFailed.into());
     }
     report
 }
@@ -61,8 +61,8 @@ fn limit_to_synced(report: &mut LogReport) {
     let synced_time = report.end.as_ref().map(|end| end.synced_time);
     let snapshot = report.snapshot.as_ref().map(|used| used.trailer.log_time);
     report.log_time = synced_time.max(snapshot).unwrap_or_default();
-    report.row = Row::B;
-    report.verdict = Row::B.into();
+    report.row = Row::IntactWithoutShutdown;
+    report.verdict = Row::IntactWithoutShutdown.into();
     report
         .findings
         .retain(|finding| finding.kind == FindingKind::Warning);

@@ -207,9 +207,9 @@ fn flip_a_bit_of_every_byte() {
         let file = disk.bytes(Dir::Root, "control").unwrap();
         let bits = ControlCopy::decode(&file).unwrap().encode().len() * 8;
         for (slots, stride, expected) in [
-            (&[0, SLOT_BYTES][..], 1, Row::G),
-            (&[0], 9, Row::B),
-            (&[SLOT_BYTES], 9, Row::B),
+            (&[0, SLOT_BYTES][..], 1, Row::Incomplete),
+            (&[0], 9, Row::IntactWithoutShutdown),
+            (&[SLOT_BYTES], 9, Row::IntactWithoutShutdown),
         ] {
             let what = format!("{what} flip in the control copies at {slots:?}, case");
             let rows = each(&image, &model, &what, bits / stride, 211, |disk, index| {
@@ -394,7 +394,12 @@ fn sizes_around_a_segment() {
         drop(node);
         disk.power_loss(&mut |_| 0);
         let label = || format!("records of {size} bytes");
-        assert_eq!(check(&label, &disk, &model), Row::B, "{}", label());
+        assert_eq!(
+            check(&label, &disk, &model),
+            Row::IntactWithoutShutdown,
+            "{}",
+            label()
+        );
         check_restarts(&label, &disk, &model);
     }
 }

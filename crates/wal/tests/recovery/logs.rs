@@ -154,7 +154,7 @@ pub(crate) fn expect(what: &str, disk: &SimDisk, model: &Model, row: Row) {
     disk.kill();
     let again = verify_disk(disk, &mut Recovered::default());
     assert!(
-        matches!(again.row, Row::A | Row::B),
+        matches!(again.row, Row::IntactAfterShutdown | Row::IntactWithoutShutdown),
         "{what}: after the start {:?} {:#?}",
         again.row,
         again.findings
@@ -162,7 +162,7 @@ pub(crate) fn expect(what: &str, disk: &SimDisk, model: &Model, row: Row) {
     disk.power_loss(&mut |_| 0);
     let again = verify_disk(disk, &mut Recovered::default());
     assert!(
-        matches!(again.row, Row::A | Row::B),
+        matches!(again.row, Row::IntactAfterShutdown | Row::IntactWithoutShutdown),
         "{what}: after a power loss {:?} {:#?}",
         again.row,
         again.findings

@@ -14,20 +14,35 @@ use crate::logs::*;
 
 #[test]
 fn f_durable_data_is_damaged() {
-    case("a bit flip below a later synced mark", false, Row::F, |disk| {
-        let (at, _) = frames(disk, &newest(disk))[1];
-        disk.flip(Dir::Wal, &newest(disk), at + 50, 1);
-    });
-    case("the header of such a group is zeroed", false, Row::F, |disk| {
-        let (at, _) = frames(disk, &newest(disk))[1];
-        disk.overwrite(Dir::Wal, &newest(disk), at, &[0; 32]);
-    });
-    case("a bit in a segment that has a successor", false, Row::F, |disk| {
-        let first = segments(disk)[0].clone();
-        let (at, _) = *frames(disk, &first).last().unwrap();
-        disk.flip(Dir::Wal, &first, at + 50, 1);
-    });
-    case("the clean mark is above L", true, Row::F, |disk| {
+    case(
+        "a bit flip below a later synced mark",
+        false,
+        Row::DurableDataLost,
+        |disk| {
+            let (at, _) = frames(disk, &newest(disk))[1];
+            disk.flip(Dir::Wal, &newest(disk), at + 50, 1);
+        },
+    );
+    case(
+        "the header of such a group is zeroed",
+        false,
+        Row::DurableDataLost,
+        |disk| {
+            let (at, _) = frames(disk, &newest(disk))[1];
+            disk.overwrite(Dir::Wal, &newest(disk), at, &[0; 32]);
+        },
+    );
+    case(
+        "a bit in a segment that has a successor",
+        false,
+        Row::DurableDataLost,
+        |disk| {
+            let first = segments(disk)[0].clone();
+            let (at, _) = *frames(disk, &first).last().unwrap();
+            disk.flip(Dir::Wal, &first, at + 50, 1);
+        },
+    );
+    case("the clean mark is above L", true, Row::DurableDataLost, |disk| {
         let name = newest(disk);
         let frames = frames(disk, &name);
         // The last group and the proof frame behind it read as zeros.
@@ -35,32 +50,42 @@ fn f_durable_data_is_damaged() {
         let length = used(disk) - at;
         disk.overwrite(Dir::Wal, &name, at, &vec![0; length]);
     });
-    case("an epoch in the history starts above L", false, Row::F, |disk| {
-        let end = end(disk);
-        set_control(disk, |control| {
-            let mut entry = control.history[0];
-            entry.first_lsn = end.plus(64);
-            control.history.push(entry);
-        });
-    });
+    case(
+        "an epoch in the history starts above L",
+        false,
+        Row::DurableDataLost,
+        |disk| {
+            let end = end(disk);
+            set_control(disk, |control| {
+                let mut entry = control.history[0];
+                entry.first_lsn = end.plus(64);
+                control.history.push(entry);
+            });
+        },
+    );
     case(
         "both header copies of the newest segment are gone",
         false,
-        Row::F,
+        Row::DurableDataLost,
         |disk| {
             disk.overwrite(Dir::Wal, &newest(disk), 0, &[0; 4096]);
         },
     );
-    case("the successor records a different CRC", false, Row::F, |disk| {
-        let name = newest(disk);
-        let mut header = header(disk, &name);
-        header.predecessor.as_mut().unwrap().crc ^= 1;
-        disk.overwrite(Dir::Wal, &name, 0, &header.encode_page());
-    });
+    case(
+        "the successor records a different CRC",
+        false,
+        Row::DurableDataLost,
+        |disk| {
+            let name = newest(disk);
+            let mut header = header(disk, &name);
+            header.predecessor.as_mut().unwrap().crc ^= 1;
+            disk.overwrite(Dir::Wal, &name, 0, &header.encode_page());
+        },
+    );
     case(
         "a proof frame is missing before a later frame",
         false,
-        Row::F,
+        Row::DurableDataLost,
         |disk| {
             let at = used(disk) + 32;
             let end = end(disk);
@@ -80,70 +105,80 @@ fn f_durable_data_is_damaged() {
     let from = frames(&disk, &name).first().map_or(4096, |(at, _)| *at);
     disk.change(Dir::Wal, &name, |bytes| bytes[from..].fill(0));
     let row = verify_disk(&disk, &mut Recovered::default()).row;
-    if row != Row::F {
+    if row != Row::DurableDataLost {
         // The snapshot ends before the newest segment, so damage the previous segment instead.
         let before = segments(&disk).into_iter().nth_back(1).unwrap();
         let (at, _) = *frames(&disk, &before).last().unwrap();
         disk.flip(Dir::Wal, &before, at + 40, 1);
     }
-    expect("a snapshot ends above L", &disk, &model, Row::F);
+    expect("a snapshot ends above L", &disk, &model, Row::DurableDataLost);
 }
 
 #[test]
 fn g_a_required_file_is_missing() {
-    case("a segment in the middle", false, Row::G, |disk| {
+    case("a segment in the middle", false, Row::Incomplete, |disk| {
         let names = segments(disk);
         assert!(names.len() >= 3, "{names:?}");
         disk.remove(Dir::Wal, &names[1]);
     });
-    case("the newest segment, which control names", false, Row::G, |disk| {
-        disk.remove(Dir::Wal, &newest(disk));
-    });
-    case("the first segment", false, Row::G, |disk| {
+    case(
+        "the newest segment, which control names",
+        false,
+        Row::Incomplete,
+        |disk| {
+            disk.remove(Dir::Wal, &newest(disk));
+        },
+    );
+    case("the first segment", false, Row::Incomplete, |disk| {
         let first = segments(disk)[0].clone();
         disk.remove(Dir::Wal, &first);
     });
-    case("all segments", false, Row::G, |disk| {
+    case("all segments", false, Row::Incomplete, |disk| {
         for name in segments(disk) {
             disk.remove(Dir::Wal, &name);
         }
     });
-    case("the control file", false, Row::G, |disk| {
+    case("the control file", false, Row::Incomplete, |disk| {
         disk.remove(Dir::Root, "control");
     });
     for length in [0, 1, 15, 100] {
         case(
             &format!("the control file is truncated to {length} bytes"),
             false,
-            Row::G,
+            Row::Incomplete,
             |disk| {
                 disk.truncate(Dir::Root, "control", length);
             },
         );
     }
-    case("a bit of each control copy", false, Row::G, |disk| {
+    case("a bit of each control copy", false, Row::Incomplete, |disk| {
         disk.flip(Dir::Root, "control", 30, 4);
         disk.flip(Dir::Root, "control", SLOT_BYTES + 30, 4);
     });
-    case("a segment under another one's name", false, Row::G, |disk| {
-        let names = segments(disk);
-        let bytes = disk.bytes(Dir::Wal, &names[0]).unwrap();
-        disk.change(Dir::Wal, &names[1], |file| *file = bytes);
-    });
-    case("two segments swapped", false, Row::G, |disk| {
+    case(
+        "a segment under another one's name",
+        false,
+        Row::Incomplete,
+        |disk| {
+            let names = segments(disk);
+            let bytes = disk.bytes(Dir::Wal, &names[0]).unwrap();
+            disk.change(Dir::Wal, &names[1], |file| *file = bytes);
+        },
+    );
+    case("two segments swapped", false, Row::Incomplete, |disk| {
         let names = segments(disk);
         let [first, second] = [0, 1].map(|index| disk.bytes(Dir::Wal, &names[index]).unwrap());
         disk.change(Dir::Wal, &names[0], |file| *file = second);
         disk.change(Dir::Wal, &names[1], |file| *file = first);
     });
-    case("an invalid segment name", false, Row::G, |disk| {
+    case("an invalid segment name", false, Row::Incomplete, |disk| {
         disk.put(Dir::Wal, "backup.wal", b"");
     });
     for length in [0, 1, 4095] {
         case(
             &format!("a middle segment is truncated to {length} bytes"),
             false,
-            Row::G,
+            Row::Incomplete,
             |disk| {
                 let name = segments(disk)[1].clone();
                 disk.truncate(Dir::Wal, &name, length);
@@ -162,7 +197,7 @@ fn g_a_required_file_is_missing() {
         "a log that begins above 0, without a snapshot",
         &disk,
         &model,
-        Row::G,
+        Row::Incomplete,
     );
 }
 
@@ -174,13 +209,13 @@ fn h_foreign_or_newer() {
         change(&mut header);
         disk.overwrite(Dir::Wal, &name, 0, &header.encode_page());
     };
-    case("another node's segment", false, Row::H, |disk| {
+    case("another node's segment", false, Row::Foreign, |disk| {
         other_node(disk, |header| header.node = NodeId([9; 16]));
     });
-    case("another cluster's segment", false, Row::H, |disk| {
+    case("another cluster's segment", false, Row::Foreign, |disk| {
         other_node(disk, |header| header.cluster = ClusterId([9; 16]));
     });
-    case("a segment of a newer format", false, Row::H, |disk| {
+    case("a segment of a newer format", false, Row::Foreign, |disk| {
         let name = newest(disk);
         let mut copy = header(disk, &name).encode();
         copy[8] = 2;
@@ -189,7 +224,7 @@ fn h_foreign_or_newer() {
         disk.overwrite(Dir::Wal, &name, 0, &copy);
         disk.overwrite(Dir::Wal, &name, 2048, &copy);
     });
-    case("a control file of a newer format", false, Row::H, |disk| {
+    case("a control file of a newer format", false, Row::Foreign, |disk| {
         disk.change(Dir::Root, "control", |bytes| {
             let length = ControlCopy::decode(bytes).unwrap().encode().len() - 4;
             bytes[8] = 2;
@@ -197,7 +232,7 @@ fn h_foreign_or_newer() {
             bytes[length..length + 4].copy_from_slice(&crc.to_le_bytes());
         });
     });
-    case("an unknown opcode", false, Row::H, |disk| {
+    case("an unknown opcode", false, Row::Foreign, |disk| {
         let mut payload = record(end(disk), 5_000);
         payload[22] = 99;
         let crc = {
@@ -216,7 +251,7 @@ fn h_foreign_or_newer() {
         let crc = crc32fast::hash(&bytes[..SNAPSHOT_HEADER_BYTES - 4]);
         bytes[SNAPSHOT_HEADER_BYTES - 4..SNAPSHOT_HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     });
-    expect("another cluster's snapshot", &disk, &model, Row::H);
+    expect("another cluster's snapshot", &disk, &model, Row::Foreign);
 }
 
 #[test]
@@ -226,7 +261,7 @@ fn i_a_read_fails() {
         let name = pick(&disk);
         disk.fail_reads(dir, &name);
         let report = verify_disk(&disk, &mut Recovered::default());
-        assert_eq!(report.row, Row::I, "{name}: {:#?}", report.findings);
+        assert_eq!(report.row, Row::ReadFailed, "{name}: {:#?}", report.findings);
         assert_eq!(report.verdict, Verdict::IoError);
         assert!(Node::start(&disk, Policy::Always, 1).is_err());
     };
@@ -235,38 +270,43 @@ fn i_a_read_fails() {
     unreadable(Dir::Wal, |disk| segments(disk)[0].clone());
     let (disk, _) = log(false);
     disk.fail_list(Dir::Wal);
-    assert_eq!(verify_disk(&disk, &mut Recovered::default()).row, Row::I);
+    assert_eq!(verify_disk(&disk, &mut Recovered::default()).row, Row::ReadFailed);
 }
 
 #[test]
 fn j_valid_checksums_with_contradictory_contents() {
-    case("an lsn gap", false, Row::J, |disk| {
+    case("an lsn gap", false, Row::Contradictory, |disk| {
         let payload = record(end(disk).plus(8), 5_000);
         append_frame(disk, &payload, |frame| frame.lsn = frame.lsn.plus(8));
     });
-    case("a mark above its own frame", false, Row::J, |disk| {
+    case("a mark above its own frame", false, Row::Contradictory, |disk| {
         let payload = record(end(disk), 5_000);
         append_frame(disk, &payload, |frame| frame.synced = frame.synced.plus(1));
     });
-    case("a mark going back", false, Row::J, |disk| {
+    case("a mark going back", false, Row::Contradictory, |disk| {
         let payload = record(end(disk), 5_000);
         append_frame(disk, &payload, |frame| frame.synced = Lsn::ZERO);
     });
-    case("time going back", false, Row::J, |disk| {
+    case("time going back", false, Row::Contradictory, |disk| {
         let payload = record(end(disk), 1);
         append_frame(disk, &payload, |_| {});
     });
-    case("records after a clean shutdown", true, Row::J, |disk| {
-        let payload = record(end(disk), 5_000);
-        append_frame(disk, &payload, |_| {});
-    });
-    case("a group without records", false, Row::J, |disk| {
+    case(
+        "records after a clean shutdown",
+        true,
+        Row::Contradictory,
+        |disk| {
+            let payload = record(end(disk), 5_000);
+            append_frame(disk, &payload, |_| {});
+        },
+    );
+    case("a group without records", false, Row::Contradictory, |disk| {
         append_frame(disk, b"", |frame| frame.count = 0);
     });
     case(
         "half a completion: opcode 53 without a deadline",
         false,
-        Row::J,
+        Row::Contradictory,
         |disk| {
             let mut payload = Vec::new();
             let put = Record::StringPut {
@@ -287,7 +327,7 @@ fn j_valid_checksums_with_contradictory_contents() {
     case(
         "records beyond the end that the next segment names",
         false,
-        Row::J,
+        Row::Contradictory,
         |disk| {
             let name = segments(disk)[1].clone();
             let (first, lsn) = (segments(disk)[0].clone(), header(disk, &name).first_lsn);
@@ -334,7 +374,7 @@ fn f_a_destroyed_header_is_reported_for_its_own_segment() {
                         control.history.push(entry);
                     });
                 }
-                expect(&what, &disk, &model, Row::F);
+                expect(&what, &disk, &model, Row::DurableDataLost);
                 let report = verify_disk(&disk, &mut Recovered::default());
                 assert_eq!(report.end_lsn, first, "{what}");
                 for reason in report.reasons() {

@@ -109,7 +109,10 @@ fn a_start_on_a_full_disk_reuses_its_spares() {
         node.shut_down(&mut model).unwrap();
         disk.power_loss(&mut |_| 0);
         let report = verify_disk(&disk, &mut Recovered::default());
-        assert_eq!((report.row, report.end_lsn), (Row::A, model.survives_power_loss));
+        assert_eq!(
+            (report.row, report.end_lsn),
+            (Row::IntactAfterShutdown, model.survives_power_loss)
+        );
     }
 }
 
@@ -148,7 +151,10 @@ fn a_crash_at_any_step_of_a_rotation_keeps_the_spare() {
         );
         disk.power_loss(&mut |_| 0);
         let report = verify_disk(&disk, &mut Recovered::default());
-        assert!(report.row == Row::B && report.end_lsn > end, "step {step}");
+        assert!(
+            report.row == Row::IntactWithoutShutdown && report.end_lsn > end,
+            "step {step}"
+        );
     }
     assert!(interrupted > 0);
 }
@@ -231,8 +237,14 @@ fn a_live_verdict_ends_at_the_newest_synced_mark() {
     // Damage below the newest synced mark is reported in a live directory too.
     let name = disk.names(Dir::Wal)[0].clone();
     disk.flip(Dir::Wal, &name, 4096 + 60, 1);
-    assert_eq!(verify_log(&disk.storage(), &options, &mut NullSink).row, Row::F);
-    assert_eq!(verify_disk(&disk, &mut Recovered::default()).row, Row::F);
+    assert_eq!(
+        verify_log(&disk.storage(), &options, &mut NullSink).row,
+        Row::DurableDataLost
+    );
+    assert_eq!(
+        verify_disk(&disk, &mut Recovered::default()).row,
+        Row::DurableDataLost
+    );
 }
 
 /// The segment has junk far after L, with holes in between.
@@ -267,7 +279,7 @@ fn the_copy_of_a_sparse_tail_is_sparse() {
     file.write_all_at(b"junk", BYTES - 4).unwrap();
     file.write_all_at(b"more of it", BYTES / 2).unwrap();
     let (row, end) = start();
-    assert_eq!(row, Row::E);
+    assert_eq!(row, Row::JunkWithoutShutdown);
     let names = std::fs::read_dir(&wal)
         .unwrap()
         .map(|entry| entry.unwrap().path());

@@ -11,19 +11,29 @@ use crate::logs::*;
 
 #[test]
 fn a_and_b_nothing_follows_the_end() {
-    case("a clean shutdown", true, Row::A, |_| {});
-    case("a kill between groups", false, Row::B, |_| {});
-    case("a tail of zeros was added", false, Row::B, |disk| {
-        disk.append(Dir::Wal, &newest(disk), &vec![0; 4 << 20]);
-    });
-    case("the trailing zeros are truncated", false, Row::B, |disk| {
-        let used = used(disk);
-        disk.truncate(Dir::Wal, &newest(disk), used);
-    });
+    case("a clean shutdown", true, Row::IntactAfterShutdown, |_| {});
+    case("a kill between groups", false, Row::IntactWithoutShutdown, |_| {});
+    case(
+        "a tail of zeros was added",
+        false,
+        Row::IntactWithoutShutdown,
+        |disk| {
+            disk.append(Dir::Wal, &newest(disk), &vec![0; 4 << 20]);
+        },
+    );
+    case(
+        "the trailing zeros are truncated",
+        false,
+        Row::IntactWithoutShutdown,
+        |disk| {
+            let used = used(disk);
+            disk.truncate(Dir::Wal, &newest(disk), used);
+        },
+    );
     case(
         "the last group is zeroed, with no evidence for it",
         false,
-        Row::B,
+        Row::IntactWithoutShutdown,
         |disk| {
             let (at, frame) = *frames(disk, &newest(disk)).last().unwrap();
             disk.overwrite(
@@ -60,13 +70,23 @@ fn new_an_empty_or_partly_created_directory() {
 
 #[test]
 fn c_junk_after_a_clean_shutdown() {
-    case("one byte after a clean shutdown", true, Row::C, |disk| {
-        let at = used(disk);
-        disk.overwrite(Dir::Wal, &newest(disk), at + 3, b"x");
-    });
-    case("one byte appended to the file", true, Row::C, |disk| {
-        disk.append(Dir::Wal, &newest(disk), b"x");
-    });
+    case(
+        "one byte after a clean shutdown",
+        true,
+        Row::JunkAfterShutdown,
+        |disk| {
+            let at = used(disk);
+            disk.overwrite(Dir::Wal, &newest(disk), at + 3, b"x");
+        },
+    );
+    case(
+        "one byte appended to the file",
+        true,
+        Row::JunkAfterShutdown,
+        |disk| {
+            disk.append(Dir::Wal, &newest(disk), b"x");
+        },
+    );
 }
 
 #[test]
@@ -86,7 +106,12 @@ fn d_later_frames_do_not_prove_a_loss() {
     disk.kill();
     let (at, torn) = frames(&disk, &newest(&disk))[2];
     disk.flip(Dir::Wal, &newest(&disk), at + 40, 1);
-    expect("a torn group before a complete one", &disk, &model, Row::D);
+    expect(
+        "a torn group before a complete one",
+        &disk,
+        &model,
+        Row::FramesAfterEnd,
+    );
 
     // The cut file reads like a segment that starts at L.
     let name = disk.names(Dir::Wal).pop().unwrap();
@@ -114,37 +139,52 @@ fn d_later_frames_do_not_prove_a_loss() {
 
 #[test]
 fn e_junk_without_durability_evidence() {
-    case("one junk byte after the log", false, Row::E, |disk| {
-        let at = used(disk);
-        disk.overwrite(Dir::Wal, &newest(disk), at + 100, b"x");
-    });
-    case("a frame header whose records are torn", false, Row::E, |disk| {
-        let payload = record(end(disk), 5_000);
-        append_frame(disk, &payload, |_| {});
-        let at = used(disk) - 8;
-        disk.flip(Dir::Wal, &newest(disk), at, 1);
-    });
+    case(
+        "one junk byte after the log",
+        false,
+        Row::JunkWithoutShutdown,
+        |disk| {
+            let at = used(disk);
+            disk.overwrite(Dir::Wal, &newest(disk), at + 100, b"x");
+        },
+    );
+    case(
+        "a frame header whose records are torn",
+        false,
+        Row::JunkWithoutShutdown,
+        |disk| {
+            let payload = record(end(disk), 5_000);
+            append_frame(disk, &payload, |_| {});
+            let at = used(disk) - 8;
+            disk.flip(Dir::Wal, &newest(disk), at, 1);
+        },
+    );
     for (what, length) in [("0", 0), ("1", 1), ("2^31", 1 << 31), ("2^32 - 1", u32::MAX)] {
         case(
             &format!("a frame of {what} payload bytes"),
             false,
-            Row::E,
+            Row::JunkWithoutShutdown,
             |disk| {
                 append_frame(disk, b"", |frame| frame.payload_bytes = length.max(1));
             },
         );
     }
-    case("a frame of another segment's salt", false, Row::E, |disk| {
-        let at = used(disk);
-        let frame = FrameHeader {
-            payload_bytes: 0,
-            lsn: end(disk),
-            synced: end(disk),
-            count: 0,
-            is_proof: true,
-        };
-        disk.overwrite(Dir::Wal, &newest(disk), at, &frame.encode(Salt(*b"othersal")));
-    });
+    case(
+        "a frame of another segment's salt",
+        false,
+        Row::JunkWithoutShutdown,
+        |disk| {
+            let at = used(disk);
+            let frame = FrameHeader {
+                payload_bytes: 0,
+                lsn: end(disk),
+                synced: end(disk),
+                count: 0,
+                is_proof: true,
+            };
+            disk.overwrite(Dir::Wal, &newest(disk), at, &frame.encode(Salt(*b"othersal")));
+        },
+    );
 }
 
 #[test]
@@ -157,7 +197,7 @@ fn k_an_uninitialized_newest_segment() {
             &format!("an uninitialized segment of {length} bytes"),
             &disk,
             &model,
-            Row::B,
+            Row::IntactWithoutShutdown,
         );
         assert!(!disk.names(Dir::Wal).contains(&name), "it was moved aside");
         let aside = disk
@@ -169,7 +209,12 @@ fn k_an_uninitialized_newest_segment() {
     }
     let (disk, model) = log(true);
     disk.put(Dir::Wal, &segment_name(end(&disk)), b"IDEMWAL1 half a header");
-    expect("half a header and nothing after it", &disk, &model, Row::A);
+    expect(
+        "half a header and nothing after it",
+        &disk,
+        &model,
+        Row::IntactAfterShutdown,
+    );
 }
 
 #[test]
@@ -185,7 +230,11 @@ fn a_file_may_end_inside_the_padding_of_its_last_group() {
         for length in used..=end {
             let disk = SimDisk::from_image(&whole.image());
             disk.truncate(Dir::Wal, &name, length);
-            let row = if clean { Row::A } else { Row::B };
+            let row = if clean {
+                Row::IntactAfterShutdown
+            } else {
+                Row::IntactWithoutShutdown
+            };
             expect(
                 &format!("truncated to {length} of {end} bytes"),
                 &disk,

@@ -93,7 +93,7 @@ fn removable_entries_are_removed_without_writing_through_them() {
             seed += 1;
             clear(&data.join(name));
             put(&data.join(name), &victim);
-            let started = start(&data, Row::B, seed);
+            let started = start(&data, Row::IntactWithoutShutdown, seed);
             assert_eq!(started, (vec![], Ok(())), "{kind} as {name}");
             let left = fs::symlink_metadata(data.join(name)).ok();
             assert!(left.is_none_or(|left| left.is_file()), "{kind} as {name}");
@@ -109,7 +109,7 @@ fn a_non_empty_directory_fails_the_start() {
         let data = directory.path().join("data");
         clear(&data.join(name));
         fs::create_dir_all(data.join(name).join("kept")).unwrap();
-        let (_, started) = start(&data, Row::B, 1);
+        let (_, started) = start(&data, Row::IntactWithoutShutdown, 1);
         let error = started.unwrap_err();
         assert!(
             error.contains(name) && error.contains("not empty"),

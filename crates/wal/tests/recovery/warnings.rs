@@ -37,7 +37,12 @@ fn a_damaged_snapshot_falls_back_to_the_other_one() {
                 .iter()
                 .any(|finding| finding.kind == FindingKind::Warning)
         );
-        expect(&format!("{what} of the newer snapshot"), &disk, &model, Row::B);
+        expect(
+            &format!("{what} of the newer snapshot"),
+            &disk,
+            &model,
+            Row::IntactWithoutShutdown,
+        );
     }
 }
 
@@ -58,7 +63,12 @@ fn a_snapshot_of_another_history_is_not_used() {
     });
     let report = verify_disk(&disk, &mut Recovered::default());
     assert_ne!(report.snapshot.as_ref().map(|used| used.name.clone()), Some(name));
-    expect("a contradicted snapshot", &disk, &model, Row::B);
+    expect(
+        "a contradicted snapshot",
+        &disk,
+        &model,
+        Row::IntactWithoutShutdown,
+    );
 }
 
 #[test]
@@ -113,7 +123,7 @@ fn a_gap_below_the_snapshot_causes_a_warning() {
         (report.row, found)
     };
     assert!(segments(&disk).len() > 3, "{:?}", segments(&disk));
-    assert_eq!(gap(&disk), (Row::B, false));
+    assert_eq!(gap(&disk), (Row::IntactWithoutShutdown, false));
     assert!(
         verify_disk(&disk, &mut Recovered::default())
             .skipped_segments
@@ -121,7 +131,7 @@ fn a_gap_below_the_snapshot_causes_a_warning() {
             >= 2
     );
     disk.remove(Dir::Wal, &segments(&disk)[1]);
-    assert_eq!(gap(&disk), (Row::B, true));
+    assert_eq!(gap(&disk), (Row::IntactWithoutShutdown, true));
 }
 
 #[test]
@@ -136,7 +146,7 @@ fn one_good_header_copy_is_enough() {
                 .iter()
                 .any(|finding| finding.kind == FindingKind::Warning)
         );
-        expect("one bad header copy", &disk, &model, Row::B);
+        expect("one bad header copy", &disk, &model, Row::IntactWithoutShutdown);
     }
 }
 
@@ -152,7 +162,12 @@ fn one_valid_control_copy_is_enough_and_a_start_repairs_the_other() {
         disk.change(Dir::Root, "control", damage);
         let findings = verify_disk(&disk, &mut Recovered::default()).findings;
         assert!(matches!(&findings[..], [only] if only.kind == FindingKind::Warning));
-        expect("one damaged control copy", &disk, &model, Row::A);
+        expect(
+            "one damaged control copy",
+            &disk,
+            &model,
+            Row::IntactAfterShutdown,
+        );
         assert_eq!(verify_disk(&disk, &mut Recovered::default()).findings, []);
         assert_eq!(disk.bytes(Dir::Root, "control").unwrap().len(), 2 * SLOT_BYTES);
     }
@@ -172,7 +187,7 @@ fn leftovers_are_removed_or_zeroed() {
         ] {
             disk.put(dir, name, &content);
         }
-        expect("leftovers", &disk, &model, Row::B);
+        expect("leftovers", &disk, &model, Row::IntactWithoutShutdown);
         let left: Vec<_> = disk
             .contents()
             .into_iter()
@@ -190,7 +205,7 @@ fn at_most_sixteen_cut_files_are_kept() {
     for _ in 0..20 {
         let at = used(&disk);
         disk.overwrite(Dir::Wal, &newest(&disk), at, b"junk");
-        expect("junk", &disk, &model, Row::E);
+        expect("junk", &disk, &model, Row::JunkWithoutShutdown);
     }
     let cuts = disk
         .names(Dir::Wal)
@@ -204,7 +219,12 @@ fn at_most_sixteen_cut_files_are_kept() {
 fn a_missing_history_entry_is_recovered_from_the_log() {
     let (disk, model) = log(false);
     set_control(&disk, |control| control.history.clear());
-    expect("an epoch without its history entry", &disk, &model, Row::B);
+    expect(
+        "an epoch without its history entry",
+        &disk,
+        &model,
+        Row::IntactWithoutShutdown,
+    );
     let control = Control::decode(&disk.bytes(Dir::Root, "control").unwrap()).unwrap();
     let numbers: Vec<u64> = control.history.iter().map(|entry| entry.epoch.number).collect();
     assert_eq!(numbers, [1, 2]);

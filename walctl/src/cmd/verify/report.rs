@@ -23,7 +23,7 @@ fn only_deep_fails(report: &LogReport, deep: Option<&DeepReport>) -> bool {
 pub(super) fn print_unfinished(source: &Source, reason: &str, out: &mut Output) -> Result<()> {
     let json = object! {
         verdict: Verdict::Hole.word(),
-        letter: Row::G.letter(),
+        letter: Row::Incomplete.letter(),
         reason: reason.lines().next(),
         next_command: Journal::read(source).ok().flatten().map(|journal| journal.command),
     };
@@ -106,19 +106,23 @@ pub(super) fn print_summary(
 fn meaning(report: &LogReport) -> &'static str {
     match report.row {
         Row::New => "the directory has no log; the server would start an empty one",
-        Row::A => "the log is complete and was shut down cleanly",
-        Row::B if report.live => "the log is valid up to the newest synced mark",
-        Row::B => "the log is valid",
-        Row::C => "stray bytes follow a cleanly closed log; the server saves and truncates them",
-        Row::D => "the last write is incomplete; the server saves and truncates it",
-        Row::E => {
+        Row::IntactAfterShutdown => "the log is complete and was shut down cleanly",
+        Row::IntactWithoutShutdown if report.live => "the log is valid up to the newest synced mark",
+        Row::IntactWithoutShutdown => "the log is valid",
+        Row::JunkAfterShutdown => {
+            "stray bytes follow a cleanly closed log; the server saves and truncates them"
+        }
+        Row::FramesAfterEnd => "the last write is incomplete; the server saves and truncates it",
+        Row::JunkWithoutShutdown => {
             "the log ends in invalid bytes with no evidence of a sync; the server saves and truncates them"
         }
-        Row::F => "synced data is corrupt; the server refuses to start",
-        Row::G => "a required file is missing, too short or unusable; the server refuses to start",
-        Row::H => "a file is from another node, cluster or version; the server refuses to start",
-        Row::I => "a read failed; the server refuses to start",
-        Row::J => "checksums are valid but the contents contradict each other; the server refuses to start",
+        Row::DurableDataLost => "synced data is corrupt; the server refuses to start",
+        Row::Incomplete => "a required file is missing, too short or unusable; the server refuses to start",
+        Row::Foreign => "a file is from another node, cluster or version; the server refuses to start",
+        Row::ReadFailed => "a read failed; the server refuses to start",
+        Row::Contradictory => {
+            "checksums are valid but the contents contradict each other; the server refuses to start"
+        }
     }
 }
 
@@ -290,7 +294,7 @@ fn verdict_json(
 /// Whether a result file has neither readable keys nor an index.
 fn has_lost_keys(report: &LogReport) -> bool {
     let mut locations = report.reasons().filter_map(|reason| reason.location.as_ref());
-    report.row == Row::F && locations.any(|at| at.dir == Dir::Results)
+    report.row == Row::DurableDataLost && locations.any(|at| at.dir == Dir::Results)
 }
 
 /// The command that makes a usable directory from a refused one.

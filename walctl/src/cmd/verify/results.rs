@@ -26,7 +26,11 @@ pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
     files.retain(|file| !has_keys(source, file));
     let unknown = inspect(source, &files, Params::new([0; 16])).unknown;
     let is_transient = unknown.iter().any(|(_, fault)| fault.is_transient());
-    let row = if is_transient { Row::I } else { Row::F };
+    let row = if is_transient {
+        Row::ReadFailed
+    } else {
+        Row::DurableDataLost
+    };
     for (file, reason) in unknown.iter().filter(|(file, _)| !source.has_removed_file(file)) {
         let finding = Finding::reason(
             row,

@@ -119,7 +119,7 @@ fn check_complete(disk: &SimDisk, origin: &Origin) {
     assert_eq!(opened.epoch.number, 11);
     assert_eq!(opened.log_time, UnixMs::new(9000));
     let (report, seen) = verify(disk);
-    assert_eq!(report.row, Row::B);
+    assert_eq!(report.row, Row::IntactWithoutShutdown);
     assert_eq!((seen.items, seen.records.len()), (2, 2));
 }
 

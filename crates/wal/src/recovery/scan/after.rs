@@ -52,7 +52,7 @@ impl<S: Storage> Scan<'_, S> {
             let what = describe(&reached.stop);
             self.reason_at(
                 &reached,
-                Row::F,
+                Row::DurableDataLost,
                 format!("the valid log ends here although a later segment exists: {what}"),
             );
         }
@@ -62,7 +62,7 @@ impl<S: Storage> Scan<'_, S> {
                 "found a frame of lsn {}, expected lsn {}",
                 header.lsn, reached.lsn
             );
-            self.reason_at(&reached, Row::J, message);
+            self.reason_at(&reached, Row::Contradictory, message);
         }
         let mut tail = reached.tail.take();
         let mut proofs: Vec<(Lsn, String)> = Vec::new();
@@ -108,7 +108,7 @@ impl<S: Storage> Scan<'_, S> {
             "the valid log ends at lsn {} ({cause}), but {source} proves that it was durable up to lsn {durable_lsn}",
             reached.lsn
         );
-        let reason = self.reason_at(reached, Row::F, message);
+        let reason = self.reason_at(reached, Row::DurableDataLost, message);
         reason.known_durable_lsn = Some(durable_lsn);
         if let Some(next) = &reached.lost_next {
             *reason = reason.clone().at(Dir::Wal, next, 0);
@@ -134,7 +134,7 @@ impl<S: Storage> Scan<'_, S> {
         let what = describe(&reached.stop);
         if after.begins_at_end {
             let message = "a proof frame is missing before a later frame that begins at the same lsn";
-            self.reason_at(reached, Row::F, message.to_owned());
+            self.reason_at(reached, Row::DurableDataLost, message.to_owned());
         }
         match after.first {
             Some(first) => {
@@ -142,10 +142,11 @@ impl<S: Storage> Scan<'_, S> {
                     "{what}; valid frame headers follow, the first at offset {}",
                     first.offset
                 );
-                self.reason_at(reached, Row::D, message).known_durable_lsn = Some(first.header.synced);
+                self.reason_at(reached, Row::FramesAfterEnd, message)
+                    .known_durable_lsn = Some(first.header.synced);
             }
             None if after.junk => {
-                for row in [Row::C, Row::E] {
+                for row in [Row::JunkAfterShutdown, Row::JunkWithoutShutdown] {
                     self.reason_at(reached, row, format!("{what}; no valid frame header follows"));
                 }
             }
@@ -170,7 +171,7 @@ impl<S: Storage> Scan<'_, S> {
         };
         if clean < lsn {
             let message = format!("records continue to lsn {lsn} after a clean shutdown at lsn {clean}");
-            let finding = Finding::reason(Row::J, message);
+            let finding = Finding::reason(Row::Contradictory, message);
             self.findings
                 .push(finding.at(Dir::Root, CONTROL_NAME, 0).lsn(lsn));
         }

@@ -17,10 +17,10 @@ impl<S: Storage> Scan<'_, S> {
     pub(super) fn check_control(&mut self, found: &ControlStatus) {
         let (row, problem) = match found {
             ControlStatus::Valid(_) => return,
-            ControlStatus::Missing => (Row::G, "is missing".to_owned()),
-            ControlStatus::Damaged => (Row::G, "is damaged in both copies".to_owned()),
-            ControlStatus::OtherFormat(format) => (Row::H, format!("has {format}")),
-            ControlStatus::Unreadable(error) => (Row::I, format!("cannot be read: {error}")),
+            ControlStatus::Missing => (Row::Incomplete, "is missing".to_owned()),
+            ControlStatus::Damaged => (Row::Incomplete, "is damaged in both copies".to_owned()),
+            ControlStatus::OtherFormat(format) => (Row::Foreign, format!("has {format}")),
+            ControlStatus::Unreadable(error) => (Row::ReadFailed, format!("cannot be read: {error}")),
         };
         self.note(Finding::reason(row, format!("the control file {problem}")).at(Dir::Root, CONTROL_NAME, 0));
     }
@@ -36,7 +36,7 @@ impl<S: Storage> Scan<'_, S> {
                 Err(idem_protocol::wal::HeaderError::Damaged) => {}
                 Err(format) => {
                     let message = format!("the segment has {format}");
-                    let finding = Finding::reason(Row::H, message);
+                    let finding = Finding::reason(Row::Foreign, message);
                     self.note(finding.at(Dir::Wal, &segment.name, 0));
                 }
                 Ok(header) => {
@@ -47,7 +47,7 @@ impl<S: Storage> Scan<'_, S> {
                             "the segment belongs to node {} of cluster {}, the directory to node {node} of cluster {cluster}",
                             header.node, header.cluster
                         );
-                        let finding = Finding::reason(Row::H, message);
+                        let finding = Finding::reason(Row::Foreign, message);
                         self.note(finding.at(Dir::Wal, &segment.name, 0));
                     }
                     if page.has_bad_copy() {
@@ -64,8 +64,8 @@ impl<S: Storage> Scan<'_, S> {
 
     /// Handles a newest segment without a valid header copy.
     ///
-    /// If only zeros follow the header page, the segment is uninitialized (row K): it is removed from `segments` and
-    /// its name is returned. Otherwise its header was destroyed (row F).
+    /// If only zeros follow the header page, the segment is uninitialized: it is removed from `segments` and
+    /// its name is returned. Otherwise its header was destroyed, and durable data is lost.
     pub(super) fn take_uninitialized(
         &mut self,
         segments: &mut Vec<SegmentFile>,
@@ -104,14 +104,19 @@ impl<S: Storage> Scan<'_, S> {
         let newest = segments.last();
         if newest.is_none_or(|newest| newest.first < named) {
             let name = idem_protocol::wal::segment_name(named);
-            let finding = Finding::reason(Row::G, "the segment that the control file names is missing");
+            let finding = Finding::reason(
+                Row::Incomplete,
+                "the segment that the control file names is missing",
+            );
             self.note(finding.at(Dir::Wal, &name, 0).lsn(named));
         }
     }
 
     pub(super) fn check_chain(&mut self, segments: &[SegmentFile], start: Lsn) {
         let missing = |message: String, name: &str, lsn: Lsn| {
-            Finding::reason(Row::G, message).at(Dir::Wal, name, 0).lsn(lsn)
+            Finding::reason(Row::Incomplete, message)
+                .at(Dir::Wal, name, 0)
+                .lsn(lsn)
         };
         if segments[0].first > start {
             let message = format!(
@@ -122,8 +127,8 @@ impl<S: Storage> Scan<'_, S> {
         }
         for (index, segment) in segments.iter().enumerate() {
             let (bytes, header) = (segment.file_bytes(), segment.header());
-            // No evidence flag is needed: reading stops at or before this segment, which has a successor, so row F
-            // applies. `take_uninitialized` has already reported the newest segment.
+            // No evidence flag is needed: reading stops at or before this segment, which has a successor, so
+            // `DurableDataLost` applies. `take_uninitialized` has already reported the newest segment.
             if segment.has_lost_header() && index + 1 < segments.len() {
                 let message = "both copies of the segment header (offsets 0 and 2048) are damaged; the log cannot be read from here on";
                 self.findings.push(header_lost(segment, message));
@@ -147,7 +152,7 @@ impl<S: Storage> Scan<'_, S> {
                 && predecessor.end_lsn != header.first_lsn
             {
                 let message = "the predecessor's end lsn in the header differs from the segment's first lsn";
-                self.note(Finding::reason(Row::J, message).at(Dir::Wal, &segment.name, 80));
+                self.note(Finding::reason(Row::Contradictory, message).at(Dir::Wal, &segment.name, 80));
             }
             if index == 0 {
                 continue;
@@ -227,7 +232,7 @@ impl<S: Storage> Scan<'_, S> {
 
 /// The finding for a segment whose header copies are both damaged.
 fn header_lost(segment: &SegmentFile, message: &str) -> Finding {
-    Finding::reason(Row::F, message)
+    Finding::reason(Row::DurableDataLost, message)
         .at(Dir::Wal, &segment.name, 0)
         .lsn(segment.first)
         .crcs(segment.read.as_ref().ok().and_then(|(_, page)| page.crcs))

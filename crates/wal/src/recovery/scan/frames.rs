@@ -119,14 +119,16 @@ impl<S: Storage> Scan<'_, S> {
         if lsn > end {
             let message = format!("records continue to lsn {lsn}, but the next segment starts at lsn {end}");
             self.note(
-                Finding::reason(Row::J, message)
+                Finding::reason(Row::Contradictory, message)
                     .at(Dir::Wal, name, reached.offset)
                     .lsn(lsn),
             );
         } else if lsn == end && reached.segment_crc != expected.crc {
             self.evidence.successor_crc_differs = true;
             let message = "the records do not match the checksum in the next segment's header";
-            let finding = Finding::reason(Row::F, message).at(Dir::Wal, name, 0).lsn(lsn);
+            let finding = Finding::reason(Row::DurableDataLost, message)
+                .at(Dir::Wal, name, 0)
+                .lsn(lsn);
             self.findings
                 .push(finding.crcs(Some((expected.crc, reached.segment_crc))));
         }
@@ -138,7 +140,7 @@ impl<S: Storage> Scan<'_, S> {
         let (mark, previous) = (header.synced, self.mark);
         let mut contradiction = |message: String| {
             self.note(
-                Finding::reason(Row::J, message)
+                Finding::reason(Row::Contradictory, message)
                     .at(Dir::Wal, file, offset)
                     .lsn(header.lsn),
             );
@@ -178,7 +180,7 @@ impl<S: Storage> Scan<'_, S> {
         };
         if raw.time < self.read_time {
             let message = format!("the time goes back from {} to {}", self.read_time, raw.time);
-            self.note(reason(Row::J, message));
+            self.note(reason(Row::Contradictory, message));
         }
         self.read_time = self.read_time.max(raw.time);
         if raw.end() <= self.committed.0 {
@@ -208,11 +210,14 @@ impl<S: Storage> Scan<'_, S> {
             }
             Err(BodyError::UnknownOpcode(opcode)) => {
                 let message = format!("unknown opcode {opcode}: written in a newer format");
-                self.note(reason(Row::H, message));
+                self.note(reason(Row::Foreign, message));
             }
             Err(error) => {
                 let kind = Opcode::from_byte(raw.opcode).map_or("record", Opcode::name);
-                self.note(reason(Row::J, format!("{kind} has a malformed body: {error}")));
+                self.note(reason(
+                    Row::Contradictory,
+                    format!("{kind} has a malformed body: {error}"),
+                ));
             }
         }
     }

@@ -63,7 +63,7 @@ impl<S: Storage> Scan<'_, S> {
         }
         for name in misnamed_segments {
             let message = "the name ends in .wal but is not a valid segment name";
-            self.note(Finding::reason(Row::G, message).at(Dir::Wal, &name, 0));
+            self.note(Finding::reason(Row::Incomplete, message).at(Dir::Wal, &name, 0));
         }
         for name in misnamed_snapshots {
             let message = "not a valid snapshot name; the file is ignored";
@@ -113,7 +113,7 @@ impl<S: Storage> Scan<'_, S> {
         sink: &mut dyn Sink,
     ) -> Option<ScanEnd<S>> {
         if segments.is_empty() {
-            self.note(Finding::reason(Row::G, "the log has no segments"));
+            self.note(Finding::reason(Row::Incomplete, "the log has no segments"));
             return None;
         }
         let start = snapshots.start_lsn();

@@ -109,21 +109,22 @@ impl<'a, S: Storage> Scan<'a, S> {
         }
     }
 
-    /// Records a finding. A reason for row I, H, G or J also sets the evidence flag of that row.
+    /// Records a finding. A reason also sets the evidence flag of its row, which must have only one.
     pub(super) fn note(&mut self, finding: Finding) {
         match finding.kind {
-            FindingKind::Row(Row::I) => self.evidence.read_failed = true,
-            FindingKind::Row(Row::H) => self.evidence.foreign = true,
-            FindingKind::Row(Row::G) => self.evidence.incomplete = true,
-            FindingKind::Row(Row::J) => self.evidence.impossible = true,
-            FindingKind::Row(row) => unreachable!("row {row:?} has no single flag"),
+            FindingKind::Row(Row::ReadFailed) => self.evidence.read_failed = true,
+            FindingKind::Row(Row::Foreign) => self.evidence.foreign = true,
+            FindingKind::Row(Row::Incomplete) => self.evidence.incomplete = true,
+            FindingKind::Row(Row::Contradictory) => self.evidence.impossible = true,
+            FindingKind::Row(row) => unreachable!("row {} has no single flag", row.letter()),
             FindingKind::Warning => {}
         }
         self.findings.push(finding);
     }
 
     pub(super) fn read_failed(&mut self, what: &str, dir: Dir, name: &str, error: &dyn std::fmt::Display) {
-        let finding = Finding::reason(Row::I, format!("{what} cannot be read: {error}")).at(dir, name, 0);
+        let finding =
+            Finding::reason(Row::ReadFailed, format!("{what} cannot be read: {error}")).at(dir, name, 0);
         // A segment that cannot be opened fails twice: for its header and for its frames.
         if !self.findings.contains(&finding) {
             self.note(finding);
