@@ -1,4 +1,4 @@
-//! `MULTI`, `DISCARD`, `WATCH` and `UNWATCH`. `node/exec.rs` implements `EXEC`.
+//! `MULTI`, `DISCARD`, `WATCH` and `UNWATCH`. `node/transaction.rs` implements `EXEC`.
 
 use super::call::{Call, Decided};
 use crate::decision::Decision;

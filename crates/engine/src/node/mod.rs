@@ -15,9 +15,8 @@
 //! caller must hold the reply, and all later ones on that connection, until [`Node::barrier`] reaches that lsn.
 
 mod audit;
+mod command;
 mod evict;
-mod exec;
-mod execute;
 mod host;
 mod log_bound;
 mod pending;
@@ -29,6 +28,7 @@ mod role;
 mod sabotage;
 mod shard;
 mod tick;
+mod transaction;
 
 use idem_protocol::horizon::Horizon;
 use idem_protocol::idem::TTL_MS_MAX;
@@ -37,7 +37,7 @@ use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
 pub use crate::barrier::Durability;
-pub use execute::Retry;
+pub use command::Retry;
 pub use host::{AuditedWrite, Host, NoHost};
 pub use prefixes::PrefixFigures;
 pub use role::NotReplicated;

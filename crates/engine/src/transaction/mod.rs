@@ -1,4 +1,4 @@
-//! The command queue between `MULTI` and `EXEC`. `node/exec.rs` runs it.
+//! The command queue between `MULTI` and `EXEC`. `node/transaction.rs` runs it.
 //!
 //! Queued commands belong to the session and have no effect yet. Their memory counts toward the client's buffers, and
 //! [`Node::limit_transactions`](crate::Node::limit_transactions) bounds it.

@@ -20,10 +20,10 @@ use idem_protocol::{Lsn, UnixMs};
 
 use super::Node;
 use super::evict::Room;
-use super::exec::aborted;
 use super::host::Host;
 use super::reserve::{Attempt, Obstacle, reserve};
 use super::role::READ_ONLY;
+use super::transaction::aborted;
 use crate::counters::{ErrorCode, IdemMetric};
 use crate::decide::call::Call;
 use crate::decide::{decide, reads_strings};
