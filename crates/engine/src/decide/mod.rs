@@ -27,14 +27,14 @@ mod scan;
 mod set;
 mod string;
 mod time;
-mod tombstones;
 mod transaction;
 
 use idem_protocol::command::{CommandId, Flags, SubcommandId, errors};
+use idem_protocol::wal::{Record, SubRecords};
 
 use self::call::Call;
 use self::time::{Base, Unit};
-use crate::decision::Decision;
+use crate::decision::{Decision, Scratch};
 use crate::request::Request;
 
 use crate::view::View;
@@ -112,7 +112,7 @@ pub(crate) fn decide<'c: 'k, 'k>(
         && let Ok(decision) = &mut decided
         && let Some((db, record)) = &mut decision.effects.record
     {
-        *record = tombstones::add(*db, *record, call.scratch, view);
+        *record = with_tombstones(*db, *record, call.scratch, view);
     }
     if let Some(failure) = view.failure {
         decided = Err(failure.into());
@@ -120,6 +120,33 @@ pub(crate) fn decide<'c: 'k, 'k>(
     view.wanted
         .is_empty()
         .then(|| decided.unwrap_or_else(Decision::error))
+}
+
+/// Returns `record`, with a Tombstone before each part that edits an item. A command edits each key at most once.
+#[cold]
+fn with_tombstones<'c>(
+    db: u8,
+    record: Record<'c>,
+    scratch: &'c Scratch<'c>,
+    view: &mut View<'_>,
+) -> Record<'c> {
+    let mut parts = Vec::new();
+    let mut push = |(db, part): (u8, Record<'c>)| {
+        let tombstone = part.key().and_then(|key| {
+            Some(Record::Tombstone {
+                key,
+                item: view.peek(db, key)?.item?,
+            })
+        });
+        parts.extend(tombstone.into_iter().chain([part]).map(|record| (db, record)));
+    };
+    match record {
+        Record::Transaction { records } => records.iter().for_each(push),
+        single => push((db, single)),
+    }
+    Record::Transaction {
+        records: SubRecords::Slice(scratch.with_tombstones(parts)),
+    }
 }
 
 /// Whether the command's record repeats the value of a completed IDEM record.

@@ -19,7 +19,6 @@ mod command;
 mod evict;
 mod host;
 mod log_bound;
-mod pending;
 mod prefixes;
 mod reserve;
 mod results;

@@ -4,6 +4,8 @@ use idem_protocol::UnixMs;
 use idem_protocol::wal::{RECORD_HEADER_BYTES, Record};
 
 use super::Node;
+use crate::abandoned::Abandoned;
+use crate::keyspace::ExpiredPending;
 use crate::log::{Log, Reservation};
 use crate::space::Write;
 
@@ -42,6 +44,18 @@ impl Node {
         }
         let more = self.keyspace.maintain(now, MAINTAIN_BUDGET);
         removed.more || more || is_counting
+    }
+
+    /// The abandoned records. The figures lag by less than a minute if [`Node::tick`] runs as often as it asks to.
+    pub fn abandoned(&self) -> Abandoned {
+        self.census.abandoned()
+    }
+
+    /// The pending records that have expired since the last call. Adds them to the counters.
+    pub fn take_expired_pending(&mut self) -> ExpiredPending {
+        let expired = self.keyspace.take_expired_pending();
+        self.counters.idem_expired_pending += expired.count;
+        expired
     }
 
     /// Appends a Clock record to a primary's log, if it fits. It may take the last bytes of a full log.
