@@ -13,7 +13,7 @@ use std::time::Instant;
 use idem_engine::snapshot::SnapshotCursor;
 use idem_protocol::lsn::Lsn;
 use idem_protocol::snapshot::SnapshotTrailer;
-use idem_wal::snapshot::write::FinishedSnapshot;
+use idem_wal::snapshot::FinishedSnapshot;
 use tokio::sync::mpsc;
 
 use super::shared::Shared;

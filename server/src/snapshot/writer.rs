@@ -3,7 +3,7 @@
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::{ClusterId, Lsn};
 use idem_wal::WriteError;
-use idem_wal::snapshot::write::{FinishedSnapshot, SnapshotWriter};
+use idem_wal::snapshot::{FinishedSnapshot, SnapshotWriter};
 use idem_wal::storage::DiskStorage;
 use tokio::sync::{mpsc, oneshot};
 

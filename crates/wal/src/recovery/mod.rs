@@ -40,7 +40,6 @@ mod cut;
 mod dead_files;
 mod epoch;
 mod error;
-mod evidence;
 mod initial;
 mod inventory;
 mod leftovers;

@@ -1,10 +1,10 @@
 //! One scan of a data directory, from the control file to the bytes after L.
 //!
 //! [`Scan::run`] lists the files (`inventory`), checks that they are consistent (`checks`), and reads the frames up to L
-//! (`frames`). It then collects the durability evidence (`after`) and selects the row.
+//! (`frames`). It then collects the durability evidence (`evidence`) and selects the row.
 
-mod after;
 mod checks;
+mod evidence;
 mod frames;
 mod state;
 

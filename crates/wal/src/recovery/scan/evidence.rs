@@ -1,18 +1,20 @@
 //! Collects the durability evidence and compares it with L.
 
+use std::io;
+
 use idem_protocol::Lsn;
 use idem_protocol::control::Control;
-use idem_protocol::wal::FRAME_HEADER_BYTES;
+use idem_protocol::wal::{FRAME_HEADER_BYTES, FrameHeader};
 
 use super::state::{Scan, ScanEnd};
 use crate::control::CONTROL_NAME;
-use crate::reader::{FrameError, SegmentReader};
+use crate::reader::{FrameError, Search, SegmentReader};
 use crate::recovery::cases::{CleanMark, Row};
-use crate::recovery::evidence::{self, AfterEnd};
 use crate::recovery::inventory::Snapshots;
 use crate::recovery::report::{Finding, FindingKind, LogEnd};
 use crate::recovery::tail::TailImage;
-use crate::storage::{Dir, Storage};
+use crate::storage::durable::is_zero;
+use crate::storage::{Dir, Storage, StorageFile};
 
 impl<S: Storage> Scan<'_, S> {
     /// Warns if the newest segment was truncated from outside.
@@ -67,7 +69,7 @@ impl<S: Storage> Scan<'_, S> {
         let mut tail = reached.tail.take();
         let mut proofs: Vec<(Lsn, String)> = Vec::new();
         if let Some(reader) = reached.reader.as_mut() {
-            match evidence::search(reader, tail.as_mut()) {
+            match search_after_end(reader, tail.as_mut()) {
                 Ok(after) => proofs.extend(self.note_after_end(&reached, after)),
                 Err(error) => {
                     self.read_failed("the rest of a segment", Dir::Wal, &reached.segment.name, &error)
@@ -232,5 +234,66 @@ fn describe(stop: &Option<FrameError>) -> String {
         // The finding has the two CRCs in separate fields.
         Some(error) if error.crcs().is_some() => "a record has a wrong CRC".to_owned(),
         Some(FrameError::Payload(_, error)) => format!("a frame with a bad record: {error}"),
+    }
+}
+
+/// A valid frame header after L.
+#[derive(Clone, Copy, Debug)]
+struct LaterFrame {
+    /// The file offset.
+    offset: u64,
+    header: FrameHeader,
+}
+
+/// A constant-size summary of the bytes after L.
+#[derive(Clone, Copy, Debug, Default)]
+struct AfterEnd {
+    /// At least one byte is not zero.
+    junk: bool,
+    /// The first header. A header at L itself does not count.
+    first: Option<LaterFrame>,
+    /// The header with the highest synced mark.
+    highest: Option<LaterFrame>,
+    /// Whether any header has lsn(L).
+    begins_at_end: bool,
+}
+
+impl AfterEnd {
+    fn add(&mut self, frame: LaterFrame, end: Lsn) {
+        self.first.get_or_insert(frame);
+        self.begins_at_end |= frame.header.lsn == end;
+        let known = self.highest.map(|highest| highest.header.synced);
+        if known.is_none_or(|known| frame.header.synced > known) {
+            self.highest = Some(frame);
+        }
+    }
+}
+
+/// Reads from L to the end of the file, and copies the bytes into `tail` if it is given.
+fn search_after_end<F: StorageFile>(
+    reader: &mut SegmentReader<F>,
+    mut tail: Option<&mut TailImage>,
+) -> io::Result<AfterEnd> {
+    let mut search = reader.start_search();
+    let (mut offset, lsn) = (reader.offset(), reader.lsn());
+    let mut after = AfterEnd::default();
+    loop {
+        let chunk = reader.take_raw(Search::CHUNK_BYTES)?;
+        if chunk.is_empty() {
+            return Ok(after);
+        }
+        if let Some(tail) = tail.as_deref_mut() {
+            tail.push_after(offset, chunk)?;
+        }
+        if !is_zero(chunk) {
+            after.junk = true;
+        }
+        offset += chunk.len() as u64;
+        search.feed(chunk, &mut |offset, header| {
+            after.add(LaterFrame { offset, header }, lsn);
+            if let Some(tail) = tail.as_deref_mut() {
+                tail.note_frame(offset, &header);
+            }
+        });
     }
 }
