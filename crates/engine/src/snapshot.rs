@@ -163,7 +163,8 @@ impl SnapshotCursor {
             if !entry.deadline().has_expired(items.log_time) {
                 match entry.value() {
                     ValueRef::Hash(value) if value.is_large() => {
-                        let (key, deadline) = (entry.key().into(), entry.deadline());
+                        let key = entry.key().into();
+                        let deadline = entry.deadline();
                         self.large.push(LargeHash {
                             db,
                             key,
@@ -253,7 +254,8 @@ impl ItemWriter<'_> {
     }
 
     fn whole(&mut self, db: u8, entry: EntryRef<'_>, value: ValueRef<'_>) {
-        let (key, deadline) = (entry.key(), entry.deadline());
+        let key = entry.key();
+        let deadline = entry.deadline();
         match value {
             ValueRef::String(value) => self.record(db, &Record::StringPut { key, deadline, value }),
             ValueRef::Hash(value) => self.fields(db, key, deadline, &value.iter().collect::<Vec<_>>()),

@@ -368,7 +368,9 @@ impl<S: Storage> Housekeeper<S> {
     /// Returns the number of removed segments.
     fn retain(&mut self, end: Lsn) -> Result<usize, WriteError> {
         let cluster = self.control.read().cluster;
-        let (storage, known, damaged) = (&self.storage, &mut self.valid, &self.damaged);
+        let storage = &self.storage;
+        let known = &mut self.valid;
+        let damaged = &self.damaged;
         let mut valid = |start| {
             let read = || snapshot::read(storage, &snapshot_name(start), Some(cluster), &mut |_, _| {});
             let good =

@@ -90,7 +90,8 @@ impl<S: Storage> SnapshotWriter<S> {
             trailer.end_lsn >= self.start,
             "a snapshot ends at or after its start"
         );
-        let (mut bytes, mut crc) = (Vec::new(), self.crc.clone());
+        let mut bytes = Vec::new();
+        let mut crc = self.crc.clone();
         trailer.encode(&mut bytes);
         crc.update(&bytes);
         bytes.extend(crc.finalize().to_le_bytes());

@@ -188,7 +188,8 @@ mod tests {
         fn a_read_depends_on_every_unstable_change_of_its_key(steps in steps(), limit in prop_oneof![Just(5_usize), Just(1000)]) {
             let mut changes = RecentChanges::with_limit(Lsn::ZERO, limit);
             let mut truth: Vec<(KeyAction, Lsn)> = Vec::new();
-            let (mut appended, mut stable) = (0_u64, 0_u64);
+            let mut appended = 0_u64;
+            let mut stable = 0_u64;
             for step in steps {
                 if let KeyAction::Advance(share) = step {
                     stable += (appended - stable) * share / 1000;

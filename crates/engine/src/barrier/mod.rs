@@ -296,7 +296,8 @@ mod tests {
                     for key in KEYS {
                         waiting.push((barrier.of_key(0, key), changed[usize::try_from(key).unwrap()]));
                     }
-                    let (position, marks) = (barrier.position(|| ms(1000)), barrier.marks());
+                    let position = barrier.position(|| ms(1000));
+                    let marks = barrier.marks();
                     let guaranteed = if policy == Always {
                         marks.synced()
                     } else {

@@ -115,7 +115,8 @@ mod tests {
             let mut records = vec![(Lsn::ZERO, UnixMs::new(100))];
             for (gap, bytes) in gaps {
                 let (start, last) = *records.last().unwrap();
-                let (end, time) = (start.plus(bytes * 24), UnixMs::new(last.get() + gap));
+                let end = start.plus(bytes * 24);
+                let time = UnixMs::new(last.get() + gap);
                 times.append(start, end, time);
                 records.push((end, time));
             }

@@ -49,7 +49,8 @@ pub(super) fn hsetnx<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 
 /// A missing field counts as 0. The record contains the sum.
 pub(super) fn hincrby<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    let (field, increment) = (call.arg(2), call.arg(3));
+    let field = call.arg(2);
+    let increment = call.arg(3);
     let increment = parse_i64(increment).ok_or_else(errors::not_an_integer)?;
     let found = view.hash(call.db, call.arg(1))?;
     let value = match found.and_then(|(hash, _)| hash.get(field)) {

@@ -22,13 +22,15 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
         Some(SubcommandId::HorizonSet) => put(Some(Horizon::fixed(past()?, HorizonCause::Operator))),
         Some(SubcommandId::HorizonClear) => put(None),
         Some(SubcommandId::HorizonDownSince) => {
-            let (down_since, old) = (past()?, view.horizon());
+            let down_since = past()?;
+            let old = view.horizon();
             let new = old.map(|old| lower(old, down_since)).transpose()?;
             put_if_changed(old, new)
         }
         Some(SubcommandId::HorizonRaise) => {
             let time = UnixMs::new(call.positive(2, "unix_ms", UnixMs::MAX.get())?);
-            let (raised, old) = (Horizon::fixed(time.min(now), HorizonCause::Merge), view.horizon());
+            let raised = Horizon::fixed(time.min(now), HorizonCause::Merge);
+            let old = view.horizon();
             put_if_changed(old, Some(old.map_or(raised, |old| old.join(raised))))
         }
         // The server answers HELP.

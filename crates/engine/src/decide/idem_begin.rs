@@ -271,7 +271,8 @@ impl Options {
     /// Parses the options in any order.
     #[inline(always)]
     fn parse(call: Call<'_>, ttl_ms: u64) -> Result<Options, Text> {
-        let (mut options, count) = (Options::default(), call.args.len());
+        let mut options = Options::default();
+        let count = call.args.len();
         if count > ARGUMENTS_MAX {
             return Err(errors::wrong_arguments(call.name()));
         }

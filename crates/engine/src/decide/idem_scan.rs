@@ -27,11 +27,15 @@ pub(super) fn decide<'c: 'k, 'k>(
 ) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
     let mut filter = filter(call, 2)?;
-    let (mut next, mut examined) = (position_of(cursor), 0);
-    let (mut found, mut key_bytes, mut last_position) = (Vec::new(), 0, None);
+    let mut next = position_of(cursor);
+    let mut examined = 0;
+    let mut found = Vec::new();
+    let mut key_bytes = 0;
+    let mut last_position = None;
     while let Some(position) = next.filter(|_| examined < filter.count) {
         let part = view.pending_part(call.db, position);
-        (next, examined) = (part.next, examined + part.examined);
+        next = part.next;
+        examined += part.examined;
         for pending in part.records {
             // The permission comes first. The cursor and the time of a match would otherwise reveal hidden keys.
             if !may_read(pending.key) {

@@ -65,7 +65,8 @@ fn other_mode(live: Option<(LimitRecord, Deadline)>) -> Text {
 /// Checks the syntax first and the ranges second.
 fn parse_args(call: Call<'_>) -> Result<LimitArgs, Text> {
     let mut words = call.args.tail(4).iter().peekable();
-    let (mut mode, mut cost) = (Mode::Fixed, None);
+    let mut mode = Mode::Fixed;
+    let mut cost = None;
     if words.next_if(|word| is(word, "SLIDING")).is_some() {
         mode = Mode::Sliding;
     } else if words.next_if(|word| is(word, "TOKENS")).is_some() {

@@ -110,7 +110,8 @@ fn visit_fields<'k>(
     let Some(mut position) = position_of(cursor) else {
         return 0;
     };
-    let (mut fields, mut bytes) = (0, 0);
+    let mut fields = 0;
+    let mut bytes = 0;
     for _ in 0..count.max(HSCAN_PARTS_MIN) {
         let part = hash.part_of(position, count - fields, HSCAN_BYTES_MAX - bytes);
         for (field, value) in part.fields {
@@ -150,7 +151,8 @@ pub(super) fn filter<'c>(call: Call<'c>, mut at: usize) -> Result<Filter<'c>, Te
     let mut pattern = None;
     while let Some(word) = call.args.get(at) {
         if command == CommandId::Idemscan && is(word, "ABANDONED") {
-            (filter.only_abandoned, at) = (true, at + 1);
+            filter.only_abandoned = true;
+            at += 1;
             continue;
         }
         let Some(value) = call.args.get(at + 1) else {

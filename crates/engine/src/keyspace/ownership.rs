@@ -16,7 +16,8 @@ impl Keyspace {
     /// Makes an empty keyspace that of a shard. It then counts the keys of each slot, and hides foreign keys.
     pub(crate) fn make_shard(&mut self) {
         assert!(self.databases.is_empty(), "the counts begin with the first key");
-        (self.is_shard, self.catalog) = (true, Catalog::new(true));
+        self.is_shard = true;
+        self.catalog = Catalog::new(true);
     }
 
     pub(crate) fn is_shard(&self) -> bool {

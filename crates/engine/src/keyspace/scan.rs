@@ -93,7 +93,8 @@ impl Keyspace {
         visit: &mut dyn FnMut(EntryRef<'k>) -> bool,
     ) -> Option<u64> {
         let database = self.database(db)?;
-        let (mut enough, mut ahead) = (false, ordered.entries.chunks(PREFETCH_KEYS));
+        let mut enough = false;
+        let mut ahead = ordered.entries.chunks(PREFETCH_KEYS);
         for (number, same_hash) in ordered.entries.chunk_by(|a, b| a.hash() == b.hash()).enumerate() {
             if enough {
                 return Some(same_hash[0].hash());

@@ -71,7 +71,8 @@ impl Node {
             self.queue(session, request, log.can_write(), out);
             return Ok(Lsn::ZERO);
         }
-        let (mut can_write, mut out_of_memory) = (log.can_write() && !self.is_replica, false);
+        let mut can_write = log.can_write() && !self.is_replica;
+        let mut out_of_memory = false;
         loop {
             // No key may expire while the log cannot record the time. A restart would bring the key back.
             let log_time = self.barrier.log_time();
@@ -150,7 +151,8 @@ impl Node {
                 .want(wanted, self.read_budget(reads_strings(request)));
             return Err(Obstacle::NotLoaded);
         };
-        let (dependency, lookups) = (view.dependency(), view.lookups());
+        let dependency = view.dependency();
+        let lookups = view.lookups();
         let mut bytes = decision
             .effects
             .record
@@ -165,11 +167,13 @@ impl Node {
         if bytes > RECORD_BYTES_MAX {
             let error =
                 format!("ERR the command needs {bytes} bytes of the log, the limit is {RECORD_BYTES_MAX}");
-            (decision, bytes) = (Decision::error(error), 0);
+            decision = Decision::error(error);
+            bytes = 0;
         } else if bytes > 0
             && let Some(error) = self.check_write(request.write(), needs_memory, attempt)?
         {
-            (decision, bytes) = (Decision::error(error), 0);
+            decision = Decision::error(error);
+            bytes = 0;
         }
         reserve(
             log,

@@ -55,7 +55,8 @@ pub(super) fn log_bound(transaction: &Transaction, clock: UnixMs, view: &mut Vie
         if (is_select || bound.bytes == 0) && !dry_run(call, view, &mut db) {
             continue;
         }
-        let (bytes, key) = (argument_bytes(call), request.arg(1));
+        let bytes = argument_bytes(call);
+        let key = request.arg(1);
         bound.bytes += bytes;
         if edits_deadline(request.route.spec.id) {
             let stored = view

@@ -345,7 +345,8 @@ impl Node {
         {
             return end;
         }
-        let (start, end) = (self.appended(), self.append(log, time, db, record));
+        let start = self.appended();
+        let end = self.append(log, time, db, record);
         self.keyspace.apply(start, time, db, record);
         end
     }

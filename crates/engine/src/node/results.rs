@@ -58,7 +58,9 @@ impl Node {
 
     /// Logs a visible, live item again, and returns whether it fits. `value` was read from its file.
     pub fn append_again<L: Log>(&mut self, stored: &Stored, value: &[u8], now: UnixMs, log: &mut L) -> bool {
-        let (db, key, item) = (stored.db, &*stored.key, stored.place);
+        let db = stored.db;
+        let key = &*stored.key;
+        let item = stored.place;
         assert!(
             self.catalog().is_visible(db, key, item) && !stored.deadline.has_expired(self.log_time()),
             "the put would undo a later write"
@@ -129,7 +131,9 @@ impl Node {
 
     /// Asks for every read that the session's transaction can need. Returns whether any is missing.
     pub(super) fn plan_transaction(&self, session: &mut Session, now: UnixMs) -> bool {
-        let (mut wanted, mut db, mut needs_values) = (Vec::<Read>::new(), session.db, false);
+        let mut wanted = Vec::<Read>::new();
+        let mut db = session.db;
+        let mut needs_values = false;
         for request in session
             .transaction
             .iter()

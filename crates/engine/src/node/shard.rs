@@ -76,7 +76,8 @@ impl Node {
 
     /// The next keys. The batch can be empty although work remains. The caller then performs the reads of [`Node::move_loads`].
     pub fn export_batch(&mut self, now: UnixMs) -> KeyBatch {
-        let (loads, budget) = (std::mem::take(&mut self.move_loads), self.read_budget(true));
+        let loads = std::mem::take(&mut self.move_loads);
+        let budget = self.read_budget(true);
         let export = self.export.as_deref_mut();
         let mut batch = export.map_or_else(KeyBatch::default, |export| {
             export.next_batch(&self.keyspace, &loads, now)
@@ -114,7 +115,8 @@ impl Node {
             .as_deref()
             .and_then(|ownership| ownership.move_at(&[MoveStep::Importing]));
         let slots = &open.ok_or(Refused("the target has no open import"))?.slots;
-        let (now, mut scratch) = (now.max(self.log_time()), Vec::new());
+        let now = now.max(self.log_time());
+        let mut scratch = Vec::new();
         while !records.is_empty() {
             let raw = RawRecord::parse(records).map_err(|_| Refused("a record is damaged"))?;
             let record = raw
@@ -206,7 +208,8 @@ impl Node {
                 _ => None,
             },
         );
-        let (wanted, budget) = (wanted.collect(), self.read_budget(false));
+        let wanted = wanted.collect();
+        let budget = self.read_budget(false);
         self.move_loads.want(wanted, budget);
         NotImported::LoadFirst
     }
@@ -230,7 +233,8 @@ impl Node {
             owned.is_some_and(|owned| owned.is_empty()),
             "a cleanup removes only foreign keys"
         );
-        let (mut keys, mut next) = (Vec::new(), *position);
+        let mut keys = Vec::new();
+        let mut next = *position;
         for _ in 0..CLEANUP_PARTITIONS_MAX {
             let found = self.keyspace.walk_others(0, next, &mut |entry| {
                 if slots.contains(slot(entry.key())) {

@@ -67,7 +67,8 @@ impl Node {
         can_write: bool,
         out: &mut Vec<u8>,
     ) {
-        let (flags, bytes_max) = (request.route.flags(), self.transaction_bytes_max);
+        let flags = request.route.flags();
+        let bytes_max = self.transaction_bytes_max;
         let transaction = session.transaction.as_mut().expect("the session is in MULTI");
         let error = if request.needs_memory() && self.is_out_of_memory() && !self.evicts() {
             self.no_memory()

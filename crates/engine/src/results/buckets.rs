@@ -37,7 +37,8 @@ impl Buckets {
         self.hidden_below_max = self.hidden_below_max.max(position);
         for bucket in buckets {
             if self.hidden_below[bucket] < position {
-                (self.hidden_below[bucket], self.visible[bucket]) = (position, 0);
+                self.hidden_below[bucket] = position;
+                self.visible[bucket] = 0;
             }
         }
     }
@@ -84,7 +85,8 @@ impl Buckets {
 
     /// The hidden ranges, for a snapshot.
     pub(super) fn ranges(&self) -> impl Iterator<Item = SnapshotItem<'static>> {
-        let (bucket, mut end) = (|index| Bucket::new(u16::try_from(index).ok()?), 0);
+        let bucket = |index| Bucket::new(u16::try_from(index).ok()?);
+        let mut end = 0;
         self.hidden_below.chunk_by(u64::eq).filter_map(move |run| {
             end += run.len();
             let (first, last, below) = (bucket(end - run.len())?, bucket(end - 1)?, run[0]);

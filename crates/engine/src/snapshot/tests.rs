@@ -46,7 +46,8 @@ fn step(
 /// Counts keys like the streaming snapshot reader.
 fn counts_of(items: &[u8]) -> Vec<(u8, u64)> {
     let mut counts: std::collections::BTreeMap<u8, u64> = std::collections::BTreeMap::new();
-    let (mut rest, mut hash) = (items, None);
+    let mut rest = items;
+    let mut hash = None;
     while !rest.is_empty() {
         let raw = RawRecord::parse(rest).unwrap();
         rest = &rest[raw.bytes.len()..];
@@ -75,7 +76,9 @@ proptest! {
         for mut keyspace in keyspaces() {
             let start = start.min(log.len());
             log[..start].iter().for_each(|logged| logged.apply(&mut keyspace));
-            let (mut cursor, mut items, mut done) = (SnapshotCursor::default(), Vec::new(), false);
+            let mut cursor = SnapshotCursor::default();
+            let mut items = Vec::new();
+            let mut done = false;
             for (at, (count, max_bytes)) in (start..log.len()).zip(&steps) {
                 for _ in 0..*count {
                     done = done || step(&mut cursor, &keyspace, time_of(&log[..at]), *max_bytes, &mut items);
@@ -100,7 +103,8 @@ proptest! {
         for mut keyspace in keyspaces() {
             log.iter().for_each(|logged| logged.apply(&mut keyspace));
             let now = time_of(&log);
-            let (mut cursor, mut items) = (SnapshotCursor::default(), Vec::new());
+            let mut cursor = SnapshotCursor::default();
+            let mut items = Vec::new();
             while !step(&mut cursor, &keyspace, now, max_bytes, &mut items) {}
             let loaded = load(&items);
             prop_assert_eq!(digest(&loaded, now), digest(&keyspace, now));
@@ -190,7 +194,8 @@ fn large_hashes_change_while_they_are_written() {
         for after_steps in [0, 1, 3, 20] {
             let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
             put_fields(0, deadline, 0..3000, 20).apply(&mut keyspace);
-            let (mut cursor, mut items) = (SnapshotCursor::default(), Vec::new());
+            let mut cursor = SnapshotCursor::default();
+            let mut items = Vec::new();
             let mut done =
                 (0..after_steps).any(|_| step(&mut cursor, &keyspace, UnixMs::new(100), 4000, &mut items));
             change.iter().for_each(|logged| logged.apply(&mut keyspace));
@@ -228,7 +233,8 @@ fn counts_match_the_items_when_a_large_hash_changes() {
         put_fields(3, 0, 0..300, 1000).apply(&mut keyspace);
         let small = Operation::StringPut(b"small".to_vec(), 0, vec![b'v'; 1000]);
         change(&small).apply(&mut keyspace);
-        let (mut cursor, mut items) = (SnapshotCursor::default(), Vec::new());
+        let mut cursor = SnapshotCursor::default();
+        let mut items = Vec::new();
         let mut taken = 0;
         while !step(&mut cursor, &keyspace, UnixMs::new(100), 1, &mut items) {
             taken += usize::from(!cursor.large.is_empty());

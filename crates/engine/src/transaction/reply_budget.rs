@@ -99,7 +99,8 @@ mod tests {
 
     /// Returns the output size and the number of failures of the longest transaction, if each command gets `reply`.
     fn run_longest(reply: &Reply<'_>) -> (usize, usize) {
-        let (mut out, mut failures) = (Vec::new(), 0);
+        let mut out = Vec::new();
+        let mut failures = 0;
         let mut error = Vec::new();
         encode(&Reply::error(REPLIES_TOO_LARGE), Protocol::Resp2, &mut error);
         let mut budget = ReplyBudget::new(&out, COMMANDS_MAX, 16 << 20);

@@ -58,11 +58,13 @@ impl KeyBatch {
     }
 
     fn count(&mut self, bytes: usize) {
-        (self.keys, self.bytes) = (self.keys + 1, self.bytes + bytes);
+        self.keys += 1;
+        self.bytes += bytes;
     }
 
     fn begin_part(&mut self) {
-        (self.keys, self.bytes) = (0, 0);
+        self.keys = 0;
+        self.bytes = 0;
     }
 
     fn is_part_full(&self) -> bool {
@@ -171,7 +173,8 @@ impl Export {
 
     /// Takes some changed keys, and continues the pass. Each has its own share, so that writes cannot stall the pass.
     pub(crate) fn next_batch(&mut self, keyspace: &Keyspace, loads: &Loads, now: UnixMs) -> KeyBatch {
-        let (mut batch, mut unread) = (KeyBatch::default(), Vec::new());
+        let mut batch = KeyBatch::default();
+        let mut unread = Vec::new();
         if std::mem::take(&mut self.is_horizon_due) {
             batch.put(&Record::Horizon(keyspace.horizon()));
         }
@@ -290,7 +293,8 @@ impl Export {
 
 /// Adds an entry. For a large hash, returns the position of the fields that remain.
 fn put_entry(batch: &mut KeyBatch, entry: EntryRef<'_>) -> Option<u64> {
-    let (key, deadline) = (entry.key(), entry.deadline());
+    let key = entry.key();
+    let deadline = entry.deadline();
     match entry.value() {
         ValueRef::String(value) => batch.put(&Record::put(key, deadline, value)),
         ValueRef::Hash(_) => {

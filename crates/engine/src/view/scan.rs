@@ -22,8 +22,10 @@ impl<'k> View<'k> {
         visit: &mut dyn FnMut(&'k [u8], Found<'k>),
     ) -> u64 {
         self.depend_on_everything();
-        let (keyspace, loads) = (self.state.keyspace, &self.state.session.loads);
-        let (catalog, order) = (keyspace.catalog(), &keyspace.catalog().scan_order);
+        let keyspace = self.state.keyspace;
+        let loads = &self.state.session.loads;
+        let catalog = keyspace.catalog();
+        let order = &keyspace.catalog().scan_order;
         let mut offer = |view: &mut Self, key, found: Found<'k>| {
             if !keyspace.is_foreign(key) && !view.is_expired(found.deadline) {
                 visit(key, found);
@@ -85,8 +87,10 @@ impl<'k> View<'k> {
 
     /// The reads for about `count` keys with their numbers, and the number after them. That is the maximum at the end.
     fn plan_blocks(&mut self, db: u8, from: u64, count: usize, select: &Select) -> (Vec<(u64, Read)>, u64) {
-        let (catalog, buckets) = (self.state.keyspace.catalog(), Bucket::of_database(db));
-        let (mut reads, mut left) = (Vec::new(), count as u64);
+        let catalog = self.state.keyspace.catalog();
+        let buckets = Bucket::of_database(db);
+        let mut reads = Vec::new();
+        let mut left = count as u64;
         for (seen, (start, file)) in catalog.scan_order.files(from).enumerate() {
             if count < usize::MAX && seen - reads.len() == SKIPPED_FILES_MAX {
                 return (reads, start);
@@ -96,10 +100,8 @@ impl<'k> View<'k> {
             {
                 continue;
             }
-            let (first, block_keys) = (
-                from.saturating_sub(start),
-                file.items.div_ceil(file.blocks.max(1)).max(1),
-            );
+            let first = from.saturating_sub(start);
+            let block_keys = file.items.div_ceil(file.blocks.max(1)).max(1);
             let end = file.blocks.min(first.saturating_add(left.div_ceil(block_keys)));
             if first < end {
                 reads.push((

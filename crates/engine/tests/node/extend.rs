@@ -77,7 +77,8 @@ fn a_full_log_confirms_no_time_that_the_record_lacks() {
     for reports_stall in [true, false] {
         let mut world = begun();
         check_in(&mut world, &format!("MULTI => OK\n{RENEW} => QUEUED"));
-        (world.log.mode, world.log.reports_stall) = (Mode::NoSpace, reports_stall);
+        world.log.mode = Mode::NoSpace;
+        world.log.reports_stall = reports_stall;
         check_in(
             &mut world,
             r#"

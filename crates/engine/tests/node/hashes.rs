@@ -79,7 +79,8 @@ fn hscan_returns_all_fields_that_exist_throughout() {
         fill(&mut world, "stay", stay, b"v");
         fill(&mut world, "deleted", stay, b"v");
         let mut seen = BTreeSet::new();
-        let (mut cursor, mut steps) = ("0".to_owned(), 0);
+        let mut cursor = "0".to_owned();
+        let mut steps = 0;
         loop {
             let (next, fields) = step(&mut world, &cursor, &["COUNT", count, "MATCH", "stay*"]);
             seen.extend(fields);
@@ -125,7 +126,8 @@ fn a_step_is_bounded() {
     // The field that crosses the limit is included.
     assert_eq!(fields.len(), 11, "a mebibyte of 100 KiB values");
     world.run(&[b"HSET", b"h", b"large", &vec![b'v'; 3 << 20]]);
-    let (mut cursor, mut seen) = ("0".to_owned(), 0);
+    let mut cursor = "0".to_owned();
+    let mut seen = 0;
     loop {
         let (next, fields) = step(&mut world, &cursor, &["COUNT", "10000"]);
         seen += fields.len();

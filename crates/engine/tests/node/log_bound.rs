@@ -172,7 +172,8 @@ proptest! {
             limit(&mut world, if pressure == 0 { just_full } else { 0 }, EvictionPolicy::AllkeysRandom);
             exec(&mut world, &lines);
         }
-        let (replayed, time) = (world.state_at(world.node.appended()), world.node.log_time());
+        let replayed = world.state_at(world.node.appended());
+        let time = world.node.log_time();
         prop_assert_eq!(digest(replayed.node.keyspace(), time), digest(world.node.keyspace(), time));
     }
 }

@@ -160,7 +160,8 @@ fn a_refusal_depends_on_what_it_reveals() {
 fn precedence_of_oom_and_misconf() {
     for reports_stall in [false, true] {
         let mut world = full(SOME_KEYS, EvictionPolicy::NoEviction);
-        (world.log.mode, world.log.reports_stall) = (Mode::NoSpace, reports_stall);
+        world.log.mode = Mode::NoSpace;
+        world.log.reports_stall = reports_stall;
         check_in(
             &mut world,
             &format!("SET new value => {OOM} ~ nothing\nDEL s => -MISCONF ~ nothing"),
@@ -170,7 +171,8 @@ fn precedence_of_oom_and_misconf() {
             &mut world,
             "SET new value => -MISCONF ~ nothing\nGET s => \"value\" ~ nothing",
         );
-        (world.log.mode, world.log.reports_stall) = (Mode::Wait, false);
+        world.log.mode = Mode::Wait;
+        world.log.reports_stall = false;
         let result = world.line("SET new value");
         assert_eq!((result.outcome, result.written.len()), (Err(Retry::Later), 0));
         assert_eq!(world.node.counters().evicted_keys, 0);
@@ -218,10 +220,8 @@ fn a_node_starts_with_more_data_than_the_limit() {
     for key in 0..1000 {
         world.line(&format!("SET key{key} value"));
     }
-    let (log, bytes) = (
-        world.log.prefix(world.node.appended()),
-        world.node.used_bytes() / 2,
-    );
+    let log = world.log.prefix(world.node.appended());
+    let bytes = world.node.used_bytes() / 2;
     let mut world = World::open(Durability::Always, log, 2000);
     limit(&mut world, bytes, EvictionPolicy::NoEviction);
     check_in(
@@ -302,7 +302,8 @@ fn run(
     policy: EvictionPolicy,
     idem_evictable: bool,
 ) -> Result<(), TestCaseError> {
-    let (before, first) = (world.node.used_bytes(), world.log.len());
+    let before = world.node.used_bytes();
+    let first = world.log.len();
     // Per key: whether it has a deadline, whether it is an IDEM record.
     let mut kinds = BTreeMap::new();
     for db in 0..3_u8 {

@@ -42,7 +42,8 @@ fn scan_step(world: &mut World, cursor: &str, options: &str) -> (String, Vec<Str
 
 /// The sorted keys of a whole scan. `between` runs after each step.
 pub(crate) fn scan(world: &mut World, options: &str, mut between: impl FnMut(&mut World)) -> Vec<String> {
-    let (mut cursor, mut keys) = ("0".to_owned(), Vec::new());
+    let mut cursor = "0".to_owned();
+    let mut keys = Vec::new();
     loop {
         let (next, found) = scan_step(world, &cursor, options);
         keys.extend(found);
@@ -57,7 +58,8 @@ pub(crate) fn scan(world: &mut World, options: &str, mut between: impl FnMut(&mu
 
 #[test]
 fn the_worst_pattern_ends_a_step_early_or_fails_it() {
-    let (world, pattern) = (&mut world(), format!("MATCH *{}b COUNT 10000", "a".repeat(1000)));
+    let world = &mut world();
+    let pattern = format!("MATCH *{}b COUNT 10000", "a".repeat(1000));
     let key = |number: u8, end: char| format!("{number}{}{end}", "a".repeat(4094));
     for (number, end) in (0..8).zip("abaaaaba".chars()) {
         world.line(&format!("IDEM {} BEGIN f o 5000", key(number, end)));
@@ -304,9 +306,12 @@ proptest! {
     /// The model holds the end of the hold and the deadline of each live pending record.
     #[test]
     fn scans_and_figures_follow_a_model(steps in prop::collection::vec((0_u8..2, 0_u8..5, step()), 1..60)) {
-        let (mut world, mut model, mut expired) = (world(), BTreeMap::new(), Vec::new());
+        let mut world = world();
+        let mut model = BTreeMap::new();
+        let mut expired = Vec::new();
         for (db, key, step) in steps {
-            let (key, now) = (format!("k{key}"), world.now);
+            let key = format!("k{key}");
+            let now = world.now;
             let id = (db * 3, key.clone());
             world.line(&format!("SELECT {}", id.0));
             match step {

@@ -203,6 +203,7 @@ fn a_replay_inside_a_transaction_needs_no_memory_or_log_space() {
         world.line(line);
     }
     limit(&mut world, 1, EvictionPolicy::NoEviction);
-    (world.log.mode, world.now) = (Mode::NoSpace, 5000);
+    world.log.mode = Mode::NoSpace;
+    world.now = 5000;
     check_in(&mut world, r#"EXEC => [OK ["pending"]] ~ nothing"#);
 }

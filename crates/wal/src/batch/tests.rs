@@ -267,7 +267,10 @@ proptest! {
         let mut files = Files::default();
         files.lengths.insert(Lsn::ZERO, 6000);
         files.used.insert(Lsn::ZERO, 4096);
-        let (mut holds_record, mut end, mut number, mut proven) = (false, Lsn::ZERO, 0, true);
+        let mut holds_record = false;
+        let mut end = Lsn::ZERO;
+        let mut number = 0;
+        let mut proven = true;
         for step in steps {
             match step {
                 BatchAction::Append(bytes) => {
@@ -292,7 +295,9 @@ proptest! {
                         prop_assert_eq!(crc32fast::hash(records), group.crc);
                         prop_assert!(group.bytes[32 + records.len()..].iter().all(|byte| *byte == 0));
                         files.frame(group.first, widen(group.bytes.len()), group.placement, holds_record);
-                        (holds_record, end, proven) = (true, group.end, false);
+                        holds_record = true;
+                        end = group.end;
+                        proven = false;
                     }
                 }
                 BatchAction::Proof => {

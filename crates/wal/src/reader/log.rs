@@ -155,7 +155,8 @@ impl<S: Storage> LogReader<S> {
                 FrameStep::Frame(frame) => {
                     // The borrow checker rejects returning `frame` from this loop, so it is rebuilt from the buffer.
                     let size = frame.bytes.len();
-                    let (payload, header) = (frame.payload.len(), frame.header);
+                    let payload = frame.payload.len();
+                    let header = frame.header;
                     let current = self.current.as_ref().expect("a segment was entered above");
                     let bytes = current.reader.consumed(size);
                     let payload = &bytes[FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + payload];
@@ -220,7 +221,8 @@ impl<S: Storage> LogReader<S> {
     ) -> io::Result<Option<LogStep<'static>>> {
         self.prefetch_next()?;
         let current = self.current.as_ref().expect("the segment that stopped");
-        let (begin, lsn) = (current.reader.header().first_lsn, current.reader.lsn());
+        let begin = current.reader.header().first_lsn;
+        let lsn = current.reader.lsn();
         let next = self.next.as_ref().map(|next| next.first);
         // The successor begins where this one ends.
         if next == Some(lsn) && lsn > begin {

@@ -298,8 +298,10 @@ impl<F: StorageFile> SegmentReader<F> {
     /// doubles after each failure, up to a limit.
     pub(crate) fn search_readable(&mut self) -> Option<(u64, FrameHeader)> {
         let mut search = self.start_search();
-        let (mut offset, end) = (self.offset(), self.file_bytes());
-        let (mut chunk, mut step) = (vec![0; PAGE_BYTES], PAGE_BYTES as u64);
+        let mut offset = self.offset();
+        let end = self.file_bytes();
+        let mut chunk = vec![0; PAGE_BYTES];
+        let mut step = PAGE_BYTES as u64;
         let mut first = None;
         while first.is_none() && offset < end {
             match self.window.read_at(offset, &mut chunk) {

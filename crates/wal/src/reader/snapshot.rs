@@ -201,7 +201,8 @@ impl<F: StorageFile> Reader<F> {
         &mut self,
         item: &mut dyn FnMut(&RawRecord<'_>, &SnapshotItem<'_>),
     ) -> Result<Option<SnapshotTrailer>, SnapshotProblem> {
-        let (window, newest) = (&mut self.window, self.newest);
+        let window = &mut self.window;
+        let newest = self.newest;
         let offset = window.offset();
         let prefix = window.peek(TRAILER_PREFIX_BYTES).map_err(unreadable(offset))?;
         if prefix.len() < TRAILER_PREFIX_BYTES {
@@ -209,7 +210,8 @@ impl<F: StorageFile> Reader<F> {
         }
         let word =
             |at: usize| u32::from_le_bytes(prefix[at..at + 4].try_into().expect("four bytes were sliced"));
-        let (length, trailer_length) = (word(0), word(4));
+        let length = word(0);
+        let trailer_length = word(4);
         if length == TRAILER_MARK {
             let trailer = read_trailer(window, trailer_length, &mut self.crc)?;
             self.keys.check(&trailer, offset)?;

@@ -95,7 +95,8 @@ impl<S: Storage> LogTail<S> {
             return Ok(());
         }
         // The writer has rotated, or has extended a segment without records. Either way, the file is named after `lsn`.
-        let (name, offset) = (segment_name(self.reader.header().first_lsn), self.reader.offset());
+        let name = segment_name(self.reader.header().first_lsn);
+        let offset = self.reader.offset();
         match open_segment(&self.storage, lsn) {
             Ok(reader) => self.reader = reader,
             // Retention removes the oldest segment first. If the current one exists, its successor was not removed.
@@ -180,7 +181,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let storage = DiskStorage::open(dir.path()).unwrap();
         let mut log = TestLog::create(&storage);
-        let (mut tail, mut read) = (LogTail::open(&storage, Lsn::ZERO).unwrap().0, Vec::new());
+        let mut tail = LogTail::open(&storage, Lsn::ZERO).unwrap().0;
+        let mut read = Vec::new();
         write(&mut log, |end, stream| {
             while tail.lsn() < end {
                 tail.read(end, read.len() + 333, &mut read).unwrap();
@@ -195,7 +197,8 @@ mod tests {
         let storage = DiskStorage::open(dir.path()).unwrap();
         let stream = write(&mut TestLog::create(&storage), |_, _| {});
         let read_from = |from| {
-            let ((mut tail, crc), mut read) = (LogTail::open(&storage, from)?, Vec::new());
+            let (mut tail, crc) = LogTail::open(&storage, from)?;
+            let mut read = Vec::new();
             tail.read(Lsn::new(stream.len() as u64), usize::MAX, &mut read)
                 .map(|()| (crc, read))
         };

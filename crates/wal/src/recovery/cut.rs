@@ -50,7 +50,8 @@ pub(super) fn save_tail<S: Storage>(
     now: UnixMs,
 ) -> Result<String, OpenError> {
     let name = next_name(storage, header.first_lsn, now)?;
-    let (header_bytes, to) = (widen(SEGMENT_HEADER_BYTES), tail.junk_end(from));
+    let header_bytes = widen(SEGMENT_HEADER_BYTES);
+    let to = tail.junk_end(from);
     let written = storage.create(Dir::Wal, &name).and_then(|file| {
         write_all_at(&file, 0, &header.encode_page())?;
         // Runs of zeros stay holes: a sparse segment can be larger than the free space.

@@ -37,9 +37,8 @@ pub fn remove_unused_log<S: Storage>(storage: &S, report: &LogReport) -> Result<
         return Ok(());
     }
     // A shutdown leaves a proof frame. Without a control file, only a blank segment counts as an interrupted creation.
-    let (name, failed) = (segment_name(Lsn::ZERO), |error| {
-        OpenError::io("removing the unused log", error)
-    });
+    let name = segment_name(Lsn::ZERO);
+    let failed = |error| OpenError::io("removing the unused log", error);
     let segment = storage.open_write(Dir::Wal, &name).map_err(failed)?;
     zero_fill(
         &segment,

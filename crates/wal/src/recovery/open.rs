@@ -97,7 +97,8 @@ pub fn create_cluster_log<S: Storage>(
     create_directories(storage)?;
     params.segment_bytes = params.segment_bytes.min(EMPTY_SEGMENT_BYTES);
     create_log(storage, &mut params, &mut Vec::new(), |control| {
-        (control.role, control.clean_end) = (Role::ClusterNode, Some(Lsn::ZERO));
+        control.role = Role::ClusterNode;
+        control.clean_end = Some(Lsn::ZERO);
         prepare(control);
     })?;
     Ok(())
@@ -270,7 +271,8 @@ fn recover_log<S: Storage>(
             if may_lack_replies && control.role != Role::Replica {
                 control.horizon_due.get_or_insert(HorizonCause::UncleanStop);
             }
-            (control.clean_end, control.replies_before_sync) = (None, false);
+            control.clean_end = None;
+            control.replies_before_sync = false;
             control.newest_segment = Some(end.segment_first);
             control.history = merged_history(&control.history, &report.epochs, lsn);
             if control.pending_change == PendingChange::Restore {

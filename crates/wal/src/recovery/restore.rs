@@ -104,7 +104,8 @@ impl<S: Storage> Restoration<S> {
 
     /// Publishes the snapshot from [`Restoration::begin`], starts the epoch, and writes the control file last.
     pub fn finish(self, snapshot: &FinishedSnapshot) -> Result<Opened<S>, OpenError> {
-        let (storage, lsn) = (&self.storage, self.resume.writer.position.lsn);
+        let storage = &self.storage;
+        let lsn = self.resume.writer.position.lsn;
         assert_eq!(
             (snapshot.start, snapshot.end),
             (lsn, lsn),

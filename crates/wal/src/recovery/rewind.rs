@@ -175,7 +175,8 @@ impl Sink for Boundary {
 
 fn unused_name<S: Storage>(storage: &S, report: &LogReport, lsn: Lsn) -> io::Result<String> {
     let epoch = report.end.as_ref().map_or(0, |end| end.epoch.number);
-    let (mut name, used) = (format!("{epoch}-{lsn}"), storage.list(Dir::Diverged)?);
+    let mut name = format!("{epoch}-{lsn}");
+    let used = storage.list(Dir::Diverged)?;
     while used.iter().any(|path| path.split('/').next() == Some(&name)) {
         name.push('+');
     }

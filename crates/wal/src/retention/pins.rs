@@ -137,7 +137,9 @@ mod tests {
 
     #[test]
     fn a_pin_ends_with_its_owner_its_log_bound_or_its_time() {
-        let (pins, now, at) = (Pins::default(), Instant::now(), Lsn::new);
+        let pins = Pins::default();
+        let now = Instant::now();
+        let at = Lsn::new;
         drop(pins.pin(at(10), 100));
         assert_eq!(pins.in_force(at(10), now), []);
 
@@ -160,7 +162,9 @@ mod tests {
 
     #[test]
     fn closed_links_leave_a_bounded_number_of_pins() {
-        let (pins, now, at) = (Pins::default(), Instant::now(), Lsn::new);
+        let pins = Pins::default();
+        let now = Instant::now();
+        let at = Lsn::new;
         let _open = pins.pin(at(5), 100);
         for name in 0..1000 {
             pins.pin(at(10), 100).park(name.to_string(), now);

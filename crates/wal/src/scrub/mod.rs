@@ -89,7 +89,8 @@ pub fn run<S: Storage>(
     report: &mut dyn FnMut(Finding),
 ) -> io::Result<()> {
     let firsts = list_lsns(storage, Dir::Wal)?.into_iter();
-    let (mut files, mut end) = (Vec::new(), plan.synced);
+    let mut files = Vec::new();
+    let mut end = plan.synced;
     for first in firsts.filter(|first| *first < plan.synced).rev() {
         files.push((DataFile::Segment(first), std::mem::replace(&mut end, first)));
     }

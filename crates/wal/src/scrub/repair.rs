@@ -30,7 +30,8 @@ impl LogRepair {
     pub fn found(&mut self, file: DataFile) -> bool {
         let is_new = self.files.insert(file);
         if is_new {
-            (self.bound, self.owed) = (None, SNAPSHOTS_KEPT);
+            self.bound = None;
+            self.owed = SNAPSHOTS_KEPT;
         }
         is_new
     }
@@ -55,7 +56,8 @@ impl LogRepair {
     /// Notes a published snapshot.
     pub fn published(&mut self, start: Lsn) {
         if self.owed > 0 && self.bound.is_some_and(|bound| start > bound) {
-            (self.bound, self.owed) = (Some(start), self.owed - 1);
+            self.bound = Some(start);
+            self.owed -= 1;
         }
         self.forget_replaced();
     }

@@ -28,8 +28,11 @@ fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
         |reason| panic!("fatal: {reason}"),
     )
     .unwrap();
-    let (mut left, mut free, mut buffer) = (records, true, vec![1; 9]);
-    let (mut acknowledged, mut last) = (0, Lsn::ZERO);
+    let mut left = records;
+    let mut free = true;
+    let mut buffer = vec![1; 9];
+    let mut acknowledged = 0;
+    let mut last = Lsn::ZERO;
     while acknowledged < records {
         while left > 0 && batch.open_bytes() < 1500 {
             let value = left.to_le_bytes();
@@ -78,7 +81,8 @@ fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
                 last = written;
                 acknowledged += u64::from(records);
                 if let Some(back) = back {
-                    (buffer, free) = (back, true);
+                    buffer = back;
+                    free = true;
                 }
             }
             other => panic!("{other:?}"),

@@ -157,7 +157,8 @@ fn used(disk: &SimDisk, name: &str) -> usize {
 #[test]
 fn truncate_at_every_byte() {
     for (what, disk, model) in logs() {
-        let (name, image) = (newest(&disk), disk.image());
+        let name = newest(&disk);
+        let image = disk.image();
         let used = used(&disk, &name) + 16;
         each(
             &image,
@@ -226,7 +227,8 @@ fn flip_a_bit_of_every_byte() {
 #[test]
 fn flip_every_bit_of_every_frame_header() {
     for (what, disk, model) in logs() {
-        let (name, image) = (newest(&disk), disk.image());
+        let name = newest(&disk);
+        let image = disk.image();
         let bytes = disk.bytes(Dir::Wal, &name).unwrap();
         let salt = SegmentHeader::decode(&bytes).unwrap().salt;
         let headers: Vec<usize> = (4096..bytes.len())

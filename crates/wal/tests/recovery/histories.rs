@@ -284,7 +284,8 @@ fn run(seed: u64, faults: Faults) -> Result<Vec<char>, String> {
                 history.disk.crash_after(operations);
             }
             if faults.syncs && history.rng.below(3) == 0 {
-                let (nth, rng) = (1 + history.rng.below(18) as u64, history.rng.next_u64());
+                let nth = 1 + history.rng.below(18) as u64;
+                let rng = history.rng.next_u64();
                 history.disk.fail_sync_at(nth, rng);
             }
         }

@@ -330,7 +330,8 @@ fn j_valid_checksums_with_contradictory_contents() {
         Row::Contradictory,
         |disk| {
             let name = segments(disk)[1].clone();
-            let (first, lsn) = (segments(disk)[0].clone(), header(disk, &name).first_lsn);
+            let first = segments(disk)[0].clone();
+            let lsn = header(disk, &name).first_lsn;
             let (at, last) = *frames(disk, &first).last().unwrap();
             let payload = record(lsn, 1_000_000);
             let frame = FrameHeader {
@@ -362,7 +363,8 @@ fn f_a_destroyed_header_is_reported_for_its_own_segment() {
                 let what = format!("{what}, segment {lost}, evidence in control: {with_evidence}");
                 let (disk, model) = log(false);
                 let names = segments(&disk);
-                let (name, end) = (names[lost].clone(), end(&disk));
+                let name = names[lost].clone();
+                let end = end(&disk);
                 let first = header(&disk, &name).first_lsn;
                 for (at, bytes) in changes {
                     disk.overwrite(Dir::Wal, &name, *at, bytes);

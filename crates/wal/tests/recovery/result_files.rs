@@ -24,11 +24,11 @@ fn append(node: &mut Node, record: Record<'_>) -> Lsn {
 }
 
 fn snapshot(disk: &SimDisk, node: &Node, files: &[ListedFile], first: Option<SnapshotItem<'_>>) -> Lsn {
-    let (start, log_time, control) = (node.batch.appended(), UnixMs::new(node.time), node.control.read());
-    let (mut writer, mut items) = (
-        SnapshotWriter::begin(disk.storage(), control.cluster, start).unwrap(),
-        Vec::new(),
-    );
+    let start = node.batch.appended();
+    let log_time = UnixMs::new(node.time);
+    let control = node.control.read();
+    let mut writer = SnapshotWriter::begin(disk.storage(), control.cluster, start).unwrap();
+    let mut items = Vec::new();
     first.inspect(|item| item.encode(start, log_time, 0, &mut items));
     files
         .iter()
@@ -55,11 +55,9 @@ fn snapshot(disk: &SimDisk, node: &Node, files: &[ListedFile], first: Option<Sna
 /// Four files, each followed by a snapshot. Unsynced records then drop file 0, and let file 1 expire.
 fn history() -> (SimDisk, Node, Vec<ListedFile>, Vec<Lsn>) {
     let disk = SimDisk::with_page_bytes(512);
-    let (mut node, mut files, mut starts) = (
-        Node::start(&disk, Policy::Always, 7).unwrap(),
-        Vec::new(),
-        Vec::new(),
-    );
+    let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+    let mut files = Vec::new();
+    let mut starts = Vec::new();
     disk.storage().create_dir(Dir::Results).unwrap();
     for deadline in [9000, 2000, 9000, 9000] {
         let first = append(&mut node, Record::Clock).get();
@@ -97,7 +95,8 @@ fn a_start_goes_back_only_as_far_as_a_missing_live_file_requires() {
         starts[..oldest]
             .iter()
             .for_each(|start| _ = disk.remove(Dir::Snap, &snapshot_name(*start)));
-        let (report, wanted) = (verify(&disk), (2..4).find(is_missing).unwrap_or(4) - 1);
+        let report = verify(&disk);
+        let wanted = (2..4).find(is_missing).unwrap_or(4) - 1;
         assert!(report.verdict.starts());
         assert_eq!(
             report.snapshot.map(|base| base.header.start_lsn),

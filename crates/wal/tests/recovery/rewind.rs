@@ -26,7 +26,8 @@ struct Original {
 impl Original {
     fn new() -> Original {
         // Small pages tear inside frames.
-        let (disk, mut model) = (SimDisk::with_page_bytes(1024), Model::default());
+        let disk = SimDisk::with_page_bytes(1024);
+        let mut model = Model::default();
         for epoch in 1..=2 {
             let mut node = Node::start(&disk, Policy::Always, epoch).unwrap();
             node.note_start(&mut model, &disk);
@@ -108,7 +109,8 @@ fn saved_tail(disk: &SimDisk, lsn: Lsn) -> BTreeMap<Lsn, Vec<u8>> {
         .open(Dir::Diverged, &format!("2-{lsn}/wal/{}", segment_name(lsn)))
         .unwrap();
     let header = HeaderPage::read(&file).unwrap().header().unwrap();
-    let (mut reader, mut records) = (SegmentReader::new(file, header).unwrap(), BTreeMap::new());
+    let mut reader = SegmentReader::new(file, header).unwrap();
+    let mut records = BTreeMap::new();
     while let FrameStep::Frame(frame) = reader.next_frame().unwrap() {
         records.extend(scan::records(frame.payload).map(|(_, raw)| (raw.lsn, raw.bytes.to_vec())));
     }
@@ -197,7 +199,8 @@ fn a_failed_sync_loses_no_record() {
 fn the_log_continues_at_every_boundary_and_can_be_truncated_there_again() {
     let original = Original::new();
     for &lsn in original.model.records.keys() {
-        let (disk, mut model) = (SimDisk::from_image(&original.image), original.model.clone());
+        let disk = SimDisk::from_image(&original.image);
+        let mut model = original.model.clone();
         truncate(&disk, lsn).unwrap();
         assert!(original.check_recovery(&disk, lsn));
         model.truncate(lsn);
@@ -229,7 +232,8 @@ fn the_log_continues_at_every_boundary_and_can_be_truncated_there_again() {
 #[test]
 fn without_a_base_or_a_boundary_nothing_changes() {
     let (disk, model) = log_with_snapshots();
-    let (image, names) = (disk.image(), snapshots(&disk));
+    let image = disk.image();
+    let names = snapshots(&disk);
     let older = idem_wal::reader::snapshot::read(&disk.storage(), &names[0], None, &mut |_, _| {});
     let base_end = older.unwrap().trailer.end_lsn;
     let check_unchanged = |lsn: Lsn, expected: bool| {

@@ -125,10 +125,8 @@ fn a_crash_at_any_step_of_a_rotation_keeps_the_spare() {
         "spare-7",
         &vec![0xA5; usize::try_from(crate::node::SEGMENT_BYTES).unwrap()],
     );
-    let (image, end) = (
-        disk.image(),
-        verify_disk(&disk, &mut Recovered::default()).end_lsn,
-    );
+    let image = disk.image();
+    let end = verify_disk(&disk, &mut Recovered::default()).end_lsn;
     let mut interrupted = 0;
     for (step, loses_power) in (0..).flat_map(|step| [(step, false), (step, true)]) {
         let disk = SimDisk::from_image(&image);

@@ -36,7 +36,8 @@ fn log_time_is_the_time_of_the_last_record_before_the_damage() {
     let (whole, _) = log_with_snapshots();
     let ends = ends(&whole);
     let intact = verify_log(&whole.storage(), &VerifyOptions::default(), &mut NullSink);
-    let (first, snapshot) = (intact.segments[0].first, intact.snapshot.clone().unwrap());
+    let first = intact.segments[0].first;
+    let snapshot = intact.snapshot.clone().unwrap();
     check("undamaged", &intact, first, &ends);
     let mut below = 0;
     for name in intact.segments.iter().map(|segment| &segment.name) {
@@ -68,7 +69,8 @@ fn log_time_of_a_live_directory_excludes_unsynced_records() {
         if number % 7 == 0 {
             node.sync(&mut model).unwrap();
         }
-        let (report, ends) = (verify_log(&disk.storage(), &options, &mut NullSink), ends(&disk));
+        let report = verify_log(&disk.storage(), &options, &mut NullSink);
+        let ends = ends(&disk);
         check(&number.to_string(), &report, Lsn::ZERO, &ends);
         behind += u32::from(report.end_lsn < ends.last().unwrap().0);
     }

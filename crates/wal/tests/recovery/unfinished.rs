@@ -130,7 +130,8 @@ fn aftermaths(image: &Image) -> Vec<SimDisk> {
     let subsets = 1 << killed.unsynced().len().min(4);
     let mut disks = vec![killed];
     for subset in 0..subsets {
-        let (disk, mut index) = (SimDisk::from_image(image), 0);
+        let disk = SimDisk::from_image(image);
+        let mut index = 0;
         disk.power_loss(&mut |_| {
             index += 1;
             if subset >> (index % 4) & 1 == 1 {

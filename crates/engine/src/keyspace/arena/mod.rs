@@ -227,7 +227,8 @@ impl Arena {
     pub(super) fn remove(&mut self, handle: Handle) {
         let number = handle.page();
         let page = &mut self.pages[number];
-        let (class, was_full) = (page.class, page.is_full());
+        let class = page.class;
+        let was_full = page.is_full();
         page.free_cell(handle.cell());
         let is_empty = page.live == 0;
         if class == SINGLE {

@@ -77,7 +77,8 @@ impl Residents {
         let cell = arena.get_mut(handle);
         put_u64(cell, suffix_at(cell) + POSITION, place.position);
         cell[suffix_at(cell) + CLASS] = place.class;
-        (self.count, self.bytes) = (self.count + 1, self.bytes + cell_bytes(cell));
+        self.count += 1;
+        self.bytes += cell_bytes(cell);
         self.link(arena, self.newest, Some(handle));
         self.link(arena, Some(handle), None);
     }
@@ -93,7 +94,8 @@ impl Residents {
     /// Forgets an item, before its cell is freed.
     pub(super) fn remove(&mut self, arena: &mut Arena, handle: Handle) {
         let cell = arena.get(handle);
-        (self.count, self.bytes) = (self.count - 1, self.bytes - cell_bytes(cell));
+        self.count -= 1;
+        self.bytes -= cell_bytes(cell);
         let (older, newer) = (neighbour(cell, OLDER), neighbour(cell, NEWER));
         self.link(arena, older, newer);
     }
@@ -113,7 +115,9 @@ impl Residents {
     /// Asserts that the queue and the counts cover exactly the completed records among `handles`.
     #[cfg(test)]
     pub(super) fn check(&self, arena: &Arena, handles: &std::collections::HashSet<Handle>) {
-        let (mut previous, mut bytes, mut count) = (None, 0, 0);
+        let mut previous = None;
+        let mut bytes = 0;
+        let mut count = 0;
         for handle in self.queue(arena) {
             assert!(handles.contains(&handle));
             assert_eq!(neighbour(arena.get(handle), OLDER), previous.replace(handle));

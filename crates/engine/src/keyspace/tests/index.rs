@@ -44,7 +44,8 @@ proptest! {
         rounds in prop::collection::vec((span(), prop::collection::vec(deadline(), 0..40), 1_usize..50), 1..12),
     ) {
         for mut keyspace in keyspaces() {
-            let (mut time, mut key) = (START, 0);
+            let mut time = START;
+            let mut key = 0;
             for (step, arriving, budget) in &rounds {
                 for deadline in arriving {
                     put(&mut keyspace, time, key, *deadline);

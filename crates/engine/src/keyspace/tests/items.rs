@@ -10,7 +10,8 @@ use crate::random::Random;
 const KEYS: u32 = 20_000;
 
 fn filled(result_bytes: usize) -> Keyspace {
-    let (mut keyspace, result) = (Keyspace::new(1, [1; 4]), vec![7; result_bytes]);
+    let mut keyspace = Keyspace::new(1, [1; 4]);
+    let result = vec![7; result_bytes];
     let record = IdemRecord {
         state: IdemState::Completed,
         fingerprint: b"f",
@@ -18,7 +19,8 @@ fn filled(result_bytes: usize) -> Keyspace {
         result: &result,
     };
     for number in 0..KEYS {
-        let (key, deadline) = (&number.to_be_bytes()[..], Deadline::at(9000));
+        let key = &number.to_be_bytes()[..];
+        let deadline = Deadline::at(9000);
         keyspace.apply(
             Lsn::new(number.into()),
             UnixMs::new(1),
@@ -36,9 +38,12 @@ fn filled(result_bytes: usize) -> Keyspace {
 
 #[test]
 fn the_queue_keeps_its_order_through_removals_and_defragmentation() {
-    let (mut keyspace, mut random, mut resident) = (filled(300), Random::seeded([5; 4]), Vec::new());
+    let mut keyspace = filled(300);
+    let mut random = Random::seeded([5; 4]);
+    let mut resident = Vec::new();
     for number in 0..KEYS {
-        let (key, reason) = (&number.to_be_bytes()[..], DeleteReason::Command);
+        let key = &number.to_be_bytes()[..];
+        let reason = DeleteReason::Command;
         match random.next() % 10 {
             0 => resident.push(number),
             _ => keyspace.apply(

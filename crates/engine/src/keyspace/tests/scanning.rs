@@ -39,7 +39,9 @@ fn keys_that_exist_throughout_appear_exactly_once() {
         let staying = 0..1000;
         staying.clone().for_each(|key| put(&mut keyspace, key));
         let mut seen: BTreeMap<u32, u32> = BTreeMap::new();
-        let (mut cursor, mut fresh, mut calls) = (0, 1000, 0);
+        let mut cursor = 0;
+        let mut fresh = 1000;
+        let mut calls = 0;
         loop {
             let mut now = 0;
             // JavaScript clients would round a 64-bit cursor.
@@ -76,7 +78,9 @@ fn skips_empty_partitions_in_few_calls() {
     let mut keyspace = Keyspace::new(16, [9, 8, 7, 6]);
     (0..100_000).for_each(|key| put(&mut keyspace, key));
     (0..99_999).for_each(|key| delete(&mut keyspace, key));
-    let (mut cursor, mut seen, mut calls) = (0, Vec::new(), 0);
+    let mut cursor = 0;
+    let mut seen = Vec::new();
+    let mut calls = 0;
     loop {
         cursor = keyspace.scan(0, cursor, 10, &mut |entry| seen.push(number(entry.key())));
         calls += 1;
@@ -95,7 +99,8 @@ proptest! {
     fn any_cursor_scans_to_the_end(cursor in prop_oneof![0_u64..1 << 32, any::<u64>()], count in any::<u16>(), keys in 0_u32..3000, db in any::<u8>()) {
         for mut keyspace in keyspaces() {
             (0..keys).for_each(|key| put(&mut keyspace, key));
-            let (mut next, mut seen) = (cursor, BTreeSet::new());
+            let mut next = cursor;
+            let mut seen = BTreeSet::new();
             loop {
                 next = keyspace.scan(db, next, usize::from(count), &mut |entry| {
                     assert!(seen.insert(entry.key().to_vec()), "seen twice");

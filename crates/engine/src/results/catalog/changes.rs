@@ -37,7 +37,8 @@ impl Catalog {
             filters.indexed() >= self.indexed,
             "an index never loses a live file"
         );
-        (self.indexed, self.filters) = (filters.indexed(), Some(filters));
+        self.indexed = filters.indexed();
+        self.filters = Some(filters);
         for id in self.unindexed.extract_if(.., |id| id.seal <= self.indexed) {
             let file = self.files.get_mut(&id).expect("a dead file leaves the set");
             file.scan_key = Some(self.scan_order.add_file(file.listed));
@@ -118,7 +119,8 @@ impl Catalog {
 
     /// Applies the Seal record at `record`.
     pub(crate) fn seal(&mut self, record: Range<Lsn>, nonce: u64) {
-        let (seal, mut sealed) = (record.start, Vec::new());
+        let seal = record.start;
+        let mut sealed = Vec::new();
         for (
             class,
             Draft {

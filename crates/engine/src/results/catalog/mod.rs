@@ -31,7 +31,8 @@ pub struct File {
 impl File {
     /// The hidden items from `position` on.
     pub fn tombstones(&self, position: u64) -> impl Iterator<Item = (Place, Bucket)> {
-        let (class, found) = (self.listed.id.class, self.tombstones.range(position..));
+        let class = self.listed.id.class;
+        let found = self.tombstones.range(position..);
         found.map(move |(&position, bucket)| (Place { position, class }, *bucket))
     }
 

@@ -11,7 +11,8 @@ use crate::support::World;
 #[test]
 fn a_miss_in_the_filters_allocates_nothing() {
     let mut world = stored();
-    let (mut log, mut out) = (NullLog(world.node.appended().get()), Vec::with_capacity(1 << 16));
+    let mut log = NullLog(world.node.appended().get());
+    let mut out = Vec::with_capacity(1 << 16);
     let mut allocations = |line: &str| {
         let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
         let request = Request::resolve(Args::from(words.as_slice()), world.now()).unwrap();

@@ -10,7 +10,8 @@ use crate::support::World;
 
 impl Member {
     pub(super) fn check_counts(&self) {
-        let (all, keyspace) = (self.world.counted(), self.world.node.keyspace());
+        let all = self.world.counted();
+        let keyspace = self.world.node.keyspace();
         assert_eq!(
             keyspace.idem_records(),
             all.iter().filter(|key| key.is_idem).count() as u64
@@ -36,7 +37,8 @@ impl Member {
 
     /// Everything that must be a function of the log. The log does not change.
     fn settled(&mut self) -> impl PartialEq + std::fmt::Debug + use<> {
-        let (time, world) = (self.world.node.log_time(), &mut self.world);
+        let time = self.world.node.log_time();
+        let world = &mut self.world;
         world.sync();
         while world.node.tick(time, &mut world.log) {}
         world.index();
@@ -92,7 +94,8 @@ impl Member {
         replica.follow(self);
         replica.settled();
         for World { node, results, .. } in [&self.world, &replica.world] {
-            let (keyspace, catalog) = (node.keyspace(), node.catalog());
+            let keyspace = node.keyspace();
+            let catalog = node.catalog();
             assert_eq!(
                 [
                     keyspace.items(),

@@ -418,7 +418,8 @@ fn idem_max_ttl_ms_bounds_begin_but_not_once() {
 
 #[test]
 fn a_key_that_returns_from_a_file_counts_twice_until_it_is_gone() {
-    let (mut world, key) = (stored(), "k".repeat(500));
+    let mut world = stored();
+    let key = "k".repeat(500);
     complete(&mut world, &key, 5000, "result");
     world.store();
     let lines = ["SET _ v", "DEL _", "SET _ v", "DEL _"];

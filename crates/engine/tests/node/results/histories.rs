@@ -102,7 +102,8 @@ fn script(random: &mut SplitMix, keys: &[&str]) -> Vec<String> {
 }
 
 fn run_seeded(setup: Setup) {
-    let (_context, random) = (Context(setup), &mut SplitMix(setup.seed));
+    let _context = Context(setup);
+    let random = &mut SplitMix(setup.seed);
     let keys = &KEYS[..pick(random, &[2, 3, 6])];
     let mut model = Model::new(setup, keys);
     for _ in 0..pick(random, &[100, 200, 600]) {

@@ -35,7 +35,8 @@ pub(super) enum Event {
 impl Event {
     pub(super) fn random(random: &mut SplitMix) -> Event {
         use Event::*;
-        let (file, bytes) = (random.below(100), random.next_u64() % 2000);
+        let file = random.below(100);
+        let bytes = random.next_u64() % 2000;
         pick(
             random,
             &[
@@ -157,14 +158,12 @@ impl Member {
                     select: Select::All,
                 };
                 let mut budget = Budget::UNLIMITED;
-                let (items, catalog) = (
-                    results
-                        .owner
-                        .reader()
-                        .read(&read, &mut budget, &mut Vec::new())
-                        .items,
-                    node.catalog(),
-                );
+                let items = results
+                    .owner
+                    .reader()
+                    .read(&read, &mut budget, &mut Vec::new())
+                    .items;
+                let catalog = node.catalog();
                 let hidden = items
                     .iter()
                     .filter(|item| !catalog.is_visible(item.db, &item.key, item.place))
@@ -228,14 +227,15 @@ impl Member {
 
     /// Loses power, and recovers the log up to `end`. Without a snapshot of this age, it replays the whole log.
     pub(super) fn recover(&mut self, snapshot: usize, end: Lsn) {
-        (self.running, self.pass) = (None, None);
+        self.running = None;
+        self.pass = None;
         self.snapshots.retain(|snapshot| snapshot.end <= end);
-        let (world, none) = (&mut self.world, Snapshot::default());
-        let (snapshot, log) = (
-            self.snapshots.get(snapshot).unwrap_or(&none),
-            world.log.prefix(end),
-        );
-        let (mut live, mut time) = (snapshot.cursor.files().to_vec(), UnixMs::ZERO);
+        let world = &mut self.world;
+        let none = Snapshot::default();
+        let snapshot = self.snapshots.get(snapshot).unwrap_or(&none);
+        let log = world.log.prefix(end);
+        let mut live = snapshot.cursor.files().to_vec();
+        let mut time = UnixMs::ZERO;
         for raw in log.records(0) {
             time = raw.time;
             if let Ok(Record::DropFile { file }) = raw.decode() {
@@ -288,12 +288,14 @@ impl Member {
         if old.is_replica() {
             world.node.demote();
         }
-        (world.log, world.session) = (log, Session::default());
+        world.log = log;
+        world.session = Session::default();
     }
 
     /// Receives the records that no truncation can take back.
     pub(super) fn follow(&mut self, primary: &Member) {
-        let (world, primary) = (&mut self.world, &primary.world);
+        let world = &mut self.world;
+        let primary = &primary.world;
         for raw in primary
             .log
             .records(world.log.len())

@@ -70,10 +70,8 @@ fn pick<T: Copy>(random: &mut SplitMix, all: &[T]) -> T {
 
 /// One or two random commands for `key`. About half of them create or edit an item.
 fn lines(random: &mut SplitMix, key: &str) -> Vec<String> {
-    let (ttl, result) = (
-        pick(random, &[100, 500, 1000, 2000, 3000, 4000, 9000, 60_000]),
-        random.below(1000),
-    );
+    let ttl = pick(random, &[100, 500, 1000, 2000, 3000, 4000, 9000, 60_000]);
+    let result = random.below(1000);
     // A key has either option. KEEPTTL would give an item the deadline of a kept record, and its file would never expire.
     let (options, keep_ttl) = if key == KEYS[1] {
         ("HOLD 10 KEEP", "")

@@ -42,7 +42,8 @@ pub(super) struct Model {
 
 impl Model {
     pub(super) fn new(setup: Setup, keys: &'static [&'static str]) -> Model {
-        let ([primary, replica], oracle) = (Member::pair(setup), World::new(Durability::Always));
+        let [primary, replica] = Member::pair(setup);
+        let oracle = World::new(Durability::Always);
         let ends = vec![(Lsn::ZERO, oracle.node.appended())];
         Model {
             primary,
@@ -66,7 +67,8 @@ impl Model {
 
     /// One step of a client. An idle client first takes new commands.
     pub(super) fn step(&mut self, client: usize, lines: impl FnOnce() -> Vec<String>) {
-        let (client, world) = (&mut self.clients[client], &mut self.primary.world);
+        let client = &mut self.clients[client];
+        let world = &mut self.primary.world;
         if client.lines.is_empty() {
             client.lines = lines().into();
         }
@@ -129,12 +131,15 @@ impl Model {
 
     /// Restarts the primary without up to `lost` unsynced records.
     pub(super) fn crash(&mut self, snapshot: usize, lost: usize) {
-        let (ends, now) = (self.primary.world.log.ends(), self.oracle.now);
+        let ends = self.primary.world.log.ends();
+        let now = self.oracle.now;
         let end = ends[ends.len().saturating_sub(lost + 1)].max(self.primary.world.node.synced());
         self.primary.recover(snapshot, end);
         self.ends.retain(|(primary, _)| *primary <= end);
         self.oracle = self.oracle.state_at(self.ends[self.ends.len() - 1].1);
-        (self.oracle.now, self.clients, self.scan) = (now, Default::default(), None);
+        self.oracle.now = now;
+        self.clients = Default::default();
+        self.scan = None;
     }
 
     fn live_keys(&self) -> BTreeSet<String> {
@@ -189,7 +194,8 @@ impl Model {
         self.primary.check_counts();
         for db in [1, 0] {
             self.primary.world.session.db = db;
-            let (live, world) = (Vec::from_iter(self.live_keys()), &mut self.primary.world);
+            let live = Vec::from_iter(self.live_keys());
+            let world = &mut self.primary.world;
             let mut listed = strings(&world.serve("KEYS *").reply.expect("a reply"));
             listed.sort();
             assert_eq!(

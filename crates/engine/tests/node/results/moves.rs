@@ -99,7 +99,8 @@ impl Shards {
     /// Some commands and events. The primaries do not crash, because that would end a move.
     fn disturb(&mut self, random: &mut SplitMix, most: usize) {
         for _ in 0..random.below(most) {
-            let ([primary, replica], key) = (&mut self.shards[random.below(2)], pick(random, &KEYS));
+            let [primary, replica] = &mut self.shards[random.below(2)];
+            let key = pick(random, &KEYS);
             match random.below(40) {
                 0..8 => lines(random, key)
                     .iter()
@@ -145,7 +146,8 @@ impl Shards {
             self.in_transit = batch.records;
         } else {
             // With this time of the source, the deadlines stay those of the oracle.
-            let (mut rest, sent) = (self.in_transit.as_slice(), UnixMs::new(world.now + 1));
+            let mut rest = self.in_transit.as_slice();
+            let sent = UnixMs::new(world.now + 1);
             let result = world.node.import(&mut rest, sent, world.now(), &mut world.log);
             assert!(
                 matches!(result, Ok(()) | Err(NotImported::LoadFirst)),
@@ -173,7 +175,8 @@ impl Shards {
     }
 
     fn remove_keys(&mut self) {
-        let (slots, world) = (self.slots.clone(), self.primary(1 - self.owner));
+        let slots = self.slots.clone();
+        let world = self.primary(1 - self.owner);
         assert!(
             world
                 .node
@@ -202,7 +205,9 @@ impl Shards {
 #[test]
 fn seeded_moves_keep_exactly_the_keys() {
     for seed in (first_seed()..).take(by_tier(40, 400)) {
-        let (_context, random, mut shards) = (Context(seed), &mut SplitMix(seed), Shards::new(seed));
+        let _context = Context(seed);
+        let random = &mut SplitMix(seed);
+        let mut shards = Shards::new(seed);
         // An import raises the time 0 to 1, because a deadline of 0 means none. No real clock shows that time.
         shards.pass_time(100);
         for _ in 0..=random.below(6) {
@@ -272,7 +277,8 @@ fn a_move_fails_if_the_source_cannot_read_an_item() {
             shards.begin();
         }
         let world = shards.primary(0);
-        let (disk, name) = (&world.results.disk, &world.results.disk.names(Dir::Results)[0]);
+        let disk = &world.results.disk;
+        let name = &world.results.disk.names(Dir::Results)[0];
         assert!(if is_missing {
             disk.remove(Dir::Results, name)
         } else {

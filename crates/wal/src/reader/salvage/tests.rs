@@ -33,7 +33,9 @@ fn frame() -> (FrameHeader, Vec<u8>, Vec<usize>) {
 
 /// Returns the offsets of the valid records and the damaged ranges. Checks that they cover the payload.
 fn split(header: &FrameHeader, payload: &[u8]) -> (Vec<usize>, Vec<DamagedRange>) {
-    let (mut at, mut records, mut bad) = (0, Vec::new(), Vec::new());
+    let mut at = 0;
+    let mut records = Vec::new();
+    let mut bad = Vec::new();
     let mut lsn = header.lsn;
     for piece in salvage(header, payload) {
         match piece {

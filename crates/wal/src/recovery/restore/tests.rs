@@ -141,7 +141,8 @@ fn a_restored_log_is_clean_and_has_a_new_epoch() {
 
 #[test]
 fn an_interrupted_restore_never_serves_a_partial_state() {
-    let (mut refused, mut whole) = (0, 0);
+    let mut refused = 0;
+    let mut whole = 0;
     for operation in 0.. {
         let disk = SimDisk::new();
         disk.crash_after(operation);

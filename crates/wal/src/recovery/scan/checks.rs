@@ -126,7 +126,8 @@ impl<S: Storage> Scan<'_, S> {
             self.note(missing(message, &segments[0].name, start));
         }
         for (index, segment) in segments.iter().enumerate() {
-            let (bytes, header) = (segment.file_bytes(), segment.header());
+            let bytes = segment.file_bytes();
+            let header = segment.header();
             // No evidence flag is needed: reading stops at or before this segment, which has a successor, so
             // `DurableDataLost` applies. `take_uninitialized` has already reported the newest segment.
             if segment.has_lost_header() && index + 1 < segments.len() {

@@ -275,7 +275,8 @@ fn search_after_end<F: StorageFile>(
     mut tail: Option<&mut TailImage>,
 ) -> io::Result<AfterEnd> {
     let mut search = reader.start_search();
-    let (mut offset, lsn) = (reader.offset(), reader.lsn());
+    let mut offset = reader.offset();
+    let lsn = reader.lsn();
     let mut after = AfterEnd::default();
     loop {
         let chunk = reader.take_raw(Search::CHUNK_BYTES)?;

@@ -72,7 +72,9 @@ impl<S: Storage> Scan<'_, S> {
         };
         let mut reader = SegmentReader::new(self.storage.open(Dir::Wal, &segment.name)?, header)?;
         let mut crc = crc32fast::Hasher::new();
-        let (mut frames, mut proofs, mut records) = (0, 0, 0);
+        let mut frames = 0;
+        let mut proofs = 0;
+        let mut records = 0;
         reached.tail = (reached.is_newest && self.options.retain_tail).then(TailImage::default);
         reached.stop = loop {
             let frame = match reader.next_frame()? {
@@ -112,7 +114,9 @@ impl<S: Storage> Scan<'_, S> {
 
     /// Compares a segment with the header of its successor. Returns true if the log continues in the successor.
     fn check_segment_end(&mut self, reached: &ScanEnd<S>, expected: Predecessor) -> bool {
-        let (name, lsn, end) = (&reached.segment.name, reached.lsn, expected.end_lsn);
+        let name = &reached.segment.name;
+        let lsn = reached.lsn;
+        let end = expected.end_lsn;
         if expected.first_lsn != reached.segment.first {
             return false;
         }
@@ -136,7 +140,8 @@ impl<S: Storage> Scan<'_, S> {
     }
 
     fn visit_frame(&mut self, file: &str, frame: &Frame<'_>, start: Lsn, sink: &mut dyn Sink) {
-        let (header, offset) = (&frame.header, frame.offset);
+        let header = &frame.header;
+        let offset = frame.offset;
         let (mark, previous) = (header.synced, self.mark);
         let mut contradiction = |message: String| {
             self.note(

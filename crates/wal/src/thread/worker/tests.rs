@@ -208,7 +208,8 @@ fn a_policy_change_syncs_earlier_writes_and_applies_to_later_ones() {
         assert_eq!(fixture.events(), synced, "{first:?} {second:?}");
         assert_eq!(fixture.worker.wait(), None, "nothing is unsynced");
         fixture.write().unwrap();
-        let (written, at_once) = (2 * RECORD, second == Policy::Always);
+        let written = 2 * RECORD;
+        let at_once = second == Policy::Always;
         let expected = format!("group {written} {}", if at_once { written } else { RECORD });
         assert_eq!(fixture.events(), [expected], "{first:?} {second:?}");
         fixture.at(10_000).unwrap();
