@@ -46,7 +46,9 @@ impl Abandoned {
     fn remove(&mut self, resolved: Resolved) {
         self.count = self.count.saturating_sub(1);
         self.forgotten = self.forgotten.saturating_sub(resolved.is_forgotten.into());
-        self.nearest_deadline_ms.take_if(|_| self.count == 0);
+        if self.count == 0 {
+            self.nearest_deadline_ms = None;
+        }
     }
 }
 

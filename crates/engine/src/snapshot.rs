@@ -107,7 +107,8 @@ impl SnapshotCursor {
                 return false;
             }
         }
-        if !std::mem::replace(&mut self.has_begun, true) {
+        if !self.has_begun {
+            self.has_begun = true;
             if let horizon @ Some(_) = keyspace.horizon() {
                 items.record(0, &Record::Horizon(horizon));
             }
@@ -127,7 +128,9 @@ impl SnapshotCursor {
         }
         self.write_tombstones(keyspace, &mut items);
         for _ in 0..PARTITIONS_PER_STEP {
-            while !items.is_full() && self.write_large(keyspace, &mut items) {}
+            while !items.is_full() && !self.large.is_empty() {
+                self.write_large(keyspace, &mut items);
+            }
             if items.is_full() || self.walked {
                 break;
             }
@@ -151,7 +154,9 @@ impl SnapshotCursor {
         {
             let file = keyspace.catalog().file(listed.id);
             let next = file.and_then(|file| file.tombstones(from).next());
-            next.inspect(|(item, bucket)| items.item(SnapshotItem::Tombstone(*item, *bucket)));
+            if let Some((item, bucket)) = next {
+                items.item(SnapshotItem::Tombstone(item, bucket));
+            }
             self.next_tombstone = next.map_or((index + 1, 0), |(item, _)| (index, item.position + 1));
         }
     }
@@ -191,11 +196,9 @@ impl SnapshotCursor {
         }
     }
 
-    /// Writes one item of a queued large hash. Returns false if the queue is empty.
-    fn write_large(&mut self, keyspace: &Keyspace, items: &mut ItemWriter<'_>) -> bool {
-        let Some(large) = self.large.last_mut() else {
-            return false;
-        };
+    /// Writes one item of a queued large hash.
+    fn write_large(&mut self, keyspace: &Keyspace, items: &mut ItemWriter<'_>) {
+        let large = self.large.last_mut().expect("the caller has checked the queue");
         if large.deadline.has_expired(items.log_time) {
             large.from = 0;
         }
@@ -209,7 +212,8 @@ impl SnapshotCursor {
                     large.deadline = entry.deadline();
                     let before = items.out.len();
                     let next = items.part(large.db, entry, value, large.from);
-                    if items.out.len() > before && !std::mem::replace(&mut large.is_counted, true) {
+                    if items.out.len() > before && !large.is_counted {
+                        large.is_counted = true;
                         count(&mut self.counts, large.db);
                     }
                     next
@@ -225,7 +229,6 @@ impl SnapshotCursor {
             Some(next) => large.from = next,
             None => _ = self.large.pop(),
         }
-        true
     }
 }
 

@@ -369,30 +369,29 @@ impl<S: Storage> Housekeeper<S> {
     fn retain(&mut self, end: Lsn) -> Result<usize, WriteError> {
         let cluster = self.control.read().cluster;
         let storage = &self.storage;
-        let known = &mut self.valid;
-        let damaged = &self.damaged;
-        let mut valid = |start| {
+        let list = |dir| list_lsns(storage, dir).map_err(WriteError::Retry);
+        let mut snapshots = Vec::new();
+        for start in list(Dir::Snap)? {
             let read = || snapshot::read(storage, &snapshot_name(start), Some(cluster), &mut |_, _| {});
-            let good =
-                !damaged.contains(&DataFile::Snapshot(start)) && (known.contains(&start) || read().is_ok());
-            if good {
-                known.insert(start);
+            let is_valid = !self.damaged.contains(&DataFile::Snapshot(start))
+                && (self.valid.contains(&start) || read().is_ok());
+            if is_valid {
+                self.valid.insert(start);
             }
             // A snapshot that a restart would not find cannot replace any segment.
-            good && is_still_linked(storage, start)
-        };
-        let list = |dir| list_lsns(storage, dir).map_err(WriteError::Retry);
+            snapshots.push((start, is_valid && is_still_linked(storage, start)));
+        }
         let inventory = Inventory {
-            snapshots: Vec::from_iter(list(Dir::Snap)?.into_iter().map(|start| (start, valid(start)))),
+            snapshots,
             segments: list(Dir::Wal)?,
             end,
             keep_bytes: self.params.keep_bytes,
             pins: self.params.pins.in_force(end, Instant::now()),
-            damaged: damaged.clone(),
+            damaged: self.damaged.clone(),
         };
         let removals = retention::plan(&inventory);
-        retention::execute(storage, &removals, damaged)?;
-        known.retain(|start| !removals.snapshots.contains(start));
+        retention::execute(storage, &removals, &self.damaged)?;
+        self.valid.retain(|start| !removals.snapshots.contains(start));
         Ok(removals.segments.len())
     }
 }

@@ -73,7 +73,8 @@ fn is_wanted(pending: PendingRef<'_>, filter: &Filter<'_>, view: &mut View<'_>) 
         .state
         .hold_until_ms()
         .filter(|until_ms| *until_ms <= view.now().get());
-    ended_ms
-        .inspect(|ended_ms| view.depend_on_hold_end(*ended_ms))
-        .is_some()
+    if let Some(ended_ms) = ended_ms {
+        view.depend_on_hold_end(ended_ms);
+    }
+    ended_ms.is_some()
 }

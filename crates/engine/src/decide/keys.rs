@@ -12,12 +12,10 @@ use crate::view::{Content, View};
 
 /// A key that is named twice counts twice, as in Redis.
 pub(super) fn exists<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    let present = call
-        .args
-        .tail(1)
-        .iter()
-        .filter(|key| view.live(call.db, key).is_some())
-        .count();
+    let mut present = 0;
+    for key in call.args.tail(1).iter() {
+        present += usize::from(view.live(call.db, key).is_some());
+    }
     Ok(Decision::reply(Reply::Int(count(present))))
 }
 

@@ -22,10 +22,13 @@ pub(super) fn mget<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
             Some(Content::Hash(_)) | None => Reply::Null,
             Some(value) => {
                 bytes.count(value.string_len().unwrap_or(0))?;
-                value
-                    .string()
-                    .map_err(|error| failure = Some(error))
-                    .map_or(Reply::Null, Reply::Bulk)
+                match value.string() {
+                    Ok(string) => Reply::Bulk(string),
+                    Err(error) => {
+                        failure = Some(error);
+                        Reply::Null
+                    }
+                }
             }
         });
     }

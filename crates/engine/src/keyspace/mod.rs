@@ -155,7 +155,9 @@ impl Keyspace {
             .map(|(db, key)| (db, self.key_hash(key)))
             .collect();
         for (db, hash) in hashes {
-            self.database(db).inspect(|database| database.prefetch(hash));
+            if let Some(database) = self.database(db) {
+                database.prefetch(hash);
+            }
         }
     }
 

@@ -59,7 +59,12 @@ impl Ring {
 
     /// Frees about `budget` handles of a ring that is being dropped. Returns true when done.
     pub(super) fn discard(&mut self, budget: &mut usize) -> bool {
-        self.slots.iter_mut().all(|handles| handles.discard(budget))
+        for handles in &mut self.slots {
+            if !handles.discard(budget) {
+                return false;
+            }
+        }
+        true
     }
 
     /// The first slot at or after the tick `from` that is not empty, as a tick.

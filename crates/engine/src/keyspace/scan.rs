@@ -105,11 +105,12 @@ impl Keyspace {
                     std::hint::black_box(database.entry(**slot).key().last().copied());
                 }
             }
-            same_hash
-                .iter()
-                .map(|slot| database.entry(**slot))
-                .filter(|entry| !self.is_hidden(db, entry))
-                .for_each(|entry| enough |= !visit(entry));
+            for slot in same_hash {
+                let entry = database.entry(**slot);
+                if !self.is_hidden(db, &entry) {
+                    enough |= !visit(entry);
+                }
+            }
         }
         ordered.next
     }

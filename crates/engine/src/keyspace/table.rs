@@ -209,9 +209,10 @@ impl<T: Hashed> Table<T> {
                 len if step == 0 => index(at % u64::try_from(len).expect("a partition is small")),
                 _ => 0,
             };
-            let mut all = table.iter().skip(skipped).chain(table.iter().take(skipped));
-            if !all.all(&mut *visit) {
-                return;
+            for entry in table.iter().skip(skipped).chain(table.iter().take(skipped)) {
+                if !visit(entry) {
+                    return;
+                }
             }
         }
     }

@@ -192,12 +192,14 @@ impl Node {
         let databases = u8::try_from(self.keyspace.databases() - 1).unwrap_or(u8::MAX);
         let total: u64 = (0..=databases).map(|db| self.weight(db)).sum();
         let mut offset = self.random.next().checked_rem(total)?;
-        (0..=databases).find(|db| {
-            let weight = self.weight(*db);
-            let found = offset < weight;
-            offset = offset.saturating_sub(weight);
-            found
-        })
+        for db in 0..=databases {
+            let weight = self.weight(db);
+            if offset < weight {
+                return Some(db);
+            }
+            offset -= weight;
+        }
+        None
     }
 
     /// The number of keys in `db` that the policy considers.

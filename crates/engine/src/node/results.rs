@@ -142,7 +142,9 @@ impl Node {
             let scratch = Scratch::default();
             let mut view = self.view(session, now);
             // An earlier command of the transaction can remove a key from the table, so the table's answer does not suffice.
-            command::keys(request.route.spec, request.args).for_each(|key| _ = view.in_files(db, key));
+            for key in command::keys(request.route.spec, request.args) {
+                view.in_files(db, key);
+            }
             if matches!(
                 request.route.spec.id,
                 CommandId::Select | CommandId::Scan | CommandId::Keys

@@ -95,14 +95,19 @@ impl Node {
         else {
             return None;
         };
-        (self.sabotage == Sabotage::LostTombstone).then(|| self.commit(log, now, *db, edit))
+        if self.sabotage != Sabotage::LostTombstone {
+            return None;
+        }
+        Some(self.commit(log, now, *db, edit))
     }
 
     /// Ends a file before its last deadline.
     pub(super) fn end_files_early(&mut self) {
         if self.sabotage == Sabotage::FileRemovedEarly {
             let due = self.catalog().listed().next();
-            due.inspect(|file| self.catalog_mut().drop_file(file.id));
+            if let Some(file) = due {
+                self.catalog_mut().drop_file(file.id);
+            }
         }
     }
 

@@ -56,9 +56,10 @@ impl Transaction {
         // The queue grows by doubling, so its capacity can reach twice the limit.
         let bytes: usize = args.iter().map(|argument| argument.len() + 8).sum();
         let held = self.queue.held_bytes();
-        held.saturating_add(bytes) <= bytes_max
-            && self.queue.len() < COMMANDS_MAX
-            && self.queue.push(args).is_ok()
+        if held.saturating_add(bytes) > bytes_max || self.queue.len() >= COMMANDS_MAX {
+            return false;
+        }
+        self.queue.push(args).is_ok()
     }
 }
 

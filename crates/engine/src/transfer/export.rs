@@ -36,14 +36,13 @@ pub struct KeyBatch {
 }
 
 impl KeyBatch {
-    /// Adds an item. Returns false if its value is not there.
-    fn put_item(&mut self, item: &Stored) -> bool {
+    /// Adds an item if its value was read, and notes one that is lost.
+    fn put_item(&mut self, item: &Stored) {
         match &item.value {
             Value::Bytes(value) => self.put(&Record::put(&item.key, item.deadline, value)),
             Value::Lost => self.unreadable = Some(item.key.to_vec()),
             Value::Skipped(_) => {}
         }
-        matches!(item.value, Value::Bytes(_))
     }
 
     fn put(&mut self, record: &Record<'_>) {
@@ -192,9 +191,11 @@ impl Export {
                     Some(entry) => self.changed_hash = put_entry(&mut batch, entry).map(|next| (key, next)),
                     None => match keyspace.catalog().look_up(0, &key, loads, now) {
                         Lookup::Miss | Lookup::Expired(_) => batch.delete(&key),
-                        Lookup::Found(item) if batch.put_item(item) => {}
+                        Lookup::Found(item) if matches!(item.value, Value::Bytes(_)) => batch.put_item(item),
                         lookup => {
-                            if matches!(lookup, Lookup::Doubt) {
+                            if let Lookup::Found(item) = lookup {
+                                batch.put_item(item);
+                            } else if matches!(lookup, Lookup::Doubt) {
                                 batch.unreadable = Some(key.to_vec());
                             }
                             batch.count(usize::try_from(bytes).unwrap_or(PART_BYTES_MAX));
@@ -278,13 +279,11 @@ impl Export {
                     && !item.deadline.has_expired(now)
                     && catalog.is_visible(0, &item.key, item.place)
             };
-            if !answer
-                .items
-                .iter()
-                .filter(is_due)
-                .all(|item| batch.put_item(item))
-            {
-                return batch.wanted.push(read);
+            for item in answer.items.iter().filter(is_due) {
+                batch.put_item(item);
+                if !matches!(item.value, Value::Bytes(_)) {
+                    return batch.wanted.push(read);
+                }
             }
             self.next_block.1 = range.1;
         }

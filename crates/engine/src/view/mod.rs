@@ -208,7 +208,8 @@ impl<'k> View<'k> {
     pub(crate) fn watch(&mut self, db: u8, key: &[u8]) -> (WatchedKey, Watch) {
         let deadline = self.peek(db, key).map(|found| found.deadline);
         // A failed WATCH would leave a pipelined transaction unguarded. A doubtful key counts as existing instead.
-        let deadline = deadline.or(self.failure.take().map(|_| Deadline::NONE));
+        let is_doubtful = self.failure.take().is_some();
+        let deadline = deadline.or(is_doubtful.then_some(Deadline::NONE));
         let since = self.state.barrier.marks().appended();
         ((db, self.state.keyspace.key_hash(key)), Watch { since, deadline })
     }

@@ -79,9 +79,10 @@ impl Pool {
             .rev()
             .filter(|spare| Some(**spare) != kept)
             .nth(1)?;
-        (self.regular_count() > SPARES_READY && second_largest.bytes > self.regular_bytes).then(|| {
-            self.remove(second_largest);
-            second_largest
-        })
+        if self.regular_count() <= SPARES_READY || second_largest.bytes <= self.regular_bytes {
+            return None;
+        }
+        self.remove(second_largest);
+        Some(second_largest)
     }
 }

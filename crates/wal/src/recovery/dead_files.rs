@@ -23,9 +23,9 @@ pub fn remove_dead_files<S: Storage>(storage: &S, report: &LogReport) -> Result<
     dead.retain(|id| {
         listed.contains(id) || (id.seal < base.header.start_lsn && base.trailer.end_lsn <= committed)
     });
-    report
-        .files_live_at(committed, time)
-        .for_each(|file| _ = dead.remove(&file.id));
+    for file in report.files_live_at(committed, time) {
+        dead.remove(&file.id);
+    }
     if dead.is_empty() {
         return Ok(0);
     }
@@ -35,6 +35,5 @@ pub fn remove_dead_files<S: Storage>(storage: &S, report: &LogReport) -> Result<
         prepare::rewrite_tail(storage, end, tail, end.offset)?;
     }
     prepare::sync_accepted(storage, report)?;
-    dead.retain(|id| results::remove(storage, *id).is_ok());
-    Ok(dead.len())
+    Ok(results::remove_each(storage, dead).len())
 }

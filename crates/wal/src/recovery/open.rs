@@ -61,7 +61,11 @@ pub fn open<S: Storage>(
         create_log(storage, &mut params, &mut notes, |_| ())?
     } else {
         match recover_log(storage, &report, &params, &mut notes) {
-            Err(error) if error.is_no_space() && remove_dead_files(storage, &report)? > 0 => {
+            Err(error) if error.is_no_space() => {
+                let removed = remove_dead_files(storage, &report)?;
+                if removed == 0 {
+                    return Err(error);
+                }
                 notes.push("removed dead result files, because the disk is full".to_owned());
                 recover_log(storage, &report, &params, &mut notes)?
             }

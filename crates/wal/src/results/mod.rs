@@ -128,9 +128,18 @@ pub fn discard<S: Storage>(
         sync_directory(storage, Dir::Index)?;
         sync_directory(storage, Dir::Root)?;
     }
-    Ok(Vec::from_iter(
-        dead.into_iter().filter(|id| remove(storage, *id).is_ok()),
-    ))
+    Ok(remove_each(storage, dead))
+}
+
+/// Returns the files that are gone. A file that cannot be removed does not stop the others.
+pub(crate) fn remove_each<S: Storage>(storage: &S, files: impl IntoIterator<Item = FileId>) -> Vec<FileId> {
+    let mut gone = Vec::new();
+    for id in files {
+        if remove(storage, id).is_ok() {
+            gone.push(id);
+        }
+    }
+    gone
 }
 
 /// The files in `results/`. Other names are ignored.
@@ -193,7 +202,9 @@ pub(crate) fn removable<S: Storage>(
             let name = snapshot_name(start);
             WriteError::Retry(io::Error::other(format!("snap/{name} may need them: {problem}")))
         })?;
-        listed.iter().for_each(|file| _ = files.remove(&file.id));
+        for file in listed {
+            files.remove(&file.id);
+        }
     }
     if !files.is_empty() {
         // A killed process may have replaced or removed a snapshot without a sync. A power loss would bring it back.

@@ -86,8 +86,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         if self.sync_due().is_some_and(|due| due <= now) {
             self.sync(events)?;
         }
-        let due = self.failed.as_ref().is_some_and(|failed| failed.retry_at <= now);
-        match self.failed.take_if(|_| due) {
+        match self.failed.take_if(|failed| failed.retry_at <= now) {
             Some(failed) => self.attempt(failed.job, Some(failed.since), events),
             None => Ok(()),
         }

@@ -103,7 +103,9 @@ impl Catalog {
                 .get_mut(&item.class)
                 .map(|draft| &mut draft.tombstones),
         };
-        if tombstones.is_some_and(|tombstones| tombstones.insert(item.position, bucket).is_none()) {
+        let Some(tombstones) = tombstones else { return };
+        let is_new = tombstones.insert(item.position, bucket).is_none();
+        if is_new {
             self.buckets.subtract((bucket, item.position, 1));
             self.tombstones += 1;
         }
@@ -177,7 +179,9 @@ impl Catalog {
             return;
         };
         file.shares().for_each(|share| self.buckets.subtract(share));
-        file.scan_key.inspect(|key| _ = self.scan_order.files.remove(key));
+        if let Some(key) = file.scan_key {
+            self.scan_order.files.remove(&key);
+        }
         self.deadlines.remove(&(file.listed.last_deadline, id));
         self.unindexed.remove(&id);
         self.file_bytes = self.file_bytes.saturating_sub(file.listed.bytes);
