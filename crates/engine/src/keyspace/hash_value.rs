@@ -70,7 +70,7 @@ impl HashValue {
     /// The value of a field.
     pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
         match &self.0 {
-            Fields::Small { bytes, .. } => SmallIter::new(bytes)
+            Fields::Small { bytes, .. } => SmallIter(bytes)
                 .find(|(name, _)| *name == field)
                 .map(|(_, value)| value),
             Fields::Large(large) => {
@@ -86,7 +86,7 @@ impl HashValue {
     /// All fields and values. A small hash keeps insertion order; a large hash is unordered.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let (small, large) = match &self.0 {
-            Fields::Small { bytes, .. } => (Some(SmallIter::new(bytes)), None),
+            Fields::Small { bytes, .. } => (Some(SmallIter(bytes)), None),
             Fields::Large(large) => (
                 None,
                 Some(large.fields.iter().map(|field| (field.name(), field.value()))),
@@ -266,7 +266,7 @@ fn push_string(out: &mut Vec<u8>, string: &[u8]) {
 /// The byte range of a field and its value in a small hash.
 fn small_range(bytes: &[u8], field: &[u8]) -> Option<std::ops::Range<usize>> {
     let mut start = 0;
-    for (name, value) in SmallIter::new(bytes) {
+    for (name, value) in SmallIter(bytes) {
         let end = start + 2 * LENGTH_BYTES + name.len() + value.len();
         if name == field {
             return Some(start..end);
@@ -279,10 +279,6 @@ fn small_range(bytes: &[u8], field: &[u8]) -> Option<std::ops::Range<usize>> {
 struct SmallIter<'a>(&'a [u8]);
 
 impl<'a> SmallIter<'a> {
-    fn new(bytes: &'a [u8]) -> Self {
-        Self(bytes)
-    }
-
     fn string(&mut self) -> Option<&'a [u8]> {
         let (length, rest) = self.0.split_first_chunk()?;
         let (string, rest) = rest.split_at_checked(u32::from_ne_bytes(*length) as usize)?;

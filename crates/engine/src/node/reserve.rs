@@ -2,7 +2,7 @@
 
 use idem_protocol::UnixMs;
 use idem_protocol::command::errors::Text;
-use idem_protocol::wal::RECORD_HEADER_BYTES;
+use idem_protocol::wal::{RECORD_HEADER_BYTES, Record};
 
 use super::Node;
 use crate::log::{Log, Reservation};
@@ -65,6 +65,22 @@ impl Node {
     /// Whether a BEGIN would wait for the result files now.
     pub fn waits_for_files(&self) -> bool {
         self.files_verdict(Write::NewData) == Verdict::Wait
+    }
+
+    /// Commits one of the node's own records, and returns whether the log had room for it.
+    pub(super) fn commit_if_reserved<L: Log>(
+        &mut self,
+        write: Write,
+        log: &mut L,
+        now: UnixMs,
+        db: u8,
+        record: &Record<'_>,
+    ) -> bool {
+        let is_granted = log.reserve(write, record.encoded_len()) == Reservation::Granted;
+        if is_granted {
+            self.commit(log, now.max(self.log_time()), db, record);
+        }
+        is_granted
     }
 
     /// Checks whether a write may proceed. Returns the error reply if it must be refused.

@@ -12,7 +12,7 @@ use crate::decide::call::Call;
 use crate::decide::limits::reply_bytes_max;
 use crate::decide::{decide, reads_strings};
 use crate::decision::Scratch;
-use crate::log::{Log, Reservation};
+use crate::log::Log;
 use crate::results::Catalog;
 use crate::session::{Session, SessionChange};
 use crate::space::Write;
@@ -83,21 +83,6 @@ impl Node {
     pub fn append_drop<L: Log>(&mut self, file: FileId, now: UnixMs, log: &mut L) -> bool {
         let record = Record::DropFile { file };
         self.commit_if_reserved(Write::Completion, log, now, 0, &record)
-    }
-
-    fn commit_if_reserved<L: Log>(
-        &mut self,
-        write: Write,
-        log: &mut L,
-        now: UnixMs,
-        db: u8,
-        record: &Record<'_>,
-    ) -> bool {
-        let is_granted = log.reserve(write, record.encoded_len()) == Reservation::Granted;
-        if is_granted {
-            self.commit(log, now.max(self.log_time()), db, record);
-        }
-        is_granted
     }
 
     /// The read that a lookup of this key would wait for now.

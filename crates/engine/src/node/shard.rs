@@ -250,10 +250,9 @@ impl Node {
         for key in &keys {
             let reason = DeleteReason::Moved;
             let record = Record::Delete { reason, key };
-            if log.reserve(Write::Edit, record.encoded_len()) != Reservation::Granted {
+            if !self.commit_if_reserved(Write::Edit, log, now, 0, &record) {
                 return false;
             }
-            self.commit(log, now.max(self.log_time()), 0, &record);
         }
         *position = next;
         true

@@ -60,10 +60,8 @@ impl Node {
 
     /// Appends a Clock record to a primary's log, if it fits. It may take the last bytes of a full log.
     pub fn append_clock<L: Log>(&mut self, now: UnixMs, log: &mut L) {
-        if !self.is_replica
-            && log.reserve(Write::Essential, RECORD_HEADER_BYTES as u64) == Reservation::Granted
-        {
-            self.commit(log, now.max(self.log_time()), 0, &Record::Clock);
+        if !self.is_replica {
+            self.commit_if_reserved(Write::Essential, log, now, 0, &Record::Clock);
         }
     }
 

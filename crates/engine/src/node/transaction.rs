@@ -198,7 +198,7 @@ impl Node {
             let scratch = Scratch::default();
             let call = Call::new(request, session.db, &scratch);
             let mut view = self.view(session, now);
-            view.set_follows_write(!records.is_empty());
+            view.follows_write = !records.is_empty();
             view.follows_deletion =
                 request.route.spec.id == CommandId::Idem && deleted_keys.contains(&(call.db, call.arg(1)));
             let decided = decide(call, &mut view, &|key| host.may_read(key));

@@ -61,7 +61,7 @@ pub(crate) struct View<'k> {
     state: State<'k>,
     now: UnixMs,
     /// An earlier command of the same transaction has written, so the log will reach `now`.
-    follows_write: bool,
+    pub(crate) follows_write: bool,
     /// An earlier command of the same transaction has removed this command's key with DEL or UNLINK.
     pub(crate) follows_deletion: bool,
     dependency: Dependency,
@@ -93,11 +93,6 @@ impl<'k> View<'k> {
     /// The decision's time, which its record carries. It is never before the log time.
     pub(crate) const fn now(&self) -> UnixMs {
         self.now
-    }
-
-    /// Tells the view whether the running transaction has applied a record, which the log does not have yet.
-    pub(crate) fn set_follows_write(&mut self, follows_write: bool) {
-        self.follows_write = follows_write;
     }
 
     /// The time of the newest record. The reply waits for that record.

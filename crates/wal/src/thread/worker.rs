@@ -52,11 +52,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
     pub fn wait(&self) -> Option<Duration> {
         let now = (self.clock)();
         let retry = self.failed.as_ref().map(|failed| failed.retry_at);
-        let sync = self.sync_due();
-        let next = match (retry, sync) {
-            (Some(retry), Some(sync)) => Some(retry.min(sync)),
-            (retry, sync) => retry.or(sync),
-        };
+        let next = retry.into_iter().chain(self.sync_due()).min();
         next.map(|at| at.saturating_sub(now))
     }
 

@@ -21,7 +21,7 @@ impl<S: Storage> Scan<'_, S> {
     ///
     /// The server creates a segment at its full length and leaves room for a proof frame after every group. The recovery table
     /// does not check for this room, but the operator should know when it is missing.
-    pub(super) fn check_length(&mut self, reached: &ScanEnd<S>) {
+    fn check_length(&mut self, reached: &ScanEnd<S>) {
         let Some(reader) = &reached.reader else { return };
         let left = reader.file_bytes().saturating_sub(reached.offset);
         let no_room = !reached.ends_with_proof && left < FRAME_HEADER_BYTES as u64;
