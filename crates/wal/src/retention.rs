@@ -31,7 +31,7 @@ use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
 
 /// `diverged/` keeps this many damaged segments, and as many damaged snapshots. A failing disk must not fill itself.
-const DAMAGED_KEPT: usize = 2;
+const DAMAGED_FILES_MAX: usize = 2;
 
 /// The existing files and the limits of retention.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -89,8 +89,8 @@ pub fn plan(inventory: &Inventory) -> Removals {
     let damaged = segments
         .windows(2)
         .filter(|pair| inventory.damaged.contains(&DataFile::Segment(pair[0])));
-    let kept_from = damaged.map(|pair| pair[1]).fold(behind_end, Lsn::max);
-    let needed_from = older.min(kept_from).min(pinned);
+    let retained_from = damaged.map(|pair| pair[1]).fold(behind_end, Lsn::max);
+    let needed_from = older.min(retained_from).min(pinned);
     let unneeded = segments
         .windows(2)
         .take_while(|pair| pair[1] <= needed_from)
@@ -131,7 +131,7 @@ fn move_aside<S: Storage>(storage: &S, dir: Dir, name: &str) -> std::io::Result<
         .iter()
         .filter(|old| parse(old).is_some())
         .rev()
-        .skip(DAMAGED_KEPT - 1)
+        .skip(DAMAGED_FILES_MAX - 1)
     {
         storage.remove(Dir::Diverged, old)?;
     }

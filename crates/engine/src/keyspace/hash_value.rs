@@ -100,8 +100,8 @@ impl HashValue {
         match &mut self.0 {
             Fields::Small { bytes, count } => {
                 let old = small_range(bytes, field);
-                let kept = bytes.len() - old.as_ref().map_or(0, |range| range.len());
-                let wanted = kept
+                let other_bytes = bytes.len() - old.as_ref().map_or(0, |range| range.len());
+                let wanted = other_bytes
                     .saturating_add(2 * LENGTH_BYTES)
                     .saturating_add(field.len())
                     .saturating_add(value.len());
@@ -112,7 +112,7 @@ impl HashValue {
                     return;
                 }
                 let at = old.as_ref().map_or(bytes.len(), |range| range.start);
-                let mut packed = Vec::with_capacity(wanted - kept);
+                let mut packed = Vec::with_capacity(wanted - other_bytes);
                 push_string(&mut packed, field);
                 push_string(&mut packed, value);
                 bytes.splice(old.unwrap_or(at..at), packed);

@@ -74,8 +74,8 @@ pub(super) struct Wheel {
     /// A scan of `past` runs backwards, possibly over several calls. Indices below this one are still to be scanned.
     /// Insertions append and removals move the last handle, so the scan skips no entry.
     past_left: u32,
-    /// The earliest deadline that the current scan kept, or that was inserted during the scan.
-    past_kept: u64,
+    /// The earliest deadline that has survived the current scan, or that was inserted during the scan.
+    past_surviving: u64,
     position: u64,
     len: u64,
     deadline_ms_sum: u128,
@@ -147,7 +147,7 @@ impl Wheel {
             } else {
                 self.past_earliest.min(deadline)
             };
-            self.past_kept = self.past_kept.min(deadline);
+            self.past_surviving = self.past_surviving.min(deadline);
         }
         let slot = SlotId::of(deadline, level);
         let index = self.change(slot, |handles| handles.push(handle));
@@ -186,19 +186,19 @@ impl Wheel {
     pub(super) fn past_next(&mut self) -> Option<Handle> {
         let end = self.past.last().map_or(0, |(index, _)| index + 1);
         if self.past_left == 0 {
-            self.past_kept = u64::MAX;
+            self.past_surviving = u64::MAX;
             self.past_left = end;
         }
         self.past_left = self.past_left.min(end).checked_sub(1)?;
         Some(self.past.get(self.past_left))
     }
 
-    /// Finishes the handle from [`Wheel::past_next`]. `kept` is its deadline, or `None` if the caller removed it.
+    /// Finishes the handle from [`Wheel::past_next`]. `surviving` is its deadline, or `None` if the caller removed it.
     /// Returns true while the scan has more entries.
-    pub(super) fn past_seen(&mut self, kept: Option<u64>) -> bool {
-        self.past_kept = self.past_kept.min(kept.unwrap_or(u64::MAX));
+    pub(super) fn past_seen(&mut self, surviving: Option<u64>) -> bool {
+        self.past_surviving = self.past_surviving.min(surviving.unwrap_or(u64::MAX));
         if self.past_left == 0 {
-            self.past_earliest = self.past_kept;
+            self.past_earliest = self.past_surviving;
         }
         self.past_left > 0
     }

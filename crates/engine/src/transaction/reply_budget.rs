@@ -59,8 +59,8 @@ impl ReplyBudget {
     }
 
     fn room(&self, out: &[u8]) -> usize {
-        let kept_for_errors = (self.commands_left * ERROR_BYTES).saturating_sub(ERRORS_BYTES_MAX);
-        self.end.saturating_sub(out.len() + kept_for_errors)
+        let reserved_for_errors = (self.commands_left * ERROR_BYTES).saturating_sub(ERRORS_BYTES_MAX);
+        self.end.saturating_sub(out.len() + reserved_for_errors)
     }
 }
 

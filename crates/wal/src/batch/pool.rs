@@ -72,12 +72,12 @@ impl Pool {
 
     /// The completion spare neither supersedes nor is superseded. Otherwise a large write would request a spare forever.
     pub(super) fn take_superseded(&mut self) -> Option<Spare> {
-        let kept = self.completion_spare();
+        let completion_spare = self.completion_spare();
         let second_largest = *self
             .ready
             .iter()
             .rev()
-            .filter(|spare| Some(**spare) != kept)
+            .filter(|spare| Some(**spare) != completion_spare)
             .nth(1)?;
         if self.regular_count() <= SPARES_READY || second_largest.bytes <= self.regular_bytes {
             return None;

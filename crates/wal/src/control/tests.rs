@@ -33,9 +33,9 @@ fn check_power_losses(disk: &SimDisk, allowed: &[u64]) {
     for mut subset in 0..1usize << disk.unsynced().len() {
         let after = SimDisk::from_image(&disk.image());
         after.power_loss(&mut |page| {
-            let kept = subset & 1;
+            let surviving = subset & 1;
             subset >>= 1;
-            kept * page.versions()
+            surviving * page.versions()
         });
         let found = parse_control(&after);
         assert!(allowed.iter().any(|number| found == version(*number)));

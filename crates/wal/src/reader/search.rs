@@ -62,8 +62,8 @@ impl Search {
             }
         }
         // A header that starts in the last 31 bytes is incomplete, and is checked with the next chunk.
-        let keep = self.carried.len().min(FRAME_HEADER_BYTES - ALIGN) / ALIGN * ALIGN;
-        self.carried.drain(..self.carried.len() - keep);
+        let carried_bytes = self.carried.len().min(FRAME_HEADER_BYTES - ALIGN) / ALIGN * ALIGN;
+        self.carried.drain(..self.carried.len() - carried_bytes);
     }
 }
 

@@ -86,7 +86,7 @@ fn reclaim_spare<S: Storage>(
     Ok(())
 }
 
-/// Zeroes and syncs the spares to keep. Skips those that cannot be written.
+/// Zeroes and syncs the spares to reuse. Skips those that cannot be written.
 fn reuse_spares<S: Storage>(
     storage: &S,
     found: &[(Dir, String)],
@@ -97,11 +97,11 @@ fn reuse_spares<S: Storage>(
         .filter_map(|(_, name)| inspect_spare(storage, name))
         .collect();
     candidates.sort_by_key(|spare| spare.bytes);
-    let mut kept: Vec<Spare> = Vec::new();
+    let mut reused: Vec<Spare> = Vec::new();
     for spare in candidates {
-        let is_regular = spare.bytes == regular_bytes && kept.len() < SPARES_READY;
+        let is_regular = spare.bytes == regular_bytes && reused.len() < SPARES_READY;
         let is_for_completions = spare.bytes >= regular_bytes.max(completion_bytes(regular_bytes))
-            && kept
+            && reused
                 .iter()
                 .all(|other| other.bytes < completion_bytes(regular_bytes));
         let name = spare_name(spare.number);
@@ -110,10 +110,10 @@ fn reuse_spares<S: Storage>(
             && zero_fill(&file, 0, spare.bytes).is_ok()
         {
             sync_file(storage, &file, Dir::Wal, &name)?;
-            kept.insert(0, spare);
+            reused.insert(0, spare);
         }
     }
-    Ok(kept)
+    Ok(reused)
 }
 
 /// Returns `None` unless `wal/<name>` is a spare that is safe to overwrite.

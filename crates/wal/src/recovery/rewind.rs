@@ -92,8 +92,8 @@ pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
     if !crate::results::are_present(storage, &Vec::from_iter(revived.copied())) {
         return Ok(false);
     }
-    let last_kept = report.segments.iter().rposition(|segment| segment.first <= lsn);
-    let segments = &report.segments[last_kept.expect("a scanned segment holds the record")..];
+    let last_retained = report.segments.iter().rposition(|segment| segment.first <= lsn);
+    let segments = &report.segments[last_retained.expect("a scanned segment holds the record")..];
     control.history = merged_history(&control.history, &report.epochs, lsn);
     control.history.retain(|entry| entry.first_lsn < lsn);
     control.newest_segment = Some(segments[0].first);
@@ -124,7 +124,7 @@ pub fn finish<S: Storage>(storage: &S) -> Result<Option<Rewind>, OpenError> {
         ControlStatus::Valid(control) if control.pending_change == PendingChange::Rewind => *control,
         _ => return Ok(None),
     };
-    let (Some(rewind), Some(last_kept)) = (Rewind::pending(&control), control.newest_segment) else {
+    let (Some(rewind), Some(last_retained)) = (Rewind::pending(&control), control.newest_segment) else {
         return Err(OpenError::io(
             "the pending change in the control file",
             io::ErrorKind::InvalidData.into(),
@@ -135,9 +135,9 @@ pub fn finish<S: Storage>(storage: &S) -> Result<Option<Rewind>, OpenError> {
     let control = ControlFile::create(storage.clone(), control).map_err(OpenError::control)?;
     move_snapshots(storage, base, &rewind)
         .map_err(|error| OpenError::io("moving the diverged snapshots", error))?;
-    remove_segments(storage, last_kept)
+    remove_segments(storage, last_retained)
         .map_err(|error| OpenError::io("removing the diverged segments", error))?;
-    let name = segment_name(last_kept);
+    let name = segment_name(last_retained);
     shorten_segment(storage, &name, rewind.lsn)
         .map_err(|error| OpenError::io(format!("replacing wal/{name}"), error))?;
     sync_directory(storage, Dir::Wal)?;
@@ -229,11 +229,11 @@ fn move_snapshots<S: Storage>(storage: &S, base: Option<Lsn>, rewind: &Rewind) -
 }
 
 /// Removes the newest segment first, so that a crash leaves no gap.
-fn remove_segments<S: Storage>(storage: &S, last_kept: Lsn) -> io::Result<()> {
+fn remove_segments<S: Storage>(storage: &S, last_retained: Lsn) -> io::Result<()> {
     // A killed process may have left a removal that is not durable.
     storage.sync_dir(Dir::Wal)?;
     for name in storage.list(Dir::Wal)?.iter().rev() {
-        if parse_segment_name(name) > Some(last_kept) {
+        if parse_segment_name(name) > Some(last_retained) {
             storage.remove(Dir::Wal, name)?;
             storage.sync_dir(Dir::Wal)?;
         }
@@ -243,8 +243,8 @@ fn remove_segments<S: Storage>(storage: &S, last_kept: Lsn) -> io::Result<()> {
 
 fn shorten_segment<S: Storage>(storage: &S, name: &str, lsn: Lsn) -> io::Result<()> {
     let mut source = read_segment(storage, name)?;
-    let mut kept = Excerpt::create(storage, source.header())?;
-    kept.copy_until(&mut source, lsn)?;
-    kept.close(source.file_bytes().min(source.offset() + FREE_BYTES_MAX))?;
+    let mut shortened = Excerpt::create(storage, source.header())?;
+    shortened.copy_until(&mut source, lsn)?;
+    shortened.close(source.file_bytes().min(source.offset() + FREE_BYTES_MAX))?;
     storage.rename(Dir::Wal, NEW_SEGMENT_TEMPORARY, name)
 }

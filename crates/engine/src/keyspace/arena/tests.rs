@@ -28,7 +28,7 @@ fn classes_fit_closely() {
 #[test]
 fn cells_keep_their_contents_and_free_their_memory() {
     let mut arena = Arena::default();
-    let mut kept: HashMap<u32, (Handle, usize)> = HashMap::new();
+    let mut live: HashMap<u32, (Handle, usize)> = HashMap::new();
     let mut state = 1_u64;
     let mut random = |below: usize| {
         state = state
@@ -49,18 +49,18 @@ fn cells_keep_their_contents_and_free_their_memory() {
             assert!(cell.len() >= bytes);
             cell.fill(step.to_le_bytes()[0]);
             cell[..4].copy_from_slice(&step.to_ne_bytes());
-            kept.insert(step, (handle, bytes));
-        } else if let Some(key) = kept.keys().copied().nth(random(kept.len().max(1))) {
-            let (handle, bytes) = kept.remove(&key).unwrap();
+            live.insert(step, (handle, bytes));
+        } else if let Some(key) = live.keys().copied().nth(random(live.len().max(1))) {
+            let (handle, bytes) = live.remove(&key).unwrap();
             let cell = arena.get(handle);
             assert_eq!(cell[..4], key.to_ne_bytes());
             assert!(cell[4..bytes].iter().all(|byte| *byte == key.to_le_bytes()[0]));
             arena.remove(handle);
         }
     }
-    let stored: usize = kept.values().map(|(_, bytes)| *bytes).sum();
+    let stored: usize = live.values().map(|(_, bytes)| *bytes).sum();
     assert!(arena.used_bytes() >= stored);
-    for (handle, _) in kept.values() {
+    for (handle, _) in live.values() {
         arena.remove(*handle);
     }
     assert_eq!((arena.used_bytes, arena.held_bytes), (0, 0));

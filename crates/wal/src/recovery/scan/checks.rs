@@ -181,12 +181,12 @@ impl<S: Storage> Scan<'_, S> {
     }
 
     /// Warns about gaps among the segments below the base snapshot, using only their headers. The last element of
-    /// `kept` is the first segment that the scan reads.
-    pub(super) fn check_skipped(&mut self, kept: &[SegmentFile]) {
-        let below = kept.len().saturating_sub(1);
+    /// `segments` is the first segment that the scan reads.
+    pub(super) fn check_skipped(&mut self, segments: &[SegmentFile]) {
+        let below = segments.len().saturating_sub(1);
         self.skipped
-            .extend(kept[..below].iter().map(|segment| segment.name.clone()));
-        for pair in kept.windows(2) {
+            .extend(segments[..below].iter().map(|segment| segment.name.clone()));
+        for pair in segments.windows(2) {
             let [before, segment] = pair else { continue };
             let named = segment.header().and_then(|header| header.predecessor);
             if named.is_some_and(|predecessor| predecessor.first_lsn != before.first) {

@@ -42,8 +42,8 @@ impl Platter {
                 let change = Unsynced::Page {
                     versions: versions.len(),
                 };
-                let kept = keep(&change).min(versions.len());
-                if let Some(version) = kept.checked_sub(1).and_then(|index| versions.get(index)) {
+                let surviving = keep(&change).min(versions.len());
+                if let Some(version) = surviving.checked_sub(1).and_then(|index| versions.get(index)) {
                     file.persist(page, page_bytes, version);
                 }
             }

@@ -33,7 +33,7 @@ fn a_kill_keeps_the_cache_and_a_power_loss_keeps_what_was_synced() {
 
 #[test]
 fn a_page_can_come_back_as_any_version_since_the_last_sync() {
-    for (kept, expected) in [(0, page(1)), (1, page(2)), (2, page(3)), (9, page(3))] {
+    for (surviving, expected) in [(0, page(1)), (1, page(2)), (2, page(3)), (9, page(3))] {
         let (disk, storage) = small();
         let file = storage.create(Dir::Wal, "a").unwrap();
         write_all_at(&file, 0, &page(1)).unwrap();
@@ -42,19 +42,19 @@ fn a_page_can_come_back_as_any_version_since_the_last_sync() {
         write_all_at(&file, 0, &page(2)).unwrap();
         write_all_at(&file, 0, &page(3)).unwrap();
         assert_eq!(disk.unsynced(), [Unsynced::Page { versions: 2 }]);
-        disk.power_loss(&mut |_| kept);
+        disk.power_loss(&mut |_| surviving);
         assert_eq!(disk.bytes(Dir::Wal, "a"), Some(expected));
     }
 }
 
 #[test]
 fn names_are_durable_only_after_a_directory_sync_and_a_rename_is_one_operation() {
-    for (kept, expected) in [(0, vec!["new.tmp"]), (1, vec!["a"])] {
+    for (surviving, expected) in [(0, vec!["new.tmp"]), (1, vec!["a"])] {
         let (disk, storage) = small();
         storage.create(Dir::Wal, "new.tmp").unwrap();
         storage.sync_dir(Dir::Wal).unwrap();
         storage.rename(Dir::Wal, "new.tmp", "a").unwrap();
-        disk.power_loss(&mut |_| kept);
+        disk.power_loss(&mut |_| surviving);
         assert_eq!(disk.names(Dir::Wal), expected);
     }
     let (disk, storage) = small();
