@@ -1,7 +1,36 @@
-//! `IDEM key BEGIN | COMPLETE | ABORT | EXTEND | INSPECT`.
+//! `IDEM key BEGIN | COMPLETE | ABORT | EXTEND | INSPECT`. [`transition`] and [`keep`] define the legal transitions. This
+//! module validates the arguments, reads the key and builds the log record.
 //!
-//! [`transition`] and [`keep`] define the legal transitions. This module validates the arguments, reads the key and builds one
-//! record with both value and deadline. A stored result is copied only into the reply.
+//! # Why a torn completion keeps a deadline
+//!
+//! COMPLETE gives a key a result and a deadline. Without KEEP, the deadline is that of the pending record. With KEEP, the
+//! pending record has [`Deadline::KEPT`], which never passes, and COMPLETE replaces it with its own time plus the TTL. If
+//! the result and the deadline were two log records, a crash between them would leave a result that never expires, or
+//! one without a deadline, which IDEM rejects. The sabotages `EternalResult` and `DeadlineInSecondRecord` are those bugs.
+//!
+//! Each action that writes therefore logs one [`Record::IdempotencyPut`]. It holds the whole IDEM record and its absolute
+//! deadline under one checksum, and `Keyspace::apply` stores both in one step. The record needs no earlier one and no
+//! clock, so a replay gives the same deadline. Inside MULTI, it is one part of a single Transaction record.
+//!
+//! A crash can still tear that record on the disk. But recovery replays only whole frames: `SegmentReader::next_frame` in
+//! `crates/wal` checks every record of a frame before it returns any. A start thus finds one of three cases:
+//!
+//! | the completion's frame is | recovery | the key then has |
+//! |---|---|---|
+//! | whole | replays it | the result, with the deadline that COMPLETE chose |
+//! | torn or missing | ends the log before it, and moves any torn bytes to a cut file | its previous record, with that record's deadline |
+//! | damaged, with evidence of its sync | refuses to start | no value, because the server does not serve |
+//!
+//! In the second case, the previous record is normally the pending one of BEGIN or EXTEND, which was logged whole in the
+//! same way. The operation is pending as if COMPLETE had never arrived, and its owner can repeat the command. A repeated
+//! COMPLETE in the first case finds its result and writes nothing, so it does not move the deadline.
+//!
+//! Under `appendfsync always`, no client has seen a torn completion, because every reply that reveals it waits for its
+//! sync ([`barrier`](crate::barrier)). Under `everysec`, a power loss can undo an acknowledged one, so that start sets the
+//! horizon. `crates/wal/src/recovery/scan/evidence.rs` explains how recovery tells the last two cases apart, and when it cannot.
+//!
+//! The cost is that each log record repeats the fingerprint, the owner and the deadline, and that a torn frame also loses
+//! its intact records.
 
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::errors::{self, Text};

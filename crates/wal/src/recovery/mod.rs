@@ -30,6 +30,8 @@
 //! | `IntactWithoutShutdown` | B | no clean mark, only zeros after L | `CLEAN` |
 //! | `JunkWithoutShutdown` | E | no clean mark, junk after L | `UNPROVEN_TAIL`, truncate and warn |
 //!
+//! A torn frame is dropped whole. `crates/engine/src/decide/idem.rs` explains what that leaves of a completion.
+//!
 //! # Deliberately absent
 //!
 //! The [`Sink`] interprets the records. Recovery never repairs a refused log; the operator uses `walctl repair`.
