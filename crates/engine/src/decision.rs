@@ -1,6 +1,4 @@
-//! A decision describes a command's reply and effects without performing them.
-//!
-//! The node reserves log space between deciding and committing. A failed reservation therefore needs no rollback.
+//! A decision describes a command's reply and effects without performing them. `node/command.rs` has the reason.
 
 use std::cell::OnceCell;
 use std::io::Write;

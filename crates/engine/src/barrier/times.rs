@@ -1,7 +1,22 @@
-//! Maps between lsns and the log's time.
+//! Why no restart takes an expiry back, and the map between lsns and the log's time that ensures it.
 //!
-//! Expiry writes no record of its own, so recovery learns of it only from the time of a later record. This module lists
-//! the recent records that advanced the log's time, at most one per millisecond.
+//! An expiry has no record of its own, and neither has the end of a hold. Both happen when the clock passes a stored time.
+//! But after a restart or a failover, the clock can be earlier than it was. A key that a client has seen expire would then
+//! return, or a worker could extend a hold that a resolver has already seen end.
+//!
+//! The server therefore never decides at a time before that of the log's newest record, and relies on a time only once the
+//! log has it:
+//!
+//! * A reply that reveals such an event waits for the first record whose time has reached it ([`LogTimes::reached_at`]).
+//!   If the log has no such record, and the command writes none, the node appends a Clock record.
+//! * A tick removes only the entries that had expired at the time of the stable position ([`LogTimes::at`]). A removed
+//!   entry leaves no trace, so a miss on it could not know which record to wait for.
+//! * A node that cannot append, such as a replica or a primary with a full log, decides at the log's time.
+//!
+//! Any log that has the awaited record also has its time, so the event stays in the past. The cost is that a read can
+//! need a write and a sync, and that no key expires while the log is full.
+//!
+//! [`LogTimes`] lists the recent records that advanced the time, at most one per millisecond.
 
 use std::collections::VecDeque;
 

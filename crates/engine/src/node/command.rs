@@ -1,4 +1,4 @@
-//! The path of every command: decide, make room, reserve, commit.
+//! The path of every command: decide, make room, reserve, commit. `node/transaction.rs` has the part for EXEC.
 //!
 //! ```text
 //!    ┌──▶ decide (EXEC: bound the record size)
@@ -9,7 +9,17 @@
 //!         encode the reply, append and apply the record
 //! ```
 //!
-//! Nothing can fail after the reservation.
+//! The node applies a record before the disk has it, and later commands build on that state at once. It therefore cannot
+//! undo a command that turns out to lack memory or log space. So an *attempt* changes nothing until it has both: the
+//! decision only reads, and describes its reply and its record. Nothing can fail after the reservation.
+//!
+//! An attempt that meets an `Obstacle` drops its decision, and the next attempt decides from the start. The old decision
+//! could be wrong by then: other commands run during a [`Retry`], an eviction changes the keyspace, and a full log sets the
+//! time back to that of its last record. A refusal is decided again too, because only a command that would write is
+//! refused. A duplicate BEGIN thus gets its answer although the memory or the disk is full.
+//!
+//! The cost is that a command can be decided several times. A command function must therefore have no effect of its own,
+//! and `Node::finish` updates the counters and the session only after the commit.
 
 use idem_protocol::command::errors::Text;
 use idem_protocol::command::{CommandId, Route};
@@ -74,7 +84,6 @@ impl Node {
         let mut can_write = log.can_write() && !self.is_replica;
         let mut out_of_memory = false;
         loop {
-            // No key may expire while the log cannot record the time. A restart would bring the key back.
             let log_time = self.barrier.log_time();
             let now = if can_write {
                 request.now.max(log_time)

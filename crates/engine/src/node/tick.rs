@@ -21,9 +21,8 @@ const MAINTAIN_BUDGET: usize = 512;
 impl Node {
     /// Call this about every 100 ms, and sooner if work remains, which it reports by returning true.
     ///
-    /// A tick removes only entries that had expired at the time of the newest stable record. A miss on them therefore
-    /// depends on no record that a crash could lose. If the log time lags, the tick appends a Clock record. A later
-    /// tick removes the entries, once the barrier has passed that record.
+    /// If entries have expired after the log time, the tick appends a Clock record. A later tick removes them, once that
+    /// record is stable. `barrier/times.rs` has the reason.
     pub fn tick<L: Log>(&mut self, now: UnixMs, log: &mut L) -> bool {
         #[cfg(feature = "sabotage")]
         self.append_late_deadlines(now, log);
@@ -31,7 +30,6 @@ impl Node {
         #[cfg(feature = "sabotage")]
         self.end_files_early();
         let is_counting = self.census.step(&self.keyspace, now);
-        // On a replica, time passes only with the primary's records.
         let now = if self.is_replica { self.log_time() } else { now };
         // Sample the peak before memory is freed.
         self.note_peak();

@@ -1,4 +1,24 @@
 //! The source's side of a copy: one pass over the table and the result files, and the keys that change meanwhile.
+//!
+//! The source serves the slots while it copies them. A key can thus change behind the pass, and an item can leave the
+//! table for a file before the pass reaches it. If the copy missed such a key, its operation could run again on the target.
+//!
+//! From the start of the copy, the node therefore queues the key of each record in the slots, wherever the pass is. A batch
+//! sends a queued key in its present state, or a Delete if it is gone. The pass then has to find only the keys that never
+//! change:
+//!
+//! | the key is | it is sent by |
+//! |---|---|
+//! | no item | the pass over the table, whose hash order survives growth |
+//! | an item that is not indexed when that pass reaches its position | the same pass, because the item is still in the table |
+//! | an item that is indexed by then | the pass over the files |
+//!
+//! The list of files is taken when the pass over the table ends, so it has every live file that was indexed in time. An item
+//! of a file is sent only while it is visible, so it cannot overwrite a later state of its key. The target has the state of
+//! the source once the pass is done and no key is queued ([`ExportBacklog`]).
+//!
+//! The cost is that a key can be sent more than once, and that even a new deadline sends the whole value again. The queue and
+//! the pass each have their own share of a batch, so that writes cannot stall the pass.
 
 use std::collections::BTreeMap;
 
@@ -150,11 +170,10 @@ impl Export {
         }
     }
 
-    /// Sends the key, if it belongs to the move. The pass could miss a key that changes between the table and a file.
+    /// Sends the key, if it belongs to the move.
     #[cold]
     pub(crate) fn note_key(&mut self, keyspace: &Keyspace, key: &[u8], record_bytes: u64) {
         if self.slots.contains(slot(key)) {
-            // A small change, such as a new deadline, makes the source send the whole value again.
             let value_bytes = keyspace.get(0, key).map_or(0, |entry| match entry.value() {
                 ValueRef::String(value) => value.len() as u64,
 
@@ -164,13 +183,12 @@ impl Export {
         }
     }
 
-    /// Makes a later batch send the key.
     fn queue(&mut self, key: &[u8], bytes: u64) {
         self.changed_bytes += bytes;
         self.changed_bytes -= self.changed.insert(key.into(), bytes).unwrap_or(0);
     }
 
-    /// Takes some changed keys, and continues the pass. Each has its own share, so that writes cannot stall the pass.
+    /// Takes some changed keys, and continues the pass.
     pub(crate) fn next_batch(&mut self, keyspace: &Keyspace, loads: &Loads, now: UnixMs) -> KeyBatch {
         let mut batch = KeyBatch::default();
         let mut unread = Vec::new();

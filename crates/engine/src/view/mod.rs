@@ -297,8 +297,7 @@ impl<'k> View<'k> {
         self.dependency.ends_hold |= time_ms > self.state.barrier.log_time().get();
     }
 
-    /// Makes the reply wait for a record at or after `time_ms`, which must have passed. Without that record, a restart
-    /// with an earlier wall clock could take the reply back.
+    /// Makes the reply wait for a record at or after `time_ms`, which must have passed. `barrier/times.rs` has the reason.
     fn depend_on_time(&mut self, time_ms: u64) {
         if time_ms <= self.state.barrier.log_time().get() {
             self.depend_on(self.state.barrier.of_time(time_ms));

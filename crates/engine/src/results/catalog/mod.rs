@@ -257,7 +257,6 @@ impl Catalog {
         let Some(answer) = loads.get(&read) else {
             return Lookup::Wanted(read);
         };
-        // A newer item may have come and left the table during the read.
         // Even a visible item needs this check, because a transaction can hide it and cannot wait for a read then.
         if self.may_contain(db, key, answer.indexed) {
             return Lookup::Wanted(read);
