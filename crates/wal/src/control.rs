@@ -1,10 +1,19 @@
 //! The control file of an open log: cached in memory and updated in place.
 //!
-//! The writer (newest segment, clean mark) and the housekeeping thread (newest snapshot, committed floor) share one [`ControlFile`]. An
-//! update becomes visible in memory only after it is durable.
+//! The writer (newest segment, clean mark) and the housekeeping thread (newest snapshot, committed floor) share one
+//! [`ControlFile`]. An update becomes visible in memory only after it is durable.
 //!
-//! The file holds two copies of the state in preallocated slots, so an update needs no free disk space. An update writes
-//! and syncs the damaged or older copy first, then the other one. A crash can therefore tear only one copy.
+//! A full disk must not prevent a rotation or a start, so an update cannot write a new file and rename it. But a crash can
+//! tear a write in place, and a directory without a valid control file is refused. The file therefore holds two copies in
+//! preallocated slots, and an update writes one only while the other is valid on the disk. It writes and syncs the damaged
+//! or older copy first, and then the other one. The lock is held meanwhile, because two updates could tear both copies.
+//!
+//! A copy that reads as valid need not be valid on the disk: after a kill or a failed sync, it can be whole in the page cache
+//! alone. Unless its own last update has succeeded, a process therefore first rewrites both copies with their present
+//! bytes, which cannot tear them, and syncs them. If one copy reads as damaged, that is not needed, because the other was
+//! synced before the damaging write began.
+//!
+//! A crash thus leaves the old state or the new one. An update costs two syncs, and the first one of a process four.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -92,7 +101,6 @@ impl<S: Storage> ControlFile<S> {
     /// # Errors
     /// After [`WriteError::Retry`], memory holds the old state and the disk holds the old or the new state.
     pub fn try_update(&self, change: impl FnOnce(&mut Control)) -> Result<(), WriteError> {
-        // The lock is held during the I/O: two concurrent updates could tear both copies.
         let mut state = self.lock();
         let mut next = ControlCopy {
             sequence: 0,
@@ -130,9 +138,6 @@ impl<S: Storage> ControlFile<S> {
         let sequence = |slot: usize| copies[slot].as_ref().map(|copy| copy.sequence);
         let order = if sequence(1) < sequence(0) { [1, 0] } else { [0, 1] };
 
-        // After a kill or a failed sync, a copy can be valid in the page cache and torn on disk. Changing the other copy
-        // would then put both at risk. Rewriting identical bytes is safe and makes both durable. If one copy reads as
-        // damaged, the other was synced before the damaging write began.
         if !synced && let [Some(first), Some(second)] = &copies {
             for slot in order {
                 self.write_copy(file, slot, [first, second][slot], PAGE_BYTES)?;

@@ -1,17 +1,26 @@
 //! Opens a verified log for writing.
 //!
-//! Each step is durable before the next begins:
+//! The scan has read the log through the page cache, so it has not shown that the disk has those bytes. A killed process
+//! leaves unsynced pages. After a failed sync, the kernel can even hold pages that count as clean but were never written,
+//! and a new sync would skip them. If the server answered from such records, a second crash could take the answer back.
+//! The synced marks of new frames would also claim that the records were durable, so the next start would refuse the log.
+//!
+//! The server therefore serves only after these steps, each of which is durable before the next begins:
 //!
 //! 1. Copy the tail that will be truncated to a cut file.
-//! 2. Rewrite the end of the newest segment from memory.
+//! 2. Write the frames that are not known to be durable again, which makes their pages dirty. They come from the scan's
+//!    copy in memory, because the kernel can evict a clean page, and a second read could then return other bytes. Zero the
+//!    rest of the segment, so that no old frame header counts as evidence at the next start.
 //! 3. Sync all accepted files and their directories.
 //! 4. Clear the clean mark in the control file. If the last run may have lost replied writes, note that a horizon is due.
 //! 5. Write EpochStart.
 //! 6. Add the epoch to the history in the control file.
 //!
-//! A replica or cluster node skips steps 5 and 6.
+//! A replica or cluster node skips steps 5 and 6. An intact log with a clean mark skips step 2, because the mark proves
+//! that the last sync succeeded. Any other start pays for writing the rest of a segment.
 //!
-//! The server serves only after the last step, so a second crash cannot take back data that a reply revealed.
+//! Steps 1 to 4 change no record below L, so the next start can repeat them after a crash. The space for the cut file and
+//! for EpochStart is obtained before step 2, so a lack of it leaves the log unchanged.
 
 use idem_protocol::control::{Control, PendingChange, Role};
 use idem_protocol::horizon::HorizonCause;
@@ -228,7 +237,6 @@ fn recover_log<S: Storage>(
         Err(WriteError::Retry(error)) => notes.push(format!("unused result files stay for now: {error}")),
         Err(WriteError::Fatal(error)) => return Err(error.into()),
     }
-    // The steps that need space come first, so that a full disk leaves the log unchanged.
     let mut spares = leftovers::clean_up(storage, Some(params.segment_bytes), notes)?;
     let epoch_number = (control.role == Role::Primary).then(|| next_epoch(&control, report));
     let mut reserved = match epoch_number {
@@ -261,7 +269,6 @@ fn recover_log<S: Storage>(
     cut::prune(storage, notes)?;
 
     let control = ControlFile::adopt(storage.clone(), control);
-    // A clean shutdown proves that the last sync of the previous process succeeded.
     if report.row != Row::IntactAfterShutdown {
         prepare::rewrite_tail(storage, end, tail, tail.file_bytes())?;
     }

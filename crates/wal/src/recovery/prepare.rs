@@ -1,4 +1,4 @@
-//! Makes the accepted log durable before the server appends to it. Each step can be repeated after a crash.
+//! Steps 2 and 3 of `open.rs`, which make the accepted log durable before the server appends to it.
 
 use std::io;
 
@@ -11,9 +11,6 @@ use crate::storage::durable::{sync_directory, sync_file, write_all_at, zero_fill
 use crate::storage::{Dir, Storage};
 
 /// Rewrites the frames that are not known to be durable from memory, zeroes the segment from L to `zero_to`, and syncs.
-///
-/// After a failed sync in the previous process, the kernel may hold clean pages that never reached the disk. New synced
-/// marks will cover these pages. A sync alone would skip them, so they must be made dirty first.
 pub(crate) fn rewrite_tail<S: Storage>(
     storage: &S,
     end: &LogEnd,

@@ -1,7 +1,4 @@
-//! An in-memory copy of the end of the newest segment, exactly as the scan saw it.
-//!
-//! After a failed sync, the kernel can evict clean pages that never reached the disk. A second read could then return
-//! different bytes, so a start rewrites the tail from this copy. Frames below the known durable lsn are not kept.
+//! An in-memory copy of the end of the newest segment, exactly as the scan saw it. `open.rs` explains why a start needs it.
 
 use std::collections::VecDeque;
 use std::io;

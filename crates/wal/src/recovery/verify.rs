@@ -1,4 +1,12 @@
-//! The entry point that reads a data directory and returns its verdict.
+//! The entry point that reads a data directory and returns its verdict, and the choice of the base snapshot.
+//!
+//! The newest valid snapshot is normally the base, but only a scan can show that it is the wrong one. The log can
+//! contradict its end, or one of its live result files can be missing or damaged. In the first case, the scan is repeated
+//! without that snapshot. In the second, an older base can help, because its replay writes the file again.
+//!
+//! An older base must not hide a loss, however. The newest snapshot is also evidence of a durable log, and a scan without it
+//! could accept a log that ends too early. A refusal by the first scan therefore stays, and an older base is used only if
+//! its scan reaches the same end. Each further scan resets the [`Sink`], and reads a snapshot and the log again.
 
 use std::cmp::Reverse;
 
@@ -74,7 +82,6 @@ fn scan_with_files<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut 
     let mut missing = newest.live_files();
     missing
         .retain(|file| !results::are_present(storage, &[*file]) || results::marks::is_set(storage, file.id));
-    // The first scan decides the verdict, because the newest snapshot is evidence of a durable log.
     if newest.row.refuses() || missing.is_empty() {
         return newest;
     }
@@ -119,8 +126,6 @@ fn scan_without<S: Storage>(
     base_end_max: Lsn,
     sink: &mut dyn Sink,
 ) -> LogReport {
-    // A contradicted snapshot is detected only after reading the log up to its end. Each retry excludes one more
-    // snapshot.
     loop {
         let start = match Scan::new(storage, options, &excluded).run(sink) {
             Outcome::Done(report) => match &report.snapshot {

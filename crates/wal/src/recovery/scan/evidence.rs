@@ -1,4 +1,26 @@
-//! Collects the durability evidence and compares it with L.
+//! Tells a torn write from lost data, by comparing L with the durability evidence.
+//!
+//! Invalid bytes at L look the same in both cases. But a start must truncate a write that a crash has interrupted, or every
+//! crash would need an operator. And it must refuse a log that has lost synced records, because their operations could run
+//! again. The bytes cannot decide, so the scan looks for intact data that the server writes only after a sync:
+//!
+//! | evidence | proves durability up to | because the server |
+//! |---|---|---|
+//! | a frame header after L | its synced mark | puts there only what an earlier sync has covered |
+//! | a later segment | the end of L's segment | syncs a segment before it creates the successor |
+//! | a valid snapshot | its end lsn | syncs the log that far before it publishes the snapshot |
+//! | an epoch in the control file | its first lsn | syncs the EpochStart first |
+//! | the clean mark | the mark | stores it after the last sync of a shutdown |
+//!
+//! If any evidence lies beyond L, durable data is lost. A frame after L does not prove that by its mere presence, because a
+//! power loss can store later pages without earlier ones. Only its mark counts, and it counts even if the frame's records
+//! are damaged. The exception is a frame after L that begins at lsn(L). The bytes before it held no record, so they were a
+//! proof frame, and the writer syncs a proof frame before it writes the next frame.
+//!
+//! The evidence always lags: nothing proves the sync of the last group until another frame follows. An idle server
+//! therefore appends a proof frame. Damage to the last group before that looks like a torn write. Junk without a later
+//! header or a clean mark thus has its own row, [`Row::JunkWithoutShutdown`], on which the server warns or, with
+//! `strict-recovery`, refuses. The other cost is that each scan reads the rest of L's segment, which is mostly zeros.
 
 use std::io;
 
@@ -37,7 +59,6 @@ impl<S: Storage> Scan<'_, S> {
         }
     }
 
-    /// Collects evidence from the bytes after L, the snapshots and the control file.
     pub(super) fn collect_evidence(
         &mut self,
         mut reached: ScanEnd<S>,
@@ -180,7 +201,6 @@ impl<S: Storage> Scan<'_, S> {
         Some((clean, "the clean mark in control".to_owned()))
     }
 
-    /// Builds the state that a writer needs to append at L.
     fn log_end(
         &self,
         reached: ScanEnd<S>,
@@ -240,7 +260,6 @@ fn describe(stop: &Option<FrameError>) -> String {
 /// A valid frame header after L.
 #[derive(Clone, Copy, Debug)]
 struct LaterFrame {
-    /// The file offset.
     offset: u64,
     header: FrameHeader,
 }
