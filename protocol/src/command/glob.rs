@@ -5,8 +5,8 @@
 //! byte of a million keys would block the server for half a minute.
 //!
 //! The matcher backtracks only to the last star. It takes O(n · min(n, m)) for a text of n bytes and a pattern of m
-//! bytes. A recursive matcher could take exponential time. That is still seconds for a long text, so a pattern from a client
-//! needs [`Glob::matches_within`].
+//! bytes. A recursive matcher could take exponential time. That is still seconds for a long text, so the SCAN commands
+//! bound the work of a step with [`Glob::matches_within`]. KEYS and the other callers use [`Glob::matches`], which has no bound.
 
 /// A compiled pattern. Uses up to 40 bytes per pattern byte.
 #[derive(Debug, Clone)]
@@ -100,7 +100,7 @@ impl Token {
     /// Whether the token matches a case-folded byte.
     fn accepts(&self, byte: u8) -> bool {
         match self {
-            // `Glob::matches` handles stars before it calls this.
+            // `Glob::matches_within` handles stars before it calls this.
             Token::Star => false,
             Token::Any => true,
             Token::Byte(own) => *own == byte,

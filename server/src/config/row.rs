@@ -31,7 +31,7 @@ pub struct Row<O> {
 }
 
 impl<O> Row<O> {
-    /// A value of this option as CONFIG GET and the server's log show it.
+    /// A value of this option as CONFIG GET shows it: a secret is redacted, unless it is empty.
     pub fn shown<'v>(&self, value: &'v str) -> &'v str {
         if self.kind == Kind::Secret && !value.is_empty() {
             REDACTED

@@ -279,7 +279,8 @@ impl Node {
         &mut self.command_stats
     }
 
-    /// Resets all counters to zero.
+    /// Resets the totals, including those per command and per prefix. [`Counters::idem_destroyed`] stays, so that a reset
+    /// cannot hide destroyed records from the alert.
     pub fn reset_counters(&mut self) {
         let destroyed = self.counters.idem_destroyed;
         self.counters = Counters::default();
