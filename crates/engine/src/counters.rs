@@ -165,7 +165,6 @@ impl Counters {
         self.keyspace_misses += u64::from(lookups.misses);
     }
 
-    /// Increments the counter for `metric`.
     pub(crate) fn count(&mut self, metric: IdemMetric) {
         self.idem[metric as usize] += 1;
     }

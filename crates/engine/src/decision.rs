@@ -132,12 +132,10 @@ pub(crate) struct Scratch<'a> {
 }
 
 impl<'a> Scratch<'a> {
-    /// Stores an encoded LIMIT record.
     pub(crate) fn counter(&self, record: LimitRecord) -> &[u8] {
         self.counter.get_or_init(|| record.encode())
     }
 
-    /// Stores a copy of a value.
     pub(crate) fn copy(&self, value: &[u8]) -> &[u8] {
         self.copy.get_or_init(|| value.to_vec())
     }
@@ -147,22 +145,18 @@ impl<'a> Scratch<'a> {
         self.with_tombstones.get_or_init(|| parts)
     }
 
-    /// Stores field-value pairs.
     pub(crate) fn pairs(&self, make: impl FnOnce() -> Vec<(&'a [u8], &'a [u8])>) -> &[(&'a [u8], &'a [u8])] {
         self.pairs.get_or_init(make)
     }
 
-    /// Stores a list of strings.
     pub(crate) fn strings(&self, make: impl FnOnce() -> Vec<&'a [u8]>) -> &[&'a [u8]] {
         self.strings.get_or_init(make)
     }
 
-    /// Stores a number in decimal.
     pub(crate) fn digits(&self, number: i64) -> &[u8] {
         self.digits.get_or_init(|| decimal(number))
     }
 
-    /// Stores another number in decimal.
     pub(crate) fn second_digits(&self, number: i64) -> &[u8] {
         self.second_digits.get_or_init(|| decimal(number))
     }

@@ -28,7 +28,6 @@ pub struct RecentChanges {
     queue: VecDeque<Change>,
     /// Last change of a whole database. Grown to the highest database that was flushed.
     databases: Vec<Lsn>,
-    /// Last change of all databases.
     all: Lsn,
     /// The last change that exceeded the tracking limit.
     untracked: Lsn,

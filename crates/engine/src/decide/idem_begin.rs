@@ -29,7 +29,6 @@ struct Options {
     is_retryable: bool,
 }
 
-/// The validated arguments.
 #[derive(Clone, Copy)]
 struct Arguments<'c> {
     key: &'c [u8],

@@ -46,7 +46,6 @@ impl Location {
     };
 }
 
-/// One slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SlotId {
     level: u8,

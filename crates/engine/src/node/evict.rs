@@ -38,7 +38,6 @@ const SAMPLES_PER_DATABASE: usize = 1024;
 /// The first this many keys of the current command are protected from eviction.
 const PROTECTED_KEYS_MAX: usize = 16;
 
-/// The result of [`Node::make_room`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Room {
     /// Memory is below the limit.

@@ -43,7 +43,6 @@ pub(crate) struct Watched {
 }
 
 impl Watched {
-    /// The number of watched keys.
     pub(crate) fn len(&self) -> usize {
         self.keys.len()
     }
@@ -53,7 +52,6 @@ impl Watched {
         self.keys.values().filter_map(|watch| watch.deadline)
     }
 
-    /// Approximate memory use in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.keys.len() * WATCH_BYTES
     }

@@ -139,7 +139,6 @@ impl<'k> View<'k> {
         self.lookups = Some(Lookups::default());
     }
 
-    /// The counted lookups.
     pub(crate) fn lookups(&self) -> Lookups {
         self.lookups.unwrap_or_default()
     }

@@ -10,7 +10,6 @@ use crate::storage::StorageFile;
 /// The size of one read.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// A window over a file.
 pub(crate) struct Window<F> {
     file: F,
     file_bytes: u64,

@@ -13,7 +13,6 @@ use crate::control::{CONTROL_NAME, read_copies};
 use crate::reader::{HeaderPage, Snapshot, SnapshotProblem, snapshot};
 use crate::storage::{Dir, Storage, StorageFile, durable};
 
-/// The result of reading the control file.
 #[derive(Debug)]
 pub(super) enum ControlStatus {
     Missing,
@@ -53,7 +52,6 @@ pub(super) fn read_control<S: Storage>(storage: &S, findings: &mut Vec<Finding>)
     }
 }
 
-/// One segment of the directory.
 #[derive(Debug)]
 pub(super) struct SegmentFile {
     pub(super) name: String,
@@ -137,7 +135,6 @@ pub(super) fn identity(control: &ControlStatus, segments: &[SegmentFile]) -> Opt
 /// The start lsn of a snapshot that a scan must not use, and the warning that says why.
 pub(super) type Exclusion = (Lsn, &'static str);
 
-/// The result of reading the snapshots.
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
     /// The base snapshot.

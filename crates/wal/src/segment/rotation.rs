@@ -18,7 +18,6 @@ use crate::error::WriteError;
 use crate::storage::durable::{sync_directory, sync_file, widen, write_all_at};
 use crate::storage::{Dir, Storage, StorageFile};
 
-/// A rotation in progress.
 pub(crate) struct Rotation<S: Storage> {
     spare: Spare,
     header: SegmentHeader,
@@ -49,7 +48,6 @@ impl<S: Storage> Rotation<S> {
         }
     }
 
-    /// The header of the new segment.
     pub(crate) fn header(&self) -> &SegmentHeader {
         &self.header
     }

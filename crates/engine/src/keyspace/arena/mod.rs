@@ -223,7 +223,6 @@ impl Arena {
         Handle::new(number, cell)
     }
 
-    /// Frees a cell.
     pub(super) fn remove(&mut self, handle: Handle) {
         let number = handle.page();
         let page = &mut self.pages[number];
@@ -364,7 +363,6 @@ impl Arena {
         self.vacant.push(page_number(number));
     }
 
-    /// Adds a page to its class's open list.
     fn open(&mut self, number: usize) {
         let page = &mut self.pages[number];
         let open = &mut self.classes[page.class].open;
@@ -372,7 +370,6 @@ impl Arena {
         open.push(page_number(number));
     }
 
-    /// Removes a page from its class's open list.
     fn close(&mut self, number: usize) {
         let page = &mut self.pages[number];
         let at = std::mem::replace(&mut page.open_at, NOT_OPEN);

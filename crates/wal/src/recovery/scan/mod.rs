@@ -21,7 +21,6 @@ use crate::reader::snapshot;
 use crate::results;
 use crate::storage::{Dir, Storage};
 
-/// The result of one scan.
 pub(super) enum Outcome {
     Done(Box<LogReport>),
     /// The log contradicts the snapshot with this start lsn. The caller scans again without it.

@@ -13,7 +13,6 @@ use crate::recovery::report::{Finding, FindingKind, SegmentSummary};
 use crate::recovery::tail::TailImage;
 use crate::storage::{Dir, Storage};
 
-/// The state of one scan.
 pub(in crate::recovery) struct Scan<'a, S: Storage> {
     pub(super) storage: &'a S,
     pub(super) options: &'a VerifyOptions,
