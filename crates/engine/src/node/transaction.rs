@@ -205,8 +205,12 @@ impl Node {
             let lookups = view.lookups();
             dependency.merge(view.dependency());
             // The plan has covered every read.
+            let is_admitted = match &decided {
+                Some(decision) => budget.admits(&decision.reply, out),
+                None => false,
+            };
             let decision = decided
-                .filter(|decision| budget.admits(&decision.reply, out))
+                .filter(|_| is_admitted)
                 .unwrap_or_else(|| Decision::error(REPLIES_TOO_LARGE));
             let (effects, error) = decision.encode(session.protocol, out);
             if let Some((db, record)) = &effects.record {
