@@ -42,7 +42,7 @@ pub(crate) enum Command {
     Key(cmd::key::Args),
     /// List unfinished operations, the most urgent first.
     Pending(cmd::pending::Args),
-    /// Complete, abort or keep abandoned operations.
+    /// Complete or abort abandoned operations, or postpone their deadlines.
     Resolve(cmd::resolve::Args),
     /// Change the stored result of one operation.
     Replace(cmd::replace::Args),

@@ -74,7 +74,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has an abandoned operation without KEEP, which can run again in {{ $value | humanizeDuration }}."
-          description: Resolve it now, or gain time with `idemctl resolve ADDR --user NAME --prefix '' --keep 1d`.
+          description: Resolve it now, or gain time with `idemctl resolve ADDR --user NAME --prefix '' --postpone 1d`.
 
       # A restart resets the counter, and a restore is a restart. `increase` can miss the doubts before the first scrape.
       - alert: IdemOperationsInDoubt

@@ -178,7 +178,7 @@ fn commands(operation: &Operation, arguments: &str) -> Vec<(&'static str, String
         (abort_condition, format!("{resolve} --abort")),
     ];
     if operation.runs_again_at_ms().is_some() {
-        commands.push(("If you do not know yet", format!("{resolve} --keep 1d")));
+        commands.push(("If you do not know yet", format!("{resolve} --postpone 1d")));
     }
     commands
 }

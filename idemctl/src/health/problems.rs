@@ -168,7 +168,7 @@ fn of_abandoned(primary: &Info, arguments: &str) -> Option<Problem> {
                 " The first one without KEEP expires in {}, and can then run again.",
                 duration(left_ms)
             );
-            next += " `--keep 1d` instead of `--ask` gains time.";
+            next += " `--postpone 1d` instead of `--ask` gains time.";
         }
         None => next += " Until then, each stays abandoned.",
     }

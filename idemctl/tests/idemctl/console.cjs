@@ -115,7 +115,7 @@ async function main(browser) {
   await checkLayout(page, "abandoned");
   await page.locator("#abandoned button", { hasText: keys[0] }).press("Enter");
   await sees("dialog dd", "abandoned, forgotten");
-  assert.doesNotMatch(await page.locator("dialog").innerText(), /--keep|run again/);
+  assert.doesNotMatch(await page.locator("dialog").innerText(), /--postpone|run again/);
   await checkLayout(page, "forgotten-key");
   await page.keyboard.press("Escape");
   // A step follows its operation, although its deadline would put it first.
@@ -126,7 +126,7 @@ async function main(browser) {
   await page.locator("#abandoned button", { hasText: HOSTILE_TEXT }).press("Enter");
   await page.locator("dialog .command", { hasText: "--abort" }).getByRole("button").press("Enter");
   while (!(await page.evaluate(() => navigator.clipboard.readText())).includes("--abort")) await sleep(20);
-  await sees("dialog .command", "--keep 1d");
+  await sees("dialog .command", "--postpone 1d");
   await checkLayout(page, "hostile-key");
   assert.match(await paste(), /^aborted/);
   assert.equal(await redis.exists(HOSTILE), 0);

@@ -24,7 +24,7 @@ fn each_kind_of_record_is_shown_with_advice_that_fits() {
     check(&status, 2, "3 abandoned (1 forgotten)");
     check(&status, 2, "warning: abandoned");
     assert!(
-        !status.stdout.contains("run again") && !status.stdout.contains("--keep"),
+        !status.stdout.contains("run again") && !status.stdout.contains("--postpone"),
         "{status:?}"
     );
 
@@ -70,7 +70,7 @@ fn each_kind_of_record_is_shown_with_advice_that_fits() {
         texts.iter().for_each(|text| check(&output, 0, text));
         assert!(!output.stdout.contains("run again"), "{output:?}");
         check(
-            &idemctl(&node, &format!("resolve ADDR {key} --keep 8d")),
+            &idemctl(&node, &format!("resolve ADDR {key} --postpone 8d")),
             0,
             "nothing is needed",
         );

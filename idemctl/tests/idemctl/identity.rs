@@ -25,9 +25,9 @@ fn every_command_accepts_nodes_of_several_shards() {
         check(&idemctl(single, &format!("pending {both}")), 0, &key);
         check(&idemctl(single, &format!("inspect {both} {key}")), 0, "abandoned");
         check(
-            &idemctl(single, &format!("resolve {both} {key} --keep 2d")),
+            &idemctl(single, &format!("resolve {both} {key} --postpone 2d")),
             0,
-            "kept",
+            "postponed",
         );
         check(
             &idemctl(single, &format!("shards rebalance {both} --dry-run")),

@@ -68,9 +68,9 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
         "healthy",
     );
     check(
-        &operate("idemctl resolve $ADDR payments:7 --keep 2d", other),
+        &operate("idemctl resolve $ADDR payments:7 --postpone 2d", other),
         0,
-        "kept",
+        "postponed",
     );
     check(&operate(pending, other), 0, "50 abandoned operations");
     check(

@@ -21,7 +21,7 @@ fn each_action_changes_only_an_abandoned_or_forced_operation() {
     for (action, word) in [
         ("--completed result", "completed"),
         ("--abort", "aborted"),
-        ("--keep 3d", "kept"),
+        ("--postpone 3d", "postponed"),
     ] {
         node.ask("FLUSHALL; IDEM running BEGIN f o 600000 HOLD 500000; IDEM unheld BEGIN f o 600000");
         node.ask("IDEM done BEGIN f o 600000; IDEM done COMPLETE f o first");
@@ -59,12 +59,12 @@ fn each_action_changes_only_an_abandoned_or_forced_operation() {
 }
 
 #[test]
-fn a_repeat_is_harmless_and_keep_never_shortens() {
+fn a_repeat_is_harmless_and_postpone_never_shortens() {
     let node = server();
     abandon(&node, ["k"]);
-    check(&idemctl(&node, "resolve ADDR k --keep 1s"), 0, "expires in 23h");
-    check(&idemctl(&node, "resolve ADDR k --keep 8d"), 1, "idem-max-ttl-ms");
-    check(&idemctl(&node, "resolve ADDR --prefix '' --keep 7d"), 0, "1 kept");
+    check(&idemctl(&node, "resolve ADDR k --postpone 1s"), 0, "expires in 23h");
+    check(&idemctl(&node, "resolve ADDR k --postpone 8d"), 1, "idem-max-ttl-ms");
+    check(&idemctl(&node, "resolve ADDR --prefix '' --postpone 7d"), 0, "1 postponed");
     check(
         &idemctl(&node, "resolve ADDR k --completed - < /dev/null"),
         1,
@@ -200,7 +200,7 @@ fn only_a_clear_answer_resolves_an_operation() {
         );
     }
     check(
-        &idemctl(&node, "resolve ADDR --prefix 'op:*' --keep 1d"),
+        &idemctl(&node, "resolve ADDR --prefix 'op:*' --postpone 1d"),
         0,
         "excludes 11 abandoned operations",
     );

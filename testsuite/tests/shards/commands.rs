@@ -231,7 +231,7 @@ fn idemctl_finds_and_resolves_operations_on_every_shard() {
         router.ask(&begin).starts_with("[abandoned")
     });
     shards[1].primary().kill();
-    for command in ["pending @0", "resolve @0 --prefix k --keep 1h"] {
+    for command in ["pending @0", "resolve @0 --prefix k --postpone 1h"] {
         let output = shards.idemctl(&format!("{command} --timeout 2s"));
         let is_partial = output.stdout.contains(&keys[0]) && output.stderr.contains("incomplete");
         assert!(output.code == Some(2) && is_partial, "{output:?}");

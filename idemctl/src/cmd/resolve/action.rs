@@ -15,22 +15,22 @@ use crate::result;
 pub(super) enum Action {
     Complete(Vec<u8>),
     Abort,
-    Keep { ms: u64 },
+    Postpone { ms: u64 },
 }
 
 /// An action, or the reason why the operation stays pending.
 pub(super) type Decision = std::result::Result<Action, String>;
 
 impl Action {
-    /// `--keep` has nothing to do for an operation that was begun with KEEP.
+    /// `--postpone` has nothing to do for an operation that was begun with KEEP.
     pub(super) fn changes(&self, operation: &Operation) -> bool {
-        !matches!(self, Action::Keep { .. }) || operation.runs_again_at_ms().is_some()
+        !matches!(self, Action::Postpone { .. }) || operation.runs_again_at_ms().is_some()
     }
 
     pub(super) fn result_bytes(&self) -> usize {
         match self {
             Action::Complete(result) => result.len(),
-            Action::Abort | Action::Keep { .. } => 0,
+            Action::Abort | Action::Postpone { .. } => 0,
         }
     }
 }
@@ -60,7 +60,7 @@ impl Outcome {
         match action {
             Action::Complete(_) => Outcome::resolved("completed", None),
             Action::Abort => Outcome::resolved("aborted", remaining_doubt(operation)),
-            Action::Keep { .. } => Outcome::resolved("kept", None),
+            Action::Postpone { .. } => Outcome::resolved("postponed", None),
         }
     }
 
@@ -124,7 +124,7 @@ pub(super) async fn prepare(
             true => "nothing is needed: once this record expires, the next retry is forgotten again",
             false => "nothing is needed: it was begun with KEEP, so it stays until it is resolved",
         };
-        return Prepared::Finished(Outcome::resolved("kept", Some(detail)));
+        return Prepared::Finished(Outcome::resolved("postponed", Some(detail)));
     }
     let (command, planned) = match action {
         Action::Complete(result) => match result::encrypt(operation.attempt(), result, encryption).await {
@@ -135,9 +135,9 @@ pub(super) async fn prepare(
             Err(reason) => return Prepared::Finished(Outcome::unresolved("unchanged", reason)),
         },
         Action::Abort => (operation.as_owner("ABORT"), "would-abort"),
-        Action::Keep { ms } => (
+        Action::Postpone { ms } => (
             operation.as_owner("EXTEND").arg(("TTL", *ms)).clone(),
-            "would-keep",
+            "would-postpone",
         ),
     };
     if !is_dry_run {
@@ -168,7 +168,7 @@ pub(super) async fn apply(
         Prepared::Finished(outcome) => return Ok(outcome),
     };
     let accepted = Outcome::accepted(operation, action);
-    if primary.query::<bool>(db, &command).await? && !matches!(action, Action::Keep { .. }) {
+    if primary.query::<bool>(db, &command).await? && !matches!(action, Action::Postpone { .. }) {
         return Ok(accepted);
     }
     let now = inspect(primary, db, key).await?;
@@ -181,7 +181,7 @@ pub(super) async fn apply(
                 format!("a newer attempt has the key, and is {}", word(now.state())),
             )
         },
-        (Some(now), Action::Keep { .. }) if !now.is_completed() => Outcome {
+        (Some(now), Action::Postpone { .. }) if !now.is_completed() => Outcome {
             detail: Some(format!("expires in {}", duration(now.ttl_ms()))),
             ..accepted
         },

@@ -13,8 +13,8 @@ use crate::key_file::KeyFileFlag;
 use crate::operation::derive_name;
 
 const USAGE: &str = "\
-idemctl resolve <ADDR> <KEY> <--completed <FILE>|--abort|--keep <DURATION>> [OPTIONS]
-       idemctl resolve <ADDR> --prefix <PREFIX> <--ask <PROGRAM>|--completed <FILE>|--abort|--keep <DURATION>> [OPTIONS]";
+idemctl resolve <ADDR> <KEY> <--completed <FILE>|--abort|--postpone <DURATION>> [OPTIONS]
+       idemctl resolve <ADDR> --prefix <PREFIX> <--ask <PROGRAM>|--completed <FILE>|--abort|--postpone <DURATION>> [OPTIONS]";
 
 const HELP: &str = "\
 Ask the other system first whether the work took effect. A stored result is final. An abort does not stop the old \
@@ -46,13 +46,13 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP, override_usage = USAGE)]
 #[command(group(ArgGroup::new("which").required(true).args(["operation", "prefix"])))]
-#[command(group(ArgGroup::new("action").required(true).args(["completed", "abort", "keep", "ask"])))]
+#[command(group(ArgGroup::new("action").required(true).args(["completed", "abort", "postpone", "ask"])))]
 pub(crate) struct Args {
     /// Store the bytes of FILE as the result; `-` is stdin. The executors expect JSON.
     #[arg(long, value_name = "FILE")]
     pub(super) completed: Option<PathBuf>,
     /// For an HTTP request: store a response with this status, and with FILE as its body.
-    #[arg(long, value_name = "STATUS", conflicts_with_all = ["abort", "keep", "ask"])]
+    #[arg(long, value_name = "STATUS", conflicts_with_all = ["abort", "postpone", "ask"])]
     pub(super) http_status: Option<u16>,
     /// The Content-Type of that response.
     #[arg(long, value_name = "TYPE", requires = "http_status")]
@@ -60,10 +60,10 @@ pub(crate) struct Args {
     /// Free the key, so that a retry runs the operation.
     #[arg(long)]
     pub(super) abort: bool,
-    /// Keep an operation that was begun without KEEP for at least this long from now, such as 12h or 3d; at most the
+    /// Postpone the deadline of an operation without KEEP to at least this long from now, such as 12h or 3d; at most the
     /// server's idem-max-ttl-ms.
-    #[arg(long, value_name = "DURATION", value_parser = keep_ms)]
-    pub(super) keep: Option<u64>,
+    #[arg(long, value_name = "DURATION", value_parser = postpone_ms)]
+    pub(super) postpone: Option<u64>,
     /// Act on KEY although it has no hold, or its hold has not ended.
     #[arg(long, conflicts_with = "prefix")]
     pub(super) force: bool,
@@ -81,25 +81,25 @@ pub(crate) struct Args {
     pub(super) ask: Option<PathBuf>,
     /// Give PROGRAM the id that the work got from `derive(NAME)`. Without it, PROGRAM cannot abort an HTTP request,
     /// except one of the gateway.
-    #[arg(long, value_name = "NAME", value_parser = derive_name, conflicts_with_all = ["completed", "abort", "keep"])]
+    #[arg(long, value_name = "NAME", value_parser = derive_name, conflicts_with_all = ["completed", "abort", "postpone"])]
     pub(super) derive: Option<String>,
     /// Start PROGRAM once, and exchange one line of JSON per operation.
-    #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
+    #[arg(long, conflicts_with_all = ["completed", "abort", "postpone"])]
     pub(super) stream: bool,
     /// Ask PROGRAM about at most this many operations per second, 1 to 1000000. Stay well below the provider's limit,
     /// because your workers share it.
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-    #[arg(conflicts_with_all = ["completed", "abort", "keep"])]
+    #[arg(conflicts_with_all = ["completed", "abort", "postpone"])]
     pub(super) rate: u32,
     /// Accept an empty result, or one that is not JSON.
     #[arg(long)]
     pub(super) raw: bool,
     /// Also ask about keys that a shell would change, and about long keys. The program must read stdin exactly.
     /// With --stream: also about keys that idemctl escapes.
-    #[arg(long, conflicts_with_all = ["completed", "abort", "keep"])]
+    #[arg(long, conflicts_with_all = ["completed", "abort", "postpone"])]
     pub(super) binary_keys: bool,
     /// With --prefix, also act on steps, and abort operations that have steps. A step's key ends with `#` and its name.
-    #[arg(long, conflicts_with_all = ["operation", "keep"])]
+    #[arg(long, conflicts_with_all = ["operation", "postpone"])]
     pub(super) steps: bool,
     #[command(flatten)]
     pub(super) key_file: KeyFileFlag,
@@ -119,7 +119,7 @@ pub(crate) struct Args {
     pub(super) operation: Option<Bytes>,
 }
 
-fn keep_ms(text: &str) -> std::result::Result<u64, &'static str> {
+fn postpone_ms(text: &str) -> std::result::Result<u64, &'static str> {
     let is_valid = |ms: &u64| (1..=RETENTION_CEILING.as_millis()).contains(&u128::from(*ms));
     parse::duration_ms(text)
         .ok()

@@ -50,7 +50,7 @@ impl<'a> Applier<'a> {
             match prepare(operation, &action, self.encryption, self.is_dry_run).await {
                 Prepared::Finished(outcome) => outcomes.push((operation, outcome)),
                 // The outcome of EXTEND needs the new deadline.
-                Prepared::Send(_) if matches!(action, Action::Keep { .. }) => {
+                Prepared::Send(_) if matches!(action, Action::Postpone { .. }) => {
                     one_by_one.push((operation, action));
                 }
                 Prepared::Send(command) => {

@@ -15,7 +15,7 @@ const PROGRAMS_AT_ONCE: usize = 8;
 
 pub(super) enum Decider<'a> {
     Abort,
-    Keep {
+    Postpone {
         ms: u64,
     },
     /// The bytes of `--completed`. Each key gets them in the form that it needs.
@@ -27,7 +27,7 @@ pub(super) enum Decider<'a> {
 impl<'a> Decider<'a> {
     /// Starts the program of `--stream`. `result` has the bytes of `--completed`.
     pub(super) fn new(args: &'a Args, prefix: &[u8], result: Option<&'a [u8]>) -> Result<Decider<'a>> {
-        Ok(match (&args.ask, result, args.keep) {
+        Ok(match (&args.ask, result, args.postpone) {
             (Some(path), ..) if args.stream => {
                 let settings = Settings {
                     accepts_raw: args.raw,
@@ -47,7 +47,7 @@ impl<'a> Decider<'a> {
                 Decider::Program(program, Pace::new(args.rate))
             }
             (_, Some(result), _) => Decider::Complete(args, result),
-            (.., Some(ms)) => Decider::Keep { ms },
+            (.., Some(ms)) => Decider::Postpone { ms },
             (None, None, None) => Decider::Abort,
         })
     }
@@ -64,7 +64,7 @@ impl<'a> Decider<'a> {
     pub(super) async fn decide(&self, operation: &Operation, id: Option<&str>) -> Result<Decision> {
         match self {
             Decider::Abort => Ok(Ok(Action::Abort)),
-            Decider::Keep { ms } => Ok(Ok(Action::Keep { ms: *ms })),
+            Decider::Postpone { ms } => Ok(Ok(Action::Postpone { ms: *ms })),
             Decider::Complete(args, bytes) => {
                 let result =
                     result::encode_checked(operation.attempt(), bytes.to_vec(), args.response(), args.raw);

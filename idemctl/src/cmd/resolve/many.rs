@@ -71,8 +71,8 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
         result::encode_checked(first.attempt(), bytes.clone(), args.response(), args.raw)
             .map_err(Error::new)?;
     }
-    // `--keep` cannot cause a second run.
-    if args.keep.is_none() && !selected.is_empty() {
+    // `--postpone` cannot cause a second run.
+    if args.postpone.is_none() && !selected.is_empty() {
         note(preview(&selected, result.is_none()).join("\n  "));
         if !skipped.is_empty() {
             let count = skipped.len();
@@ -149,7 +149,7 @@ async fn explain_exclusions(primary: &mut Primary, query: &Query<'_>, found: &Fo
 
 /// A statement about an order does not hold for each of its steps.
 fn reason_to_skip(args: &Args, operation: &Operation, parents: &Parents<'_>) -> Option<&'static str> {
-    if args.steps || args.keep.is_some() {
+    if args.steps || args.postpone.is_some() {
         None
     } else if may_be_step(operation) {
         // No provider has seen the order `17#ledger`, so the answer would be `not-done`.

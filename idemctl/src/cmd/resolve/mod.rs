@@ -1,4 +1,4 @@
-//! `idemctl resolve`: completes, aborts or keeps abandoned operations.
+//! `idemctl resolve`: completes or aborts abandoned operations, or postpones their deadlines.
 
 mod action;
 mod args;
@@ -51,9 +51,9 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
     let outcome = match inspect(&mut primary, db, key).await? {
         None => Outcome::unresolved("missing", "the key has no record; check its prefix and --db"),
         Some(operation) => {
-            let action = match (bytes, args.keep) {
+            let action = match (bytes, args.postpone) {
                 (Some(bytes), _) => Action::Complete(encode_input(args, &operation, bytes)?),
-                (None, Some(ms)) => Action::Keep { ms },
+                (None, Some(ms)) => Action::Postpone { ms },
                 (None, None) => Action::Abort,
             };
             match reason_to_refuse(args, &operation, &action) {
