@@ -1,7 +1,6 @@
 //! Asks every node for its state, and merges the answers into one picture.
 
 mod info;
-mod shards;
 mod take;
 
 use std::collections::BTreeSet;

@@ -1,11 +1,13 @@
 //! The sources of the decisions of `resolve --prefix`.
 
+use std::time::Duration;
+
 use tokio::sync::Mutex;
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::action::{Action, Decision};
 use super::args::Args;
 use super::ask::{Program, TIMEOUT};
-use super::pace::Pace;
 use super::stream::{Settings, StreamProgram};
 use crate::exit::Result;
 use crate::operation::Operation;
@@ -85,5 +87,22 @@ impl<'a> Decider<'a> {
         if let Decider::Stream(program, _) = self {
             program.into_inner().finish().await;
         }
+    }
+}
+
+/// Spaces the questions of `--ask`. A provider that gets too many also rejects the requests of the workers.
+pub(super) struct Pace(Mutex<Interval>);
+
+impl Pace {
+    fn new(questions_per_second: u32) -> Pace {
+        let mut turns = interval(Duration::from_secs(1) / questions_per_second);
+        // A slow answer or a failover must not be followed by a burst.
+        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Pace(Mutex::new(turns))
+    }
+
+    /// Returns when the next question may begin.
+    async fn wait(&self) {
+        self.0.lock().await.tick().await;
     }
 }

@@ -6,7 +6,6 @@ mod ask;
 mod batch;
 mod decider;
 mod many;
-mod pace;
 mod preview;
 mod stream;
 
