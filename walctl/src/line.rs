@@ -11,9 +11,9 @@ use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, Pairs, RawRecord, Re
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::storage::Dir;
 use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde_json::{Value, json};
 
 use crate::log::Part;
-use crate::ownership;
 
 /// A record with its context. Fields that are `None` are omitted.
 pub(crate) struct Line<'a> {
@@ -212,7 +212,7 @@ impl<'a> Line<'a> {
             self.reason().filter(|_| self.event.is_none()).map(str::to_owned),
             epoch.map(|(_, node)| format!("node {node}")),
             self.horizon().map(horizon_text),
-            self.ownership().as_ref().map(ownership::text),
+            self.ownership().as_ref().map(ownership_text),
             match self.part.record {
                 Record::Seal { nonce } => Some(format!("id {nonce:016x}")),
                 Record::Tombstone { item, .. } => {
@@ -369,9 +369,48 @@ impl Serialize for Line<'_> {
             }
             _ => {}
         }
-        put(map, "ownership", self.ownership().as_ref().map(ownership::json))?;
+        put(map, "ownership", self.ownership().as_ref().map(ownership_json))?;
         put(map, "file", self.location.map(|(file, _)| file))?;
         put(map, "offset", self.location.map(|(_, offset)| offset))?;
         object.end()
     }
+}
+
+fn ownership_text(record: &Ownership) -> String {
+    let slots = match record.owned.to_string() {
+        slots if slots.is_empty() => "none".to_owned(),
+        slots => slots,
+    };
+    let open = record.open.as_ref().map(|open| {
+        format!(
+            "  move {} {} {} with {}",
+            open.id,
+            open.step.name(),
+            open.slots,
+            open.partner
+        )
+    });
+    format!(
+        "{}  shard {}  slots {slots}{}",
+        record.change.name(),
+        record.shard,
+        open.unwrap_or_default()
+    )
+}
+
+fn ownership_json(record: &Ownership) -> Value {
+    let open = record.open.as_ref().map(|open| {
+        json!({
+            "id": open.id.to_string(), "step": open.step.name(),
+            "partner": open.partner.to_string(), "slots": open.slots.to_string(),
+        })
+    });
+    json!({
+        "change": record.change.name(),
+        "shard": record.shard.to_string(),
+        "slots": record.owned.to_string(),
+        "move": open,
+        "restored_from": record.restored_from.map(|id| id.to_string()),
+        "deployment": record.layout.deployment.to_string(),
+    })
 }

@@ -26,7 +26,6 @@
 mod bucket;
 mod cli;
 mod cmd;
-mod compare;
 mod destination;
 mod exit;
 mod extension;
@@ -39,7 +38,6 @@ mod marker;
 mod new_directory;
 mod output;
 mod output_guard;
-mod ownership;
 mod parse;
 mod pinned;
 mod progress;

@@ -4,7 +4,6 @@
 //! keeps into the directory. [`fill`] writes those of the log's tail, and ends with one snapshot and a new epoch.
 
 mod expired;
-mod origin;
 pub(crate) mod plan;
 mod prepare;
 mod rebuild;

@@ -1,8 +1,10 @@
 //! One directory that `fetch` writes.
 
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use idem_cli::text::now_ms;
+use idem_protocol::clock::{Lead, is_offset_outdated};
 use idem_protocol::control::Role;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{Lsn, UnixMs};
@@ -16,7 +18,6 @@ use idem_wal::recovery::{self, NullSink, OpenParams, Verdict, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
 use super::nodes::Link;
-use super::offset::OffsetWatch;
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::note;
 use crate::source::Source;
@@ -216,5 +217,43 @@ fn open_params() -> OpenParams {
             getrandom::fill(&mut bytes).expect("the operating system provides random bytes");
             bytes
         }),
+    }
+}
+
+/// Updates a backup's [clock offset](idem_protocol::clock) from the heartbeats of one link, as a replica does. A restore and a
+/// merge depend on it.
+struct OffsetWatch {
+    lead: Lead,
+    began: Instant,
+    stored_ms: i64,
+    /// `None` before the first heartbeat.
+    present_ms: Option<i64>,
+}
+
+impl OffsetWatch {
+    fn new(log: &LocalLog) -> OffsetWatch {
+        OffsetWatch {
+            lead: Lead::default(),
+            began: Instant::now(),
+            stored_ms: log.clock_offset_ms(),
+            present_ms: None,
+        }
+    }
+
+    /// Takes a heartbeat with the primary's `time`.
+    fn heartbeat(&mut self, time: UnixMs, log: &mut LocalLog) -> Result<(), LinkError> {
+        let wall_ms = now_ms();
+        let own_ms = wall_ms.saturating_add_signed(self.present_ms.unwrap_or(self.stored_ms));
+        let is_fresh = self.present_ms.is_none();
+        let time_ms = self
+            .lead
+            .correct(time.get(), own_ms, is_fresh, self.began.elapsed());
+        let offset_ms = time_ms.cast_signed() - wall_ms.cast_signed();
+        self.present_ms = Some(offset_ms);
+        if is_offset_outdated(self.stored_ms, offset_ms) {
+            log.store_clock_offset(offset_ms)?;
+            self.stored_ms = offset_ms;
+        }
+        Ok(())
     }
 }

@@ -6,7 +6,6 @@ mod backup;
 mod late_check;
 mod new_log;
 mod nodes;
-mod offset;
 mod renewal;
 mod status;
 mod uploads;

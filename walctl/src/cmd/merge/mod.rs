@@ -15,7 +15,6 @@
 //!   attempt again.
 
 mod audit;
-mod batches;
 mod connection;
 mod history;
 mod items;
@@ -35,7 +34,7 @@ use idem_wal::storage::{Dir, Storage};
 
 use self::audit::Audit;
 use self::history::History;
-use self::offers::Offers;
+use self::offers::{Offers, each_batch};
 use self::preview::Preview;
 use self::removed::KeptRemovals;
 use self::sender::{Sender, Totals};
@@ -138,7 +137,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     );
     preview.raise_horizon(&offers, &mut target)?;
     let mut sender = Sender::new(&mut target, &mut audit, offers.clock_offset_ms(), out);
-    let unreadable = batches::each(offers, |batch| sender.send(batch))?;
+    let unreadable = each_batch(offers, |batch| sender.send(batch))?;
     let totals = sender.totals;
     report(&totals, audit, &unreadable, &omissions, out)
 }

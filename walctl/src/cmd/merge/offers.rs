@@ -1,6 +1,8 @@
 //! The records that a source offers: first what was removed, because the servers certainly lack that, and then the last records.
 
 use std::collections::BTreeSet;
+use std::sync::mpsc::sync_channel;
+use std::{mem, panic, thread};
 
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::idem::IdemState;
@@ -10,10 +12,14 @@ use idem_protocol::{ClusterId, Deadline, DeploymentId, Epoch, Lsn, UnixMs, clock
 use super::history::History;
 use super::items::{self, Item};
 use super::replay::{self, Reason, Replay};
-use crate::exit::Result;
+use crate::exit::{Error, Result};
 use crate::progress;
 use crate::source::Source;
 use crate::state::{idem_record, string};
+
+/// One sync of the server covers a batch. Other clients' writes wait for that sync too, so a batch stays small.
+const BATCH_OFFERS_MAX: usize = 512;
+const BATCH_BYTES_MAX: usize = 512 << 10;
 
 /// One record, with the times of the source's clock.
 pub(super) struct Offer {
@@ -257,4 +263,41 @@ struct Pending<'a> {
 fn bytes_to_read(replay: &Replay) -> u64 {
     let log_bytes = replay.state.lsn.get().saturating_sub(replay.state.base.get());
     2 * log_bytes + replay.files().iter().map(|file| file.bytes).sum::<u64>()
+}
+
+/// Visits all offers in their order, on the calling thread. Returns the parts of the source that were unreadable.
+///
+/// Another thread reads them, so that the next batch is ready when the servers have answered the last one.
+pub(super) fn each_batch(offers: Offers<'_>, visit: impl FnMut(Vec<Offer>) -> Result<()>) -> Result<Vec<String>> {
+    // Without a queue, the memory holds two batches.
+    let (sender, batches) = sync_channel(0);
+    thread::scope(|scope| {
+        let reader = scope.spawn(move || {
+            read_batches(&offers, |batch| {
+                sender
+                    .send(batch)
+                    .map_err(|_| Error::usage("the merge has ended"))
+            })
+        });
+        // An error drops the receiver, which ends the reader.
+        batches.into_iter().try_for_each(visit)?;
+        reader
+            .join()
+            .unwrap_or_else(|payload| panic::resume_unwind(payload))
+    })
+}
+
+fn read_batches(offers: &Offers<'_>, send: impl Fn(Vec<Offer>) -> Result<()>) -> Result<Vec<String>> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let unreadable = offers.each(&mut |offer| {
+        bytes += offer.key.len() + offer.packed.len();
+        batch.push(offer);
+        if batch.len() >= BATCH_OFFERS_MAX || bytes >= BATCH_BYTES_MAX {
+            bytes = 0;
+            send(mem::take(&mut batch))?;
+        }
+        Ok(())
+    })?;
+    send(batch)?;
+    Ok(unreadable)
 }

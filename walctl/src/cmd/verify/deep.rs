@@ -3,7 +3,8 @@
 //! Transitions can be checked only against an exact state. Checking starts at the oldest base, pauses at a gap, and
 //! resumes at the end of the next snapshot. Only one state is in memory at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasher, RandomState};
 
 use idem_cli::text::Escaped;
 use idem_engine::digest::Digest;
@@ -13,17 +14,18 @@ use idem_protocol::wal::{Record, snapshot_name};
 use idem_protocol::{Deadline, Lsn};
 use idem_wal::storage::Dir;
 
-use super::items::KnownItems;
 use super::transition;
 use crate::exit::Result;
 use crate::log::{Cause, Entry, Gap, Log};
-use crate::output::{Object, object};
+use crate::output::{Object, note, object};
 use crate::progress;
 use crate::source::Source;
 use crate::state::{State, Target, load_snapshot};
 
 /// Further findings are only counted.
 const LISTED_MAX: usize = 100;
+/// [`KnownItems`] then has about 35 MB.
+const ITEMS_MAX: usize = 900_000;
 
 #[derive(Default)]
 pub(super) struct DeepReport {
@@ -186,5 +188,45 @@ impl DeepReport {
         if self.findings.len() < LISTED_MAX {
             self.findings.push((json, text));
         }
+    }
+}
+
+/// Remembers the items that the table lacks, so that `--deep` finds a second BEGIN of an old key.
+///
+/// It has the newest item of each key, by a hash of the key. Too many items make it a random sample.
+#[derive(Default)]
+struct KnownItems {
+    items: HashMap<u64, (Place, Deadline)>,
+    hasher: RandomState,
+    /// The hashes of the sample end with this many zero bits.
+    zeros: u32,
+}
+
+impl KnownItems {
+    fn add(&mut self, state: &State, db: u8, key: &[u8], item: (Place, Deadline)) {
+        let hash = self.hasher.hash_one((db, key));
+        self.items
+            .extend((hash.trailing_zeros() >= self.zeros).then_some((hash, item)));
+        if self.items.len() >= ITEMS_MAX {
+            self.items
+                .retain(|_, (_, deadline)| !deadline.has_expired(state.time));
+            if self.items.len() > ITEMS_MAX / 4 * 3 {
+                self.zeros += 1;
+                self.items.retain(|hash, _| hash.trailing_zeros() >= self.zeros);
+                note!(
+                    "to bound its memory, --deep now follows 1 in {} of the older completed records",
+                    1_u64 << self.zeros
+                );
+            }
+        }
+    }
+
+    /// Whether the key is known to have a visible, live item.
+    fn has(&self, state: &State, db: u8, key: &[u8]) -> bool {
+        let recent = state
+            .get(db, key)
+            .and_then(|entry| Some((entry.item()?, entry.deadline())));
+        let item = recent.or_else(|| self.items.get(&self.hasher.hash_one((db, key))).copied());
+        item.is_some_and(|(place, deadline)| state.shows(db, key, place, deadline))
     }
 }

@@ -1,7 +1,6 @@
 //! `walctl verify`: prints the verdict of the server's own recovery check.
 
 mod deep;
-mod items;
 mod report;
 mod results;
 mod transition;
