@@ -68,7 +68,7 @@ impl Found {
         }
     }
 
-    fn keep_most_urgent(&mut self, limit: usize) {
+    fn retain_most_urgent(&mut self, limit: usize) {
         let urgency = |operation: &Operation| {
             (
                 operation.runs_again_at_ms().unwrap_or(u64::MAX),
@@ -118,7 +118,7 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
                     all.total += found.total;
                     all.without_age += found.without_age;
                     all.outside_ages += found.outside_ages;
-                    all.keep_most_urgent(query.limit);
+                    all.retain_most_urgent(query.limit);
                 }
                 Err(error) => all.gap = Some(error.to_string()),
             }
@@ -170,7 +170,7 @@ async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Foun
                 }
             }
             if found.operations.len() > query.limit.saturating_mul(2) {
-                found.keep_most_urgent(query.limit);
+                found.retain_most_urgent(query.limit);
             }
             cursor = next;
             if cursor == 0 {
@@ -178,7 +178,7 @@ async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Foun
             }
         }
     }
-    found.keep_most_urgent(query.limit);
+    found.retain_most_urgent(query.limit);
     Ok(found)
 }
 

@@ -15,10 +15,10 @@ fn group(log: &mut TestLog, number: u64) {
     log.group(&[(number, 0, string(b"key", VALUE))]);
 }
 
-/// Removes all segments but the newest `kept`, oldest first, as retention does.
-fn retain(log: &TestLog, kept: usize) {
+/// Removes all segments but the newest `retained`, oldest first, as retention does.
+fn retain(log: &TestLog, retained: usize) {
     let segments = log.segments();
-    for path in &segments[..segments.len().saturating_sub(kept)] {
+    for path in &segments[..segments.len().saturating_sub(retained)] {
         std::fs::remove_file(path).unwrap();
     }
 }
@@ -116,11 +116,11 @@ fn dump_finishes_under_constant_writes_and_retention() {
             .spawn()
             .unwrap();
         // Each round removes segments at a different rate.
-        let mut kept = 40;
+        let mut retained = 40;
         while child.try_wait().unwrap().is_none() {
             write(&mut log, 1 + round % 3);
-            kept -= kept.min(1 + usize::try_from(round).unwrap() % 10);
-            retain(&log, kept.max(1));
+            retained -= retained.min(1 + usize::try_from(round).unwrap() % 10);
+            retain(&log, retained.max(1));
         }
         let output = child.wait_with_output().unwrap();
         let message = stderr(&output);

@@ -92,8 +92,8 @@ mod tests {
     fn growing_and_draining_move_only_the_necessary_slots() {
         for (old, all) in (1..6).flat_map(|old| (old..8).map(move |all| (old, all))) {
             let ids = Vec::from_iter((0..all).map(|index| ClusterId([index; 16])));
-            let (kept, added) = ids.split_at(old.into());
-            let mut layout = Layout::new(kept.iter().map(|id| (*id, Vec::new())).collect());
+            let (existing, added) = ids.split_at(old.into());
+            let mut layout = Layout::new(existing.iter().map(|id| (*id, Vec::new())).collect());
             layout
                 .shards
                 .extend(added.iter().map(|id| (*id, ShardEntry::new(Vec::new()))));
@@ -109,7 +109,7 @@ mod tests {
             assert!(layout.slots.ranges().count() <= 40, "{old} to {all}");
 
             assert_eq!(follow(&mut layout, added), moved);
-            assert!(is_even(&layout, kept) && added.iter().all(|id| count(&layout, id) == 0));
+            assert!(is_even(&layout, existing) && added.iter().all(|id| count(&layout, id) == 0));
             assert_eq!(rebalance(&layout, &ids, 1024), None);
         }
     }

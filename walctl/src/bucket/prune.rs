@@ -24,15 +24,15 @@ use crate::output::note;
 /// `own` has the generations of the uploader's backup, and `own_end` is the end of its newest copy.
 pub(super) fn run(folder: &Folder<'_>, own: &[&Generation], own_end: Moment, cutoff_ms: u64) -> Result<()> {
     let objects = folder.objects().clone();
-    let mut kept = BTreeSet::from_iter(own.iter().copied().cloned());
+    let mut retained = BTreeSet::from_iter(own.iter().copied().cloned());
     for (key, object) in &objects {
         let is_newer = CopyName::parse(key).is_some_and(|copy| copy.end > own_end);
         if is_newer || object.stored_ms >= cutoff_ms {
-            kept.extend(Generation::of(key));
+            retained.extend(Generation::of(key));
         }
     }
     let is_expired =
-        |key: &&String| Generation::of(key).is_some_and(|generation| !kept.contains(&generation));
+        |key: &&String| Generation::of(key).is_some_and(|generation| !retained.contains(&generation));
     let (manifests, rest): (Vec<String>, Vec<String>) = objects
         .keys()
         .filter(is_expired)
@@ -43,7 +43,7 @@ pub(super) fn run(folder: &Folder<'_>, own: &[&Generation], own_end: Moment, cut
     }
 
     let mut needed = BTreeSet::new();
-    for generation in &kept {
+    for generation in &retained {
         let prefix = generation.needs();
         let key = objects.keys().find(|key| key.starts_with(&prefix));
         let key = key.ok_or_else(|| Error::usage(format!("{}* is missing", folder.url(&prefix))))?;

@@ -31,18 +31,18 @@ use crate::{generations, marker};
 
 pub(crate) struct Uploader {
     store: Store,
-    keep_ms: u64,
+    retention_ms: u64,
     /// The last copy of each generation. This process has checked its files, so the next copy need not read them again.
     checked: BTreeMap<Generation, Manifest>,
 }
 
 impl Uploader {
     /// Sends no request.
-    pub(crate) fn new(url: &str, keep_ms: u64) -> Result<Uploader> {
+    pub(crate) fn new(url: &str, retention_ms: u64) -> Result<Uploader> {
         check_url(url)?;
         Ok(Uploader {
             store: Store::open(url)?,
-            keep_ms,
+            retention_ms,
             checked: BTreeMap::new(),
         })
     }
@@ -75,7 +75,7 @@ impl Uploader {
         }
 
         let pruned = folder.stored_ms(&newest.key()).and_then(|stored_ms| {
-            let cutoff_ms = stored_ms.min(current_at_ms).saturating_sub(self.keep_ms);
+            let cutoff_ms = stored_ms.min(current_at_ms).saturating_sub(self.retention_ms);
             prune::run(
                 &folder,
                 &Vec::from_iter(self.checked.keys()),

@@ -162,11 +162,11 @@ impl Stats {
         if count.records == 1 {
             self.by_key_bytes += KEY_OVERHEAD_BYTES + key.len();
         }
-        let kept = self.by_key.len() / 2;
-        if self.by_key_bytes > KEYS_BYTES_MAX && kept >= self.top {
+        let retained = self.by_key.len() / 2;
+        if self.by_key_bytes > KEYS_BYTES_MAX && retained >= self.top {
             let mut keys: Vec<_> = self.by_key.drain().collect();
-            keys.select_nth_unstable_by(kept, |a, b| (b.1.bytes, &a.0).cmp(&(a.1.bytes, &b.0)));
-            keys.truncate(kept);
+            keys.select_nth_unstable_by(retained, |a, b| (b.1.bytes, &a.0).cmp(&(a.1.bytes, &b.0)));
+            keys.truncate(retained);
             self.by_key_bytes = keys
                 .iter()
                 .map(|((_, key), _)| KEY_OVERHEAD_BYTES + key.len())

@@ -20,7 +20,7 @@ use crate::state::State;
 #[derive(Default)]
 pub(crate) struct Plan {
     /// The source has these files. A repair leaves them in place, and a restore copies or links them.
-    pub(crate) kept: Vec<ListedFile>,
+    pub(crate) reused: Vec<ListedFile>,
     /// The source has these files only as log, which gives the same bytes again.
     pub(super) replayed: Vec<ListedFile>,
     /// Each of these files is replaced by a new one with its visible items.
@@ -53,7 +53,7 @@ impl Plan {
             // A flush or a move inside a span changes the counts of its files, which the items alone do not give.
             let can_replay = !is_in_snapshot && first_damage.is_none() && last_hiding <= file.first;
             if is_original && !is_bad && is_usable() {
-                plan.kept.push(file);
+                plan.reused.push(file);
             } else if is_original && can_replay {
                 plan.replayed.push(file);
             } else {
@@ -63,9 +63,9 @@ impl Plan {
         plan
     }
 
-    /// Stops keeping these files.
+    /// Stops reusing these files.
     pub(super) fn rewrite(&mut self, files: Vec<ListedFile>) {
-        self.kept.retain(|file| !files.contains(file));
+        self.reused.retain(|file| !files.contains(file));
         self.rewritten.extend(files);
         self.rewritten.sort();
     }
@@ -85,12 +85,12 @@ impl Plan {
         total_bytes(&self.replayed) + total_bytes(&self.rewritten)
     }
 
-    /// The visible items of the kept files. Like DBSIZE, this includes the expired items of a live file.
-    pub(super) fn kept_keys(&self, source: &Source, state: &State) -> u64 {
+    /// The visible items of the reused files. Like DBSIZE, this includes the expired items of a live file.
+    pub(super) fn reused_keys(&self, source: &Source, state: &State) -> u64 {
         let catalog = state.keyspace.catalog();
         let last_hiding = last_hiding(state);
         let mut keys = 0;
-        for file in self.kept.iter().filter_map(|file| catalog.file(file.id)) {
+        for file in self.reused.iter().filter_map(|file| catalog.file(file.id)) {
             // The server repairs a file with unreadable counts. Only the report is too high then.
             let counts = (file.listed.first < last_hiding).then(|| read_counts(source, &file.listed));
             keys += match counts {
@@ -103,7 +103,7 @@ impl Plan {
 
     /// Makes the state list exactly the files of the new directory. `replacements` are those of the rewritten files.
     pub(super) fn update_catalog(&self, state: &mut State, replacements: &[ListedFile]) {
-        let unchanged = BTreeSet::from_iter(self.kept.iter().chain(&self.replayed));
+        let unchanged = BTreeSet::from_iter(self.reused.iter().chain(&self.replayed));
         for file in Vec::from_iter(state.keyspace.catalog().listed()) {
             if !unchanged.contains(&file) {
                 state

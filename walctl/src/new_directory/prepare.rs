@@ -38,12 +38,12 @@ pub(crate) struct Prepared {
     pub(crate) damage: Totals,
     /// The totals of the whole state, with `--verify`.
     pub(crate) verified: Option<Totals>,
-    /// The keys in the new snapshot and in the kept files.
-    pub(crate) kept_keys: u64,
-    /// The space that the new directory needs besides the kept files.
+    /// The keys in the new snapshot and in the reused files.
+    pub(crate) reused_keys: u64,
+    /// The space that the new directory needs besides the reused files.
     pub(crate) new_bytes: u64,
     /// The deployment id, unless the new log gets a new one.
-    pub(crate) kept_deployment: Option<ClusterId>,
+    pub(crate) retained_deployment: Option<ClusterId>,
     /// The records that have expired since the state's time.
     pub(crate) expired: u64,
     clock_offset_ms: i64,
@@ -86,24 +86,24 @@ pub(crate) fn prepare(
     }
     plan::seal_open_span(&mut state);
     let mut plan = Plan::new(source, &state, loss.first_damage, &bad_files);
-    let unreadable = state.hide_replaced_items(&plan.kept)?;
+    let unreadable = state.hide_replaced_items(&plan.reused)?;
     plan.rewrite(unreadable);
     let damaged = plan.damaged(&state);
     state.take_from_log(&damaged)?;
     let damage = state.each_item_of(&damaged, |_| Ok(()))?;
     let snapshot_keys = state.live().filter(|(_, entry)| entry.item().is_none()).count() as u64;
-    let kept_deployment = match state.keyspace.ownership() {
+    let retained_deployment = match state.keyspace.ownership() {
         Some(shard) => Some(shard.layout.deployment),
         None => request.same_cluster.then_some(origin.cluster),
     };
     let unknown_end = source.control().is_none().then(|| UNKNOWN_END.to_owned());
     Ok(Prepared {
         later_records: Vec::from_iter(unknown_end),
-        kept_deployment,
+        retained_deployment,
         expired: expired::count(source, &state, source.present_time(state.time))?,
         clock_offset_ms: source.clock_offset_ms(),
         verified: request.verify.then(|| state.totals()).transpose()?,
-        kept_keys: snapshot_keys + plan.kept_keys(source, &state),
+        reused_keys: snapshot_keys + plan.reused_keys(source, &state),
         new_bytes: write::required_bytes(&state) + plan.written_bytes(),
         state,
         origin,
@@ -113,7 +113,7 @@ pub(crate) fn prepare(
     })
 }
 
-/// Writes and syncs all files except those that the plan keeps. Returns the keys in the result files that it has written.
+/// Writes and syncs all files except those that the plan reuses. Returns the keys in the result files that it has written.
 pub(crate) fn fill(storage: &impl Storage, prepared: &mut Prepared) -> Result<u64> {
     let rebuilt = rebuild::run(&prepared.state, &prepared.plan, &prepared.damage, Some(storage))?;
     prepared
@@ -161,7 +161,7 @@ fn origin(
     })
 }
 
-/// Inserts an epoch whose log is not kept.
+/// Inserts an epoch whose log is not retained.
 ///
 /// Any other node of the cluster then needs a full copy. It must not resume, because the new log refers to result files
 /// that only this directory has, such as those of the open span.

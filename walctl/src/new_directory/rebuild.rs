@@ -79,7 +79,7 @@ struct Files<'a, S: Storage> {
 }
 
 impl<S: Storage> Files<'_, S> {
-    /// Adds an item to its file, unless that file is kept or dead. The items of a class must come in order.
+    /// Adds an item to its file, unless that file is reused or dead. The items of a class must come in order.
     fn push(&mut self, item: &Stored, time: UnixMs) -> Result<()> {
         let position = item.place.position;
         let sealed_at = |seal| FileId {

@@ -71,20 +71,20 @@ pub(crate) fn summary(prepared: &Prepared, rebuilt_keys: u64, is_dry_run: bool, 
         ..
     } = prepared;
     let deployment = prepared
-        .kept_deployment
+        .retained_deployment
         .or((!is_dry_run).then_some(origin.cluster));
     object! {
         lsn: state.lsn.get(),
         time_ms: out.is_json().then_some(state.time.get()),
         time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
         epoch: origin.highest_epoch.saturating_add(1),
-        keys: verified.as_ref().map_or(prepared.kept_keys + rebuilt_keys, |totals| totals.keys),
+        keys: verified.as_ref().map_or(prepared.reused_keys + rebuilt_keys, |totals| totals.keys),
         expired_records: prepared.expired,
         digest: verified.as_ref().map(|totals| totals.digest.to_string()),
         node: (!is_dry_run).then(|| origin.node.to_string()),
         cluster: (!is_dry_run).then(|| origin.cluster.to_string()),
         deployment: deployment.map(|id| id.to_string()),
-        bytes: prepared.new_bytes + total_bytes(&plan.kept),
+        bytes: prepared.new_bytes + total_bytes(&plan.reused),
         damage_lsn: loss.first_damage.map(|lsn| lsn.get()),
         lost_ranges: loss.gap_count,
         dropped_records: loss.dropped,
@@ -100,7 +100,7 @@ pub(crate) struct NextSteps<'a> {
     pub(crate) dir: &'a Path,
     pub(crate) cluster: ClusterId,
     pub(crate) shard: Option<&'a Ownership>,
-    pub(crate) keeps_deployment: bool,
+    pub(crate) retains_deployment: bool,
     /// The command that adds the records of a backup.
     pub(crate) merge: Option<String>,
 }
@@ -127,7 +127,7 @@ impl NextSteps<'_> {
             self.cluster
         ));
         steps.push("Deal with the lost operations, as in \"After a restore\" in runbook.md.".to_owned());
-        if !self.keeps_deployment {
+        if !self.retains_deployment {
             steps.push(
                 "This is a new deployment, so running clients refuse it. Restart them, and change a configured id."
                     .to_owned(),

@@ -126,8 +126,8 @@ async fn exchange(mut child: Child, input: &[u8]) -> io::Result<(ExitStatus, Vec
 
 /// Reads to the end, and keeps the first `bytes_max` bytes.
 async fn drain(mut pipe: impl AsyncRead + Unpin, bytes_max: usize) -> io::Result<Vec<u8>> {
-    let mut kept = Vec::new();
-    (&mut pipe).take(bytes_max as u64).read_to_end(&mut kept).await?;
+    let mut head = Vec::new();
+    (&mut pipe).take(bytes_max as u64).read_to_end(&mut head).await?;
     tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await?;
-    Ok(kept)
+    Ok(head)
 }

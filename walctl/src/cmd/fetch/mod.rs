@@ -237,11 +237,11 @@ fn give_way_to_new_log(
     let dir = args.into.display();
     let message = match new_log::decide(args.new_log, backup, &primary) {
         Decision::BeginNewBackup => {
-            let kept = new_log::keep_backup(path, backup)?;
+            let aside = new_log::put_backup_aside(path, backup)?;
             note!(
                 "the old backup is now {0}, and a new one begins. If {address} lacks records of the old one, run \
                  `walctl merge {0} --to {address}`, which names any flag that it needs",
-                kept.display()
+                aside.display()
             );
             return Ok(());
         }

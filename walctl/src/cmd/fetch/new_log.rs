@@ -113,7 +113,7 @@ pub(super) fn decide(allowed: Option<LogName>, backup: &Hello, primary: &Hello) 
 }
 
 /// Renames the closed backup in `dir`, whose hello was `log`, with its generations. Returns its new path.
-pub(super) fn keep_backup(dir: &Path, log: &Hello) -> Result<PathBuf> {
+pub(super) fn put_backup_aside(dir: &Path, log: &Hello) -> Result<PathBuf> {
     check_renamable(dir, "--new-log")?;
     let _lock = DirLock::exclusive(dir, LOCK_WAIT).context(dir.display())?;
     // Each copy has its own node id.
@@ -129,13 +129,13 @@ pub(super) fn keep_backup(dir: &Path, log: &Hello) -> Result<PathBuf> {
             .into_iter()
             .filter(|generation| marker::exists(&dir.with_added_extension(generation))),
     );
-    let kept = unused_name(dir, &generations)?;
+    let aside = unused_name(dir, &generations)?;
     for generation in generations {
-        let target = kept.with_added_extension(generation);
+        let target = aside.with_added_extension(generation);
         publish(&dir.with_added_extension(generation), &target).context(target.display())?;
     }
-    publish(dir, &kept).context(kept.display())?;
-    Ok(kept)
+    publish(dir, &aside).context(aside.display())?;
+    Ok(aside)
 }
 
 /// `DIR.until-TIME`, with the time at which the backup was last up to date. A run after a kill chooses the same name.

@@ -36,7 +36,7 @@ use self::audit::Audit;
 use self::history::History;
 use self::offers::{Offers, each_batch};
 use self::preview::Preview;
-use self::removed::KeptRemovals;
+use self::removed::RemainingRemovals;
 use self::sender::{Sender, Totals};
 use self::target::Target;
 use crate::exit::{Exit, Result};
@@ -154,7 +154,7 @@ fn omissions(args: &Args, history: &History, prefix: &[u8]) -> Result<Vec<String
         ));
     }
     if !args.no_undelete {
-        let removals = KeptRemovals::find(history, prefix, args.undelete_since)?;
+        let removals = RemainingRemovals::find(history, prefix, args.undelete_since)?;
         if args.undelete_since.is_none() {
             removals.refuse_flush()?;
         }

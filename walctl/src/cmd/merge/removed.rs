@@ -16,7 +16,7 @@ use crate::exit::{Error, Result};
 use crate::log::{Entry, Log};
 
 #[derive(Default)]
-pub(super) struct KeptRemovals {
+pub(super) struct RemainingRemovals {
     /// The flushes that have removed IDEM records.
     flushes: u64,
     first_flush: Option<UnixMs>,
@@ -28,14 +28,14 @@ pub(super) struct KeptRemovals {
     deletions: Option<(UnixMs, UnixMs)>,
 }
 
-impl KeptRemovals {
+impl RemainingRemovals {
     /// Reads the logs up to `undelete_since`.
     pub(super) fn find(
         history: &History,
         prefix: &[u8],
         undelete_since: Option<UnixMs>,
-    ) -> Result<KeptRemovals> {
-        let mut found = KeptRemovals::default();
+    ) -> Result<RemainingRemovals> {
+        let mut found = RemainingRemovals::default();
         // The generations of a backup overlap.
         let mut read_to = Lsn::ZERO;
         for generation in history.generations.iter().rev() {

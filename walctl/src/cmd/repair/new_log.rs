@@ -63,9 +63,9 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
         })?;
     }
 
-    let old = old_files(own, &prepared.plan.kept)?;
+    let old = old_files(own, &prepared.plan.reused)?;
     let rebuilt_keys = site.change(old, |staged| fill(staged, &mut prepared))?;
-    if let Err(error) = site.link_into_folder(&prepared.plan.kept) {
+    if let Err(error) = site.link_into_folder(&prepared.plan.reused) {
         note!("the saved old log lacks the result files that the new log has kept: {error}");
     }
     let summary = report::summary(&prepared, rebuilt_keys, false, out).and(object! {
@@ -78,8 +78,8 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
 }
 
 /// The files that belong only to the old log. Spares and the index serve the new one too.
-fn old_files(own: &Source, kept: &[ListedFile]) -> Result<Vec<(Dir, String)>> {
-    let kept = BTreeSet::from_iter(kept.iter().map(|file| file.id.name()));
+fn old_files(own: &Source, reused: &[ListedFile]) -> Result<Vec<(Dir, String)>> {
+    let reused = BTreeSet::from_iter(reused.iter().map(|file| file.id.name()));
     let mut old = Vec::new();
     for dir in [Dir::Root, Dir::Wal, Dir::Snap, Dir::Results] {
         let mut names = own.list(dir).context(own.describe(dir, ""))?;
@@ -87,7 +87,7 @@ fn old_files(own: &Source, kept: &[ListedFile]) -> Result<Vec<(Dir, String)>> {
             Dir::Root => name == CONTROL_NAME || name == RAFT_NAME,
             Dir::Wal => name.ends_with(".wal"),
             Dir::Snap => name.ends_with(".snap"),
-            _ => !kept.contains(name) && (name.ends_with(".res") || name.ends_with(".damaged")),
+            _ => !reused.contains(name) && (name.ends_with(".res") || name.ends_with(".damaged")),
         });
         old.extend(names.into_iter().map(|name| (dir, name)));
     }
@@ -113,7 +113,7 @@ pub(super) fn next_steps(
         dir: &args.dir,
         cluster,
         shard,
-        keeps_deployment: shard.is_some(),
+        retains_deployment: shard.is_some(),
         merge: Some(merge),
     };
     steps.text()

@@ -69,10 +69,10 @@ fn starts(
     let mut starts = BTreeSet::from_iter(own.segments()?);
     starts.extend(control.newest_segment);
     // The server has removed the log below this lsn on purpose.
-    let kept_from = starts.first().map_or(base, |oldest| base.min(*oldest));
+    let retained_from = starts.first().map_or(base, |oldest| base.min(*oldest));
     let predecessors = headers.values().filter_map(|header| header.predecessor);
-    let kept = predecessors.filter(|before| before.end_lsn > kept_from);
-    starts.extend(kept.map(|before| before.first_lsn));
+    let retained = predecessors.filter(|before| before.end_lsn > retained_from);
+    starts.extend(retained.map(|before| before.first_lsn));
     if starts.first().is_none_or(|oldest| *oldest > base) {
         starts.insert(base);
     }

@@ -259,7 +259,7 @@ fn next_steps(dir: &Path, prepared: &Prepared) -> String {
         dir,
         cluster: prepared.origin.cluster,
         shard: prepared.state.keyspace.ownership().map(Arc::as_ref),
-        keeps_deployment: prepared.kept_deployment.is_some(),
+        retains_deployment: prepared.retained_deployment.is_some(),
         merge: None,
     };
     steps.text()

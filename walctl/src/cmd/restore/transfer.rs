@@ -44,7 +44,7 @@ impl<'a> Transfer<'a> {
         let (storage, path) = (&destination.storage, destination.path.display());
         let (copied, missing): (Vec<ListedFile>, Vec<ListedFile>) = prepared
             .plan
-            .kept
+            .reused
             .iter()
             .partition(|file| has_copy(storage, file, args.verifies()));
         let copied = BTreeSet::from_iter(copied.iter().map(|file| file.id.name()));

@@ -52,8 +52,8 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
     }
     let mut report = DeepReport::default();
     let mut state = Some(State::new(source));
-    let kept_bytes = end.get().saturating_sub(source.first_lsn()?.get());
-    progress::begin("replaying the log", kept_bytes);
+    let retained_bytes = end.get().saturating_sub(source.first_lsn()?.get());
+    progress::begin("replaying the log", retained_bytes);
     let mut log = Log::open(source, Lsn::ZERO..end)?.salvage(true);
     while let Some(next) = log.next_record()? {
         let Ok(entry) = next.inspect_err(|gap| report.add_gap(gap)) else {
