@@ -67,10 +67,13 @@ impl Error {
 
 /// Runs `read` up to five times while it fails with [`Error::Overtaken`].
 pub(crate) fn retry_if_overtaken<T>(mut read: impl FnMut() -> Result<T>) -> Result<T> {
-    (0..5)
-        .map(|_| read())
-        .find(|result| !matches!(result, Err(Error::Overtaken)))
-        .unwrap_or(Err(Error::Overtaken))
+    for _ in 0..5 {
+        match read() {
+            Err(Error::Overtaken) => {}
+            result => return result,
+        }
+    }
+    Err(Error::Overtaken)
 }
 
 /// Converts a library error to exit code 1 and prefixes it with the file or operation.

@@ -135,10 +135,10 @@ impl KeyTimeline<'_> {
                 let record = IdemRecord::decode_stored(string(found.value));
                 let is_result =
                     found.item.is_some() || record.is_ok_and(|record| record.state == IdemState::Completed);
-                if !is_result || args.db.is_some_and(|db| db != found.db) || !self.completed.insert(found.db)
-                {
+                if !is_result || args.db.is_some_and(|db| db != found.db) || self.completed.contains(&found.db) {
                     return Ok(());
                 }
+                self.completed.insert(found.db);
                 self.databases.insert(found.db);
                 found.print(args.values, |mut line| {
                     (line.event, line.position) =
@@ -195,7 +195,9 @@ impl KeyTimeline<'_> {
                 let mut line = Line::new(raw, part, self.args.values);
                 (line.event, line.db, line.key) = (Some(event), Some(db), Some(key));
                 out.print(&line)?;
-                self.completed.extend(part.completed().map(|_| db));
+                if part.completed().is_some() {
+                    self.completed.insert(db);
+                }
             }
         }
         self.after_tombstone = matches!(part.record, Record::Tombstone { .. });

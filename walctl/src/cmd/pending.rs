@@ -144,8 +144,12 @@ fn find_begins(source: &Source, end: Lsn, operations: &mut [Operation<'_>]) -> R
     while !index.is_empty()
         && let Some(next) = log.next_record()?
     {
-        let Ok(entry) = next.inspect_err(|gap| note!("skipped: {gap}")) else {
-            continue;
+        let entry = match next {
+            Ok(entry) => entry,
+            Err(gap) => {
+                note!("skipped: {gap}");
+                continue;
+            }
         };
         for part in entry.parts() {
             let Some(&at) = part.key().and_then(|key| index.get(&(part.db, key))) else {

@@ -176,5 +176,9 @@ fn export(state: &State, path: &Path, prefix: &[u8]) -> Result<(Totals, u64)> {
             .map(|()| (totals, exported))
             .context(path.display())
     };
-    write().inspect_err(|_| drop(fs::remove_file(&temporary)))
+    let result = write();
+    if result.is_err() {
+        let _ = fs::remove_file(&temporary);
+    }
+    result
 }

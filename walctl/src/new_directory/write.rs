@@ -83,11 +83,12 @@ pub(crate) fn confirm_date(storage: &impl Storage, mut control: Control) -> Resu
 fn chunks(state: &State, at: Lsn, cursor: &mut SnapshotCursor) -> impl Iterator<Item = Vec<u8>> {
     let mut done = false;
     std::iter::from_fn(move || {
-        (!done).then(|| {
-            let mut chunk = Vec::new();
-            done = cursor.step(&state.keyspace, at, state.time, CHUNK_BYTES, &mut chunk);
-            chunk
-        })
+        if done {
+            return None;
+        }
+        let mut chunk = Vec::new();
+        done = cursor.step(&state.keyspace, at, state.time, CHUNK_BYTES, &mut chunk);
+        Some(chunk)
     })
 }
 

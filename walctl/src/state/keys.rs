@@ -210,11 +210,12 @@ impl State {
             Err(_) if self.source.has_removed_file(listed) => return Err(Error::Overtaken),
             Err(fault) => faults.push(fault),
             Ok(mut file) => {
-                let mut has_key = false;
-                if only.is_some_and(|key| file.each_key(|entry| has_key |= entry.key == key).is_ok())
-                    && !has_key
-                {
-                    return Ok(());
+                if let Some(key) = only {
+                    let mut has_key = false;
+                    let searched = file.each_key(|entry| has_key |= entry.key == key);
+                    if searched.is_ok() && !has_key {
+                        return Ok(());
+                    }
                 }
                 for block in 0..listed.blocks {
                     let items = file.read_block(block, &Select::All, &mut faults);
@@ -254,10 +255,12 @@ impl State {
             Log::open(&self.source, segment.unwrap_or(positions.start)..positions.end)?.salvage(true);
         let (mut items, mut has_mismatch) = (0, false);
         while let Some(next) = log.next_record()? {
-            let Ok(entry) =
-                next.inspect_err(|gap| has_mismatch |= gap.crcs.is_some() && gap.to > Some(positions.start))
-            else {
-                continue;
+            let entry = match next {
+                Ok(entry) => entry,
+                Err(gap) => {
+                    has_mismatch |= gap.crcs.is_some() && gap.to > Some(positions.start);
+                    continue;
+                }
             };
             for part in entry.parts() {
                 let Some((key, deadline, record)) = part.item() else {

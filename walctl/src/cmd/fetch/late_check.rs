@@ -44,7 +44,8 @@ impl LateCheck {
                 if must_stop.load(Ordering::Relaxed) {
                     return;
                 }
-                damaged += usize::from(!make_intact(&storage, file, &peers, &hello));
+                let is_intact = make_intact(&storage, file, &peers, &hello);
+                damaged += usize::from(!is_intact);
             }
             note!("checked {} result files; {damaged} remain damaged", files.len());
         });

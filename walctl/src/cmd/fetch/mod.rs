@@ -117,9 +117,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let dialer = login.dialer.clone();
     // The reads of other threads would show a bar that never ends.
     progress::finish();
-    let uploads = uploader
-        .take_if(|_| args.until_lsn.is_none())
-        .map(|uploader| Uploads::begin(&args.upload, uploader, &path));
+    let mut uploads = None;
+    if args.until_lsn.is_none()
+        && let Some(uploader) = uploader.take()
+    {
+        uploads = Some(Uploads::begin(&args.upload, uploader, &path));
+    }
     if let Some(port) = args.metrics_port {
         Status { login, uploads }.serve(port)?;
     }

@@ -120,18 +120,21 @@ impl Renewal {
 
     /// Begins a copy from the primary of `link`, unless one is running.
     fn begin(&mut self, link: &Link) {
-        self.copying.get_or_insert_with(|| {
-            let (old, new, params) = (self.dir.clone(), self.new.clone(), copy_params(link, Lsn::MAX));
-            let is_urgent = Arc::clone(&self.is_urgent);
-            note!("making a new copy in {}", new.display());
-            std::thread::spawn(move || {
-                remove_backup(&new)?;
-                Backup::open(&new, || {
-                    link_results(&old, &new, &is_urgent)?;
-                    copy_into(&new, params).context(new.display())
-                })
+        if self.copying.is_some() {
+            return;
+        }
+        let old = self.dir.clone();
+        let new = self.new.clone();
+        let params = copy_params(link, Lsn::MAX);
+        let is_urgent = Arc::clone(&self.is_urgent);
+        note!("making a new copy in {}", new.display());
+        self.copying = Some(std::thread::spawn(move || {
+            remove_backup(&new)?;
+            Backup::open(&new, || {
+                link_results(&old, &new, &is_urgent)?;
+                copy_into(&new, params).context(new.display())
             })
-        });
+        }));
     }
 
     /// Waits for the copy, and lets it catch up with `old`. A failure removes the copy.
@@ -162,11 +165,13 @@ impl Renewal {
                 _ => Err(Error::usage("the new copy lacks records of the old one")),
             }
         };
-        finish().inspect_err(|_| {
+        let result = finish();
+        if result.is_err() {
             self.retry_at_ms = now_ms() + RETRY_AFTER_MS.min(self.interval_ms);
             // The next attempt repeats a failed removal.
             let _ = remove_backup(&self.new);
-        })
+        }
+        result
     }
 
     /// Makes `new` the backup, and `old` the previous one.
@@ -223,7 +228,11 @@ fn link_results(old: &Path, new: &Path, is_urgent: &AtomicBool) -> Result<()> {
 
 /// Removes a backup, but no other directory that has its name.
 fn remove_backup(dir: &Path) -> Result<()> {
-    if !dir.exists() || fs::remove_dir(dir).is_ok() {
+    if !dir.exists() {
+        return Ok(());
+    }
+    let removed_as_empty = fs::remove_dir(dir);
+    if removed_as_empty.is_ok() {
         return Ok(());
     }
     if !marker::exists(dir) {

@@ -67,7 +67,9 @@ impl<'a> Sender<'a> {
             self.target
                 .retry(|target| exchange(target, &mut batch, offset_ms))?;
             for request in std::mem::take(&mut batch) {
-                batch.extend(self.settle(request)?);
+                if let Some(contested) = self.settle(request)? {
+                    batch.push(contested);
+                }
             }
             // The requests that remain will replace the attempts that the list has just got.
             self.audit.sync()?;

@@ -57,7 +57,11 @@ pub(super) fn mend(
     progress::begin("checking result files", total_bytes(&checked));
     let mut unmended = Unmended::default();
     for file in checked {
-        if is_damaged(&own, &file)? && !replace(site, backups, &file)? {
+        if !is_damaged(&own, &file)? {
+            continue;
+        }
+        let is_replaced = replace(site, backups, &file)?;
+        if !is_replaced {
             unmended.has_lost_keys |= without_keys.contains(&file);
             unmended.files.push(file);
         }

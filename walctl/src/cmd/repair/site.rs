@@ -107,7 +107,8 @@ impl Site {
             unfinished::commit_repair(storage, &self.command, &self.folder, old).context(&dir)?;
             Ok(written)
         };
-        attempt().inspect_err(|_| {
+        let result = attempt();
+        if result.is_err() {
             // This frees the space of a full disk. If it fails too, the journal stays for the next run.
             if let Ok(Some(journal)) = self.destination.journal()
                 && journal.step == Step::Staging
@@ -115,7 +116,8 @@ impl Site {
                 let _ = unfinished::resume_repair(storage, journal);
             }
             note!("nothing is lost; correct the following problem, and repeat the command");
-        })
+        }
+        result
     }
 
     /// Makes the old log in the folder a whole directory, which walctl can read. The server removes the links when they expire.

@@ -52,13 +52,13 @@ fn from_directory(args: &Args, out: &mut Output) -> Result<Exit> {
         None => args.is_salvage().then(|| SALVAGE_LOSS.to_owned()),
     };
     // A mistake in the path should not wait for the preview, which can take long.
-    let destination = args.into.exists().then(|| lock_empty(&args.into)).transpose()?;
+    let destination = lock_if_present(&args.into)?;
     Restore::new(args, &source, later_records, destination).run(out)
 }
 
 fn from_bucket(args: &Args, url: &str, out: &mut Output) -> Result<Exit> {
     check_parent(args, &output_guard::check_outside_data_directories(&args.into)?)?;
-    let existing = args.into.exists().then(|| lock_empty(&args.into)).transpose()?;
+    let existing = lock_if_present(&args.into)?;
     Download::with(url, args.request().target, |copy| {
         if args.dry_run {
             report::print(copy.summary(), DRY_RUN_NEXT, out)?;
@@ -196,6 +196,13 @@ impl<'a> Restore<'a> {
             );
         }
     }
+}
+
+fn lock_if_present(path: &Path) -> Result<Option<Destination>> {
+    if !path.exists() {
+        return Ok(None);
+    }
+    lock_empty(path).map(Some)
 }
 
 /// Locks a directory that is empty, or that holds only the work of an interrupted restore.

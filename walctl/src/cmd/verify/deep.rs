@@ -56,8 +56,12 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
     progress::begin("replaying the log", retained_bytes);
     let mut log = Log::open(source, Lsn::ZERO..end)?.salvage(true);
     while let Some(next) = log.next_record()? {
-        let Ok(entry) = next.inspect_err(|gap| report.add_gap(gap)) else {
-            continue;
+        let entry = match next {
+            Ok(entry) => entry,
+            Err(gap) => {
+                report.add_gap(&gap);
+                continue;
+            }
         };
         state.take_if(|state| state.lsn != entry.raw.lsn);
         if state.is_none()
@@ -67,8 +71,9 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
             if let Some(state) = &state {
                 // The check of the result files reports the unreadable ones.
                 let _ = state.each_key(None, |key| {
-                    key.item
-                        .inspect(|item| report.items.add(state, key.db, key.key, (*item, key.deadline)));
+                    if let Some(item) = key.item {
+                        report.items.add(state, key.db, key.key, (item, key.deadline));
+                    }
                     Ok(())
                 });
             }
@@ -205,8 +210,9 @@ struct KnownItems {
 impl KnownItems {
     fn add(&mut self, state: &State, db: u8, key: &[u8], item: (Place, Deadline)) {
         let hash = self.hasher.hash_one((db, key));
-        self.items
-            .extend((hash.trailing_zeros() >= self.zeros).then_some((hash, item)));
+        if hash.trailing_zeros() >= self.zeros {
+            self.items.insert(hash, item);
+        }
         if self.items.len() >= ITEMS_MAX {
             self.items
                 .retain(|_, (_, deadline)| !deadline.has_expired(state.time));
