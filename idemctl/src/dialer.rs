@@ -91,9 +91,10 @@ impl Dialer {
             };
             // kubectl can outlive its pod. It then drops each connection, or is silent.
             pod.close(tunnel);
-            if !(tunnel.was_open && std::mem::take(&mut may_repeat)) || error.is_timeout() {
+            if !tunnel.was_open || !may_repeat || error.is_timeout() {
                 return opened;
             }
+            may_repeat = false;
         }
     }
 

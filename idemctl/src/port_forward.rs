@@ -77,8 +77,12 @@ impl Pod {
     }
 
     fn close_if(&self, is_meant: impl Fn(&Outcome) -> bool) {
-        if let Some(forwards) = &mut *forwards() {
-            forwards.retain(|pod, forward| pod != self || !is_meant(&forward.started.borrow()));
+        if let Some(forwards) = &mut *forwards()
+            && forwards
+                .get(self)
+                .is_some_and(|forward| is_meant(&forward.started.borrow()))
+        {
+            forwards.remove(self);
         }
     }
 

@@ -141,15 +141,15 @@ impl Roster {
             }));
             let answers = answers.await;
             if answers.is_empty() {
-                return self
-                    .shards
+                self.shards
                     .retain(|id, _| self.layout.current().any(|(current, _)| current == *id));
+                return;
             }
             for (id, answer) in answers {
                 let state = answer.as_ref().ok().filter(|state| state.is_committed);
-                state
-                    .and_then(|state| state.record.as_ref())
-                    .inspect(|record| self.layout.merge(&record.layout));
+                if let Some(record) = state.and_then(|state| state.record.as_ref()) {
+                    self.layout.merge(&record.layout);
+                }
                 self.shards.insert(id, answer);
             }
         }

@@ -168,7 +168,8 @@ pub(super) async fn apply(
         Prepared::Finished(outcome) => return Ok(outcome),
     };
     let accepted = Outcome::accepted(operation, action);
-    if primary.query::<bool>(db, &command).await? && !matches!(action, Action::Postpone { .. }) {
+    let is_accepted: bool = primary.query(db, &command).await?;
+    if is_accepted && !matches!(action, Action::Postpone { .. }) {
         return Ok(accepted);
     }
     let now = inspect(primary, db, key).await?;

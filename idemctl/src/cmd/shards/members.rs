@@ -69,8 +69,9 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
             .any(|record| record.layout.standing(id).is_some())
     };
     for state in &states {
+        let is_repeated = !seen.insert(state.shard);
         let problem = match &state.record {
-            _ if !seen.insert(state.shard) => {
+            _ if is_repeated => {
                 "belongs to a shard that is already listed; name one node of each shard"
             }
             Some(record) if record.restored_from.is_some() => "is restored; use `idemctl shards adopt`",
