@@ -5,9 +5,12 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
+use idem_protocol::UnixMs;
 use idem_protocol::names::{RAFT_NAME, RAFT_TEMPORARY};
+use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
 use idem_wal::control::{CONTROL_NAME, CONTROL_TEMPORARY};
 use idem_wal::lock::{DirLock, LOCK_WAIT, LockError};
+use idem_wal::recovery::OpenParams;
 use idem_wal::recovery::advice::shell_quote;
 use idem_wal::recovery::unfinished::{JOURNAL_NAME, JOURNAL_TEMPORARY, Journal};
 use idem_wal::storage::{Dir, DiskStorage, Storage};
@@ -106,4 +109,17 @@ pub(crate) fn create_like(path: &Path, model: &Path) -> io::Result<()> {
 /// A path for a command that the operator may repeat in another working directory.
 pub(crate) fn argument(path: &Path) -> String {
     shell_quote(&std::path::absolute(path).unwrap_or_else(|_| path.to_owned()))
+}
+
+/// The settings for a log that `init` or `fetch` opens.
+pub(crate) fn open_params(now: UnixMs) -> OpenParams {
+    OpenParams {
+        now,
+        segment_bytes: SEGMENT_BYTES_DEFAULT,
+        entropy: Box::new(|| {
+            let mut bytes = [0; 16];
+            getrandom::fill(&mut bytes).expect("the operating system provides random bytes");
+            bytes
+        }),
+    }
 }

@@ -43,19 +43,13 @@ pub(crate) fn create(dir: &Path) -> Result<()> {
     create().context(path.display())
 }
 
-/// Records that the backup was up to date at this Unix time.
-fn set_current_at(dir: &Path, time_ms: u64) -> Result<()> {
+/// Records that the backup was up to date at this Unix time, unless the marker has a later time that has passed.
+pub(crate) fn raise_current_at(dir: &Path, time_ms: u64) -> Result<()> {
     let path = dir.join(BACKUP_MARKER);
+    let known = modified_ms(&path).ok().filter(|known| *known <= now_ms());
+    let time_ms = time_ms.max(known.unwrap_or(UNKNOWN));
     let set = |file: File| file.set_modified(UNIX_EPOCH + Duration::from_millis(time_ms));
     File::open(&path).and_then(set).context(path.display())
-}
-
-/// Like [`set_current_at`], but keeps a later time that has passed.
-pub(crate) fn raise_current_at(dir: &Path, time_ms: u64) -> Result<()> {
-    let known = modified_ms(&dir.join(BACKUP_MARKER))
-        .ok()
-        .filter(|known| *known <= now_ms());
-    set_current_at(dir, time_ms.max(known.unwrap_or(UNKNOWN)))
 }
 
 /// Fails with the end of a sentence about `dir`, unless the backup was up to date within `max_age_ms`.

@@ -12,24 +12,6 @@ use crate::exit::{Context, Error, Result};
 
 /// Checks that a command reading `source` may write to `output`. Returns the absolute path with symlinks resolved.
 pub(crate) fn check(output: &Path, source: &Path) -> Result<PathBuf> {
-    check_outside_source(output, source)?;
-    check_outside_data_directories(output)
-}
-
-/// Like [`check`], for a command without a local source.
-pub(crate) fn check_outside_data_directories(output: &Path) -> Result<PathBuf> {
-    let resolved = std::path::absolute(output)
-        .and_then(|path| resolve(&path))
-        .context(output.display())?;
-    let is_data_directory =
-        |dir: &&Path| dir.join(CONTROL_NAME).is_file() && dir.join(Dir::Wal.path()).is_dir();
-    match resolved.ancestors().skip(1).find(is_data_directory) {
-        Some(dir) => Err(inside(output, dir)),
-        None => Ok(resolved),
-    }
-}
-
-fn check_outside_source(output: &Path, source: &Path) -> Result<PathBuf> {
     let resolved = std::path::absolute(output)
         .and_then(|path| resolve(&path))
         .context(output.display())?;
@@ -47,7 +29,20 @@ fn check_outside_source(output: &Path, source: &Path) -> Result<PathBuf> {
     {
         return Err(inside(output, source));
     }
-    Ok(resolved)
+    check_outside_data_directories(output)
+}
+
+/// Like [`check`], for a command without a local source.
+pub(crate) fn check_outside_data_directories(output: &Path) -> Result<PathBuf> {
+    let resolved = std::path::absolute(output)
+        .and_then(|path| resolve(&path))
+        .context(output.display())?;
+    let is_data_directory =
+        |dir: &&Path| dir.join(CONTROL_NAME).is_file() && dir.join(Dir::Wal.path()).is_dir();
+    match resolved.ancestors().skip(1).find(is_data_directory) {
+        Some(dir) => Err(inside(output, dir)),
+        None => Ok(resolved),
+    }
 }
 
 fn inside(output: &Path, dir: &Path) -> Error {

@@ -4,11 +4,10 @@ use std::path::PathBuf;
 
 use idem_cli::text::now_ms;
 use idem_protocol::UnixMs;
-use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
-use idem_wal::recovery::{self, LogReport, NullSink, OpenParams, VerifyOptions};
+use idem_wal::recovery::{self, LogReport, NullSink, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
-use crate::destination::Destination;
+use crate::destination::{Destination, open_params};
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::{Output, note, object};
 use crate::output_guard;
@@ -42,7 +41,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let report = recovery::verify_log(storage, &VerifyOptions::default(), &mut NullSink);
     check_unused(args, &destination, &report)?;
     recovery::remove_unused_log(storage, &report).context(&dir)?;
-    recovery::create_initial_log(storage, open_params()).context(&dir)?;
+    recovery::create_initial_log(storage, open_params(UnixMs::new(now_ms()))).context(&dir)?;
 
     let control = Source::directory(&path)?.control();
     let cluster = control
@@ -83,17 +82,5 @@ fn check_unused(args: &Args, destination: &Destination, report: &LogReport) -> R
             &format!("is not empty, but contains {name}; check the path"),
         )),
         None => Ok(()),
-    }
-}
-
-fn open_params() -> OpenParams {
-    OpenParams {
-        now: UnixMs::new(now_ms()),
-        segment_bytes: SEGMENT_BYTES_DEFAULT,
-        entropy: Box::new(|| {
-            let mut bytes = [0; 16];
-            getrandom::fill(&mut bytes).expect("the operating system provides random bytes");
-            bytes
-        }),
     }
 }

@@ -12,12 +12,12 @@ use idem_replica::first_copy::{self, CopyParams, LocalLog};
 use idem_replica::follower::FollowerStep;
 use idem_replica::history::hello;
 use idem_replica::{BACKUP_MARKER, LinkError, install};
-use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
 use idem_wal::lock::{DirLock, LOCK_WAIT};
-use idem_wal::recovery::{self, NullSink, OpenParams, Verdict, VerifyOptions};
+use idem_wal::recovery::{self, NullSink, Verdict, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
 use super::nodes::Link;
+use crate::destination::open_params;
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::note;
 use crate::source::Source;
@@ -70,7 +70,7 @@ impl Backup {
             return Err(Error::Failed(report.verdict.into(), message));
         }
         marker::create(path)?;
-        let opened = recovery::open(&storage, report, open_params()).context(&dir)?;
+        let opened = recovery::open(&storage, report, open_params(UnixMs::ZERO)).context(&dir)?;
         let mut log = LocalLog::new(opened, storage);
         // A killed fetch leaves no proof frame, and the next heartbeat may be hours away. A restore would miss the last records.
         log.write_proof().context(&dir)?;
@@ -166,7 +166,7 @@ pub(super) fn copy_params(link: &Link, until: Lsn) -> CopyParams {
         primary: link.primary.clone(),
         dialer: link.dialer.clone(),
         until,
-        open: open_params(),
+        open: open_params(UnixMs::ZERO),
         wall_time: || UnixMs::new(now_ms()),
         warn: |text| note!("{text}"),
     }
@@ -206,18 +206,6 @@ fn check_unused(dir: &Path) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn open_params() -> OpenParams {
-    OpenParams {
-        now: UnixMs::ZERO,
-        segment_bytes: SEGMENT_BYTES_DEFAULT,
-        entropy: Box::new(|| {
-            let mut bytes = [0; 16];
-            getrandom::fill(&mut bytes).expect("the operating system provides random bytes");
-            bytes
-        }),
-    }
 }
 
 /// Updates a backup's [clock offset](idem_protocol::clock) from the heartbeats of one link, as a replica does. A restore and a

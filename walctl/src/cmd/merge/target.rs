@@ -138,7 +138,8 @@ impl Target {
         loop {
             let (text, pause) = match attempt(self) {
                 Ok(value) => {
-                    self.note_progress();
+                    self.unavailable_since = None;
+                    self.noted.clear();
                     return Ok(value);
                 }
                 Err(Failure::Rejected(text)) => return Err(Error::usage(text)),
@@ -165,11 +166,6 @@ impl Target {
             }
             std::thread::sleep(pause);
         }
-    }
-
-    fn note_progress(&mut self) {
-        self.unavailable_since = None;
-        self.noted.clear();
     }
 
     fn forget(&mut self) {
