@@ -313,7 +313,8 @@ fn deadline_in_words(operation: &Operation) -> String {
         State::Completed => "only a retry without a creation time can then run it again",
         _ => "the operation can then run again",
     };
-    let (left, deadline) = (duration(operation.ttl_ms()), time(operation.record.deadline_ms));
+    let left = duration(operation.ttl_ms());
+    let deadline = time(operation.record.deadline_ms);
     format!("in {left}, at {deadline}; {consequence}")
 }
 

@@ -222,7 +222,8 @@ impl Operation {
 
     /// The key that the work got from `derive(name)`. The gateway has one such key, which needs no name.
     pub(crate) fn derived_id(&self, name: Option<&str>) -> Option<String> {
-        let (key, fingerprint) = (&self.key, &self.record.fingerprint);
+        let key = &self.key;
+        let fingerprint = &self.record.fingerprint;
         match self.marks().kind {
             OwnerKind::Gateway => derive_for_request(GATEWAY_NAME, key, fingerprint).ok(),
             OwnerKind::Http => derive_for_request(name?, key, fingerprint).ok(),

@@ -175,7 +175,8 @@ fn local_port(line: &str) -> Option<u16> {
 
 /// Reads to the end. kubectl's warnings precede its error.
 fn last_line(stderr: impl Read) -> String {
-    let (mut stderr, mut last) = (BufReader::new(stderr), String::new());
+    let mut stderr = BufReader::new(stderr);
+    let mut last = String::new();
     loop {
         let mut line = Vec::new();
         match (&mut stderr).take(STDERR_BYTES_MAX).read_until(b'\n', &mut line) {

@@ -99,7 +99,8 @@ impl Primary {
         &mut self,
         mut work: impl AsyncFnMut(&mut Session) -> RedisResult<T>,
     ) -> Result<T> {
-        let (mut failing_since, mut wait) = (None, self.deployment.wait(None));
+        let mut failing_since = None;
+        let mut wait = self.deployment.wait(None);
         loop {
             let spent = failing_since.map_or(Duration::ZERO, |since: Instant| since.elapsed());
             let limit = self.deployment.patience().saturating_sub(spent);

@@ -103,13 +103,11 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
             .await
             .err()
             .map(|error| error.to_string());
-        let (mut all, before) = (
-            Found {
-                gap,
-                ..Found::default()
-            },
-            roster.clone(),
-        );
+        let mut all = Found {
+            gap,
+            ..Found::default()
+        };
+        let before = roster.clone();
         for shard in before.answering() {
             let mut primary = Primary::at(deployment.of_shard(shard.addresses()), Some(shard.dialed.clone()));
             match scan_shard(&mut primary).await {

@@ -14,7 +14,9 @@ pub(crate) fn is_extension(
     deadline: Deadline,
     time: UnixMs,
 ) -> bool {
-    let (state, deadline_ms, now_ms) = (record.state, deadline.get(), time.get());
+    let state = record.state;
+    let deadline_ms = deadline.get();
+    let now_ms = time.get();
     let live = idem_record(before).zip(before.deadline().is_some().then(|| before.deadline().get()));
     let (extension, end_ms) = match state.hold_until_ms() {
         Some(until_ms) if deadline == before.deadline() => (Extension::HoldUntil(until_ms), until_ms),

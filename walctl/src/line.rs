@@ -300,7 +300,8 @@ fn put<M: SerializeMap>(map: &mut M, name: &str, value: Option<impl Serialize>) 
 impl Serialize for Line<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut object = serializer.serialize_map(None)?;
-        let (map, idem) = (&mut object, self.idem());
+        let map = &mut object;
+        let idem = self.idem();
         put(map, "event", self.event)?;
         put(map, "lsn", self.position.map(|(lsn, _)| lsn.get()))?;
         put(map, "time_ms", self.position.map(|(_, time)| time.get()))?;

@@ -55,7 +55,8 @@ impl WatchedLogin {
             tls,
             has_failed: Arc::default(),
         };
-        let (args, shared) = (args.clone(), login.clone());
+        let args = args.clone();
+        let shared = login.clone();
         std::thread::spawn(move || {
             loop {
                 std::thread::sleep(POLL_INTERVAL);

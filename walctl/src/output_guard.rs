@@ -46,7 +46,8 @@ pub(crate) fn check_outside_data_directories(output: &Path) -> Result<PathBuf> {
 }
 
 fn inside(output: &Path, dir: &Path) -> Error {
-    let (output, dir) = (output.display(), dir.display());
+    let output = output.display();
+    let dir = dir.display();
     Error::usage(format!(
         "{output} is inside the data directory {dir}; choose a path outside it"
     ))

@@ -189,7 +189,8 @@ pub(crate) fn await_sync(source: &Source, report: &LogReport) -> Result<LiveEnd>
         .segments
         .last()
         .map_or(report.end_lsn, |segment| segment.end);
-    let (mut synced, mut last_write) = (report.end_lsn, report.end_lsn);
+    let mut synced = report.end_lsn;
+    let mut last_write = report.end_lsn;
     let is_write = |part: Part<'_>| {
         part.changes_data() || matches!(part.record, Record::Ownership { .. } | Record::Horizon(_))
     };

@@ -105,7 +105,8 @@ fn only_a_record_that_extend_can_write_is_an_extension() {
     let held = |ms| IdemState::Held {
         until_ms: START_MS + ms,
     };
-    let (pending, far) = (IdemState::Pending, 7_776_000_051);
+    let pending = IdemState::Pending;
+    let far = 7_776_000_051;
     // The state before, with the deadline 9000. Then the record's time, state, deadline, fingerprint and owner.
     for (before, ms, after, deadline, fingerprint, owner, is_valid) in [
         (held(100), 99, held(101), 9_000, FP, OWNER, true),
@@ -167,7 +168,9 @@ fn valid_random_logs_pass_and_a_missing_begin_is_found() {
     let keys: [&[u8]; 4] = [b"a", b"b", b"order:1", BINARY_KEY];
     let mut found = 0;
     for seed in seeds(10) {
-        let (mut rng, mut generator, mut ms) = (Rng::new(seed), Generator::default(), 1);
+        let mut rng = Rng::new(seed);
+        let mut generator = Generator::default();
+        let mut ms = 1;
         let mut all: Vec<(u64, u8, Record<'_>)> = Vec::new();
         for _ in 0..150 {
             ms += rng.below(40);
@@ -402,7 +405,8 @@ fn the_transitions_of_kept_records_are_checked_against_their_ttl() {
         is_forgotten: false,
     };
     let never = Deadline::KEPT.get() - START_MS;
-    let (completed, released) = (IdemState::Completed, IdemState::Released(origin));
+    let completed = IdemState::Completed;
+    let released = IdemState::Released(origin);
     let successor = |origin| {
         IdemState::Kept(Kept {
             hold_until_ms: START_MS + 40,

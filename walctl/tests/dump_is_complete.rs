@@ -121,7 +121,8 @@ impl Generator {
 
 /// A log, and all lines of its dump.
 fn random(seed: u64) -> (TestLog, Vec<Row>) {
-    let (generator, mut rng) = (Generator::new(), Rng::new(seed));
+    let generator = Generator::new();
+    let mut rng = Rng::new(seed);
     let mut log = TestLog::new(0);
     // Each start writes an EpochStart.
     let epoch = |lsn: u64, ms: u64| Row {
@@ -131,7 +132,8 @@ fn random(seed: u64) -> (TestLog, Vec<Row>) {
         tx_index: None,
         key: None,
     };
-    let (mut rows, mut ms) = (vec![epoch(0, 0)], 0);
+    let mut rows = vec![epoch(0, 0)];
+    let mut ms = 0;
     for _ in 0..30 {
         let parts: Vec<Vec<(u8, Record<'_>)>> = (0..1 + rng.below(6))
             .map(|_| match rng.below(4) {
@@ -202,7 +204,8 @@ fn row(line: &Value) -> Row {
 
 #[test]
 fn every_record_that_was_written_is_one_line() {
-    let (mut segments, mut lines) = (0, 0);
+    let mut segments = 0;
+    let mut lines = 0;
     for seed in seeds(20) {
         let (mut log, expected) = random(seed);
         if seed % 2 == 0 {

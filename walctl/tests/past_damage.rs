@@ -94,7 +94,8 @@ fn a_corrupt_record_loses_only_itself() {
     let at_frame =
         |line: &serde_json::Value| line["file"] == *name && line["offset"].as_u64() == Some(frame + 32);
     let hit = whole.iter().find(|line| at_frame(line)).unwrap();
-    let (lsn, key) = (hit["lsn"].as_u64().unwrap(), hit["key"].as_str().unwrap());
+    let lsn = hit["lsn"].as_u64().unwrap();
+    let key = hit["key"].as_str().unwrap();
     write_at(&segment, frame + 32 + 500, b"?");
 
     let output = dump(log.path(), &[]);

@@ -27,7 +27,8 @@ fn edit_control(sandbox: &Sandbox, change: impl FnOnce(&mut Control)) {
 /// The repair needs no confirmation, keeps the ids, and gives the records of the backup.
 #[track_caller]
 fn assert_loses_nothing(sandbox: &Sandbox) {
-    let (before, control) = (image(&sandbox.path("node")), sandbox.control("node"));
+    let before = image(&sandbox.path("node"));
+    let control = sandbox.control("node");
     let preview = sandbox.json(&format!("{REPAIR} --dry-run"), 0);
     assert!(image(&sandbox.path("node")) == before);
     assert_eq!(sandbox.json(REPAIR, 0)["replaced"], preview["replaced"]);
@@ -354,7 +355,8 @@ fn no_written_file_is_unsynced_when_the_journal_advances() {
         "restore lossy --into salvaged --yes",
         "repair lossy --yes",
     ] {
-        let (mut unsynced, mut steps) = (BTreeSet::new(), 0);
+        let mut unsynced = BTreeSet::new();
+        let mut steps = 0;
         for call in sandbox
             .trace(line, "pwrite64,fsync,fdatasync,/^rename,/^unlink")
             .lines()

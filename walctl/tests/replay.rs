@@ -13,7 +13,9 @@ use crate::support::*;
 fn every_lsn_and_time_of_a_random_log_matches_the_model() {
     for seed in seeds(2) {
         let log = random_log(seed, 30);
-        let (sandbox, all, mut model) = (Sandbox::copy_of(&log), records(log.path()), Model::default());
+        let sandbox = Sandbox::copy_of(&log);
+        let all = records(log.path());
+        let mut model = Model::default();
         for (index, record) in all.iter().enumerate() {
             model.apply(&record.raw());
             let expected = json!({

@@ -13,7 +13,8 @@ use crate::support::*;
 #[ignore = "slow"]
 fn every_lsn_of_a_random_log_restores_to_the_state_of_the_model() {
     let log = random_log(1, 25);
-    let (sandbox, mut model) = (Sandbox::copy_of(&log), Model::default());
+    let sandbox = Sandbox::copy_of(&log);
+    let mut model = Model::default();
     for record in records(log.path()) {
         model.apply(&record.raw());
         let restored = sandbox.json(
@@ -139,7 +140,8 @@ fn only_link_shares_files_with_the_source() {
 #[test]
 #[ignore = "needs strace"]
 fn after_a_fault_at_any_sync_or_write_the_directory_is_refused_and_the_same_command_finishes() {
-    let (sandbox, line) = (Sandbox::new("two-snapshots"), "restore data --into new");
+    let sandbox = Sandbox::new("two-snapshots");
+    let line = "restore data --into new";
     let expected = sandbox.json("replay data", 0);
     for (syscall, fault) in FAULTS {
         for nth in (1..).step_by(idem_harness::env::quick_or_long(3, 1)) {
@@ -242,7 +244,8 @@ fn a_run_without_link_replaces_the_links_of_an_interrupted_one() {
 #[test]
 fn the_clock_offset_is_kept_and_decides_what_has_expired() {
     const HOUR_MS: u64 = 3_600_000;
-    let (written, mut log) = (idem_cli::text::now_ms() - START_MS - 6 * HOUR_MS, TestLog::new(0));
+    let written = idem_cli::text::now_ms() - START_MS - 6 * HOUR_MS;
+    let mut log = TestLog::new(0);
     for (key, hours) in [(b"a", 1), (b"b", 2), (b"c", 5)] {
         let deadline = written + hours * HOUR_MS;
         log.group(&[(

@@ -31,10 +31,8 @@ fn complete(log: &mut TestLog, key: &[u8], result: &[u8]) -> Lsn {
 
 /// Returns the position of `record`.
 fn edit(log: &mut TestLog, item: Lsn, record: Record<'_>) -> Lsn {
-    let (parts, position) = (
-        [(0, tombstone(record.key().unwrap(), item)), (0, record)],
-        log.end().plus(1),
-    );
+    let parts = [(0, tombstone(record.key().unwrap(), item)), (0, record)];
+    let position = log.end().plus(1);
     log.group(&[(
         1,
         0,
@@ -72,7 +70,8 @@ fn a_record_that_is_logged_again_is_no_second_execution() {
     log.group(&[(1, 0, Record::Seal { nonce: 7 })]);
     let item = edit(&mut log, item, completed(b"k", TTL_MS, b"r"));
     log.group(&[(1, 0, Record::DropFile { file })]);
-    let (later, mut value) = (completed(b"k", TTL_MS + 1, b"r"), Vec::new());
+    let later = completed(b"k", TTL_MS + 1, b"r");
+    let mut value = Vec::new();
     let item = edit(&mut log, item, later);
     let Record::IdempotencyPut { record, .. } = later else {
         unreachable!()
@@ -111,13 +110,15 @@ fn old_items_need_no_memory_and_are_still_checked() {
         complete(&mut log, &number.to_le_bytes(), &vec![b'v'; 64 << 10]);
     }
     edit(&mut log, deleted, delete(b"a"));
-    let (sandbox, dir) = (Sandbox::new("new-empty"), log.path().to_str().unwrap().to_owned());
+    let sandbox = Sandbox::new("new-empty");
+    let dir = log.path().to_str().unwrap().to_owned();
     let run = |line: String, exit| {
         let output = with_memory_limit(&Vec::from_iter(line.split(' ').chain(["--json"])));
         assert_eq!(code(&output), exit, "{line}: {}", stderr(&output));
         objects(&output)
     };
-    let (new, digest) = (sandbox.path("new"), model_digest(&log));
+    let new = sandbox.path("new");
+    let digest = model_digest(&log);
     for line in [
         format!("restore {dir} --verify --into {}", new.display()),
         format!("replay {}", new.display()),

@@ -169,11 +169,13 @@ fn files_from_a_diverged_copy_are_detected() {
 #[test]
 #[ignore = "slow"]
 fn random_damage_keeps_everything_before_it_and_every_idem_record_after_it() {
-    let (mut salvaged, mut lossless) = (0, 0);
+    let mut salvaged = 0;
+    let mut lossless = 0;
     for seed in seeds(40) {
         let mut log = random_log(seed, 25);
         log.shut_down();
-        let (sandbox, all) = (Sandbox::copy_of(&log), records(log.path()));
+        let sandbox = Sandbox::copy_of(&log);
+        let all = records(log.path());
         let lines = objects(&sandbox.run("dump data --frames --json", 0));
         let victim = &lines[Rng::new(seed).index(lines.len())];
         let from = victim["lsn"].as_u64().unwrap();

@@ -21,7 +21,8 @@ fn the_counts_match_the_records_of_random_logs() {
             .map(|hour| (hour * 3_600_000, 0, string(b"key", b"")))
             .collect();
         log.group(&hourly);
-        let (all, stats) = (records(log.path()), Sandbox::copy_of(&log).json("stat data", 0));
+        let all = records(log.path());
+        let stats = Sandbox::copy_of(&log).json("stat data", 0);
         assert_eq!(stats["records"], all.len());
         assert_eq!(stats["bytes"], log.end().get());
         for (opcode, count) in stats["by_opcode"].as_object().unwrap() {

@@ -41,10 +41,8 @@ fn every_fixture_has_its_verdict_and_a_refusal_ends_with_the_repair_command() {
     let (mut all_text, mut all_json) = (String::new(), String::new());
     for (name, _, letter, exit) in fixtures::ALL {
         let sandbox = Sandbox::new(name);
-        let (text, json) = (
-            sandbox.run("verify data", exit),
-            sandbox.run("verify data --json", exit),
-        );
+        let text = sandbox.run("verify data", exit);
+        let json = sandbox.run("verify data --json", exit);
         let verdict = objects(&json).pop().unwrap();
         assert_eq!(verdict["letter"], letter, "{name}");
         let command = "walctl repair data";

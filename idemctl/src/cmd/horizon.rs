@@ -170,9 +170,11 @@ fn preview_outage(shards: &[Shard], time_ms: u64) -> Result<()> {
         .iter()
         .filter_map(|shard| Some((&shard.reading, shard.reading.horizon.as_ref()?)));
     let has_outage = horizons.clone().any(|(_, horizon)| horizon.survived_ms.is_some());
-    let (since, mut lowers_any) = (time(time_ms), false);
+    let since = time(time_ms);
+    let mut lowers_any = false;
     for (reading, horizon) in horizons {
-        let (address, cause) = (&reading.address, &horizon.cause);
+        let address = &reading.address;
+        let cause = &horizon.cause;
         match horizon.is_lowered_by(reading.asked_at_ms.saturating_sub(time_ms)) {
             Ok(true) => {
                 lowers_any = true;

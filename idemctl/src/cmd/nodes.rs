@@ -30,7 +30,8 @@ pub(crate) struct RemoveArgs {
 
 pub(crate) async fn add(args: AddArgs, out: Output) -> Result<Exit> {
     let (address, peer_port) = args.node.split_at(args.node.find('@').unwrap_or(args.node.len()));
-    let (address, mut deployment) = (normalize(address, "NODE")?, Deployment::new(&args.target)?);
+    let address = normalize(address, "NODE")?;
+    let mut deployment = Deployment::new(&args.target)?;
     let survey = cluster_with_primary(&mut deployment, Some(&address)).await?;
     if !survey.voters.iter().any(|voter| voter.address == address) {
         let mut command = redis::cmd("NODES");
@@ -64,8 +65,10 @@ pub(crate) async fn add(args: AddArgs, out: Output) -> Result<Exit> {
 pub(crate) async fn remove(args: RemoveArgs, out: Output) -> Result<Exit> {
     let mut deployment = Deployment::new(&args.target)?;
     let survey = cluster_with_primary(&mut deployment, Some(&args.node)).await?;
-    let (voter, (primary, info)) = (survey.voter(&args.node)?, survey.require_primary()?);
-    let (address, id) = (&voter.address, &voter.id);
+    let voter = survey.voter(&args.node)?;
+    let (primary, info) = survey.require_primary()?;
+    let address = &voter.address;
+    let id = &voter.id;
     if info.is("cluster_node_id", id) {
         return Err(Error::unresolved(format!(
             "{address} is the primary; run `idemctl failover` first"

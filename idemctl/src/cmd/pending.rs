@@ -56,12 +56,14 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let rows = beside_operations(&found.operations);
     if out.is_json {
         out.lines(rows.iter().map(|row| {
-            let (fields, step) = (row.record.fields(), row.step);
+            let fields = row.record.fields();
+            let step = row.step;
             to_json(&Line { fields, step })
         }))?;
     } else if !rows.is_empty() {
         let rows = rows.iter().map(|row| {
-            let (operation, indent) = (row.record, row.step.map_or("", |_| "  "));
+            let operation = row.record;
+            let indent = row.step.map_or("", |_| "  ");
             [
                 format!("{indent}{}{}", key_word(&operation.key), db_flag(operation.db)),
                 state_in_words(row),

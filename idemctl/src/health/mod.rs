@@ -103,7 +103,8 @@ pub(crate) struct Operations {
 impl Status {
     /// `arguments` are ADDR and the connection flags, for the suggested commands.
     fn of(survey: &Survey, arguments: &str) -> Status {
-        let (problems, primary) = (problems::find(survey, arguments), survey.primary());
+        let problems = problems::find(survey, arguments);
+        let primary = survey.primary();
         let mut nodes: Vec<NodeRow> = survey.nodes.iter().map(|node| row(node, &problems)).collect();
         for replica in primary.iter().flat_map(|(_, info)| info.replicas()) {
             let lag_bytes = (!replica.is_copying).then_some(replica.lag_bytes);

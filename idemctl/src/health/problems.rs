@@ -274,7 +274,8 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
             "Correct ADDR, or restart the node with the right cluster-name.",
         )];
     }
-    let (removal, state) = (of_removal(node, survey), of_state(node, info, arguments));
+    let removal = of_removal(node, survey);
+    let state = of_state(node, info, arguments);
     // A removed node with a working link is not catching up.
     let is_waiting = removal.is_some() && info.get("master_link_error").is_none();
     let mut problems = Vec::from_iter(state.filter(|state| !(is_waiting && state.kind == Kind::Syncing)));
@@ -303,7 +304,8 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
 
 /// The value for a voter in a field of the primary's INFO that lists `address=value`.
 fn listed_by_primary<'a>(field: &str, node: &Node, survey: &'a Survey) -> Option<&'a str> {
-    let (&(_, primary), address) = (survey.primaries().first()?, &node.voter.as_ref()?.address);
+    let &(_, primary) = survey.primaries().first()?;
+    let address = &node.voter.as_ref()?.address;
     let mut entries = primary.get(field)?.split(',');
     entries.find_map(|entry| entry.strip_prefix(address)?.strip_prefix('='))
 }
@@ -407,7 +409,8 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
 
 /// The problem of a replica that is not a voter.
 fn of_link(info: &Info) -> Option<Problem> {
-    let (primary, lag_ms) = (info.upstream()?, info.number("replica_lag_ms"));
+    let primary = info.upstream()?;
+    let lag_ms = info.number("replica_lag_ms");
     if let Some(error) = info.get("master_link_error") {
         let cause = format!("The replica does not follow {primary}: {error}.");
         return Some(problem(

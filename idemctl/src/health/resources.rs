@@ -156,7 +156,8 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
 
 /// The settings that keep clients from a primary. On a replica, they wait for the next failover.
 fn of_admission(info: &Info) -> Vec<Problem> {
-    let (mut problems, severity) = (Vec::new(), if info.is_serving() { Critical } else { Warning });
+    let mut problems = Vec::new();
+    let severity = if info.is_serving() { Critical } else { Warning };
     let pause_ms = info.number("paused_timeout_milliseconds");
     if pause_ms > 0 {
         let cause = format!(

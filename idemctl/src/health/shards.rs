@@ -63,7 +63,8 @@ impl Status {
             });
             (id, addresses(entry), survey)
         }));
-        let (mut others, mut sightings) = (Vec::new(), BTreeMap::new());
+        let mut others = Vec::new();
+        let mut sightings = BTreeMap::new();
         for (id, addresses, outcome) in surveys.await {
             // ADDR can name a node of this shard that does not answer. Its problem belongs here.
             self.nodes
@@ -179,10 +180,8 @@ async fn find_roster(deployment: &Deployment, address: &str) -> Result<(ShardId,
             "The user needs the rule `+shards|state`.",
         )
     })?;
-    let (own, outside) = (
-        first.shard,
-        "This shard belongs to no deployment, so it replies CLUSTERDOWN.",
-    );
+    let own = first.shard;
+    let outside = "This shard belongs to no deployment, so it replies CLUSTERDOWN.";
     let (kind, cause, next) = match &first.record {
         None => (
             Kind::NoSlots,
@@ -208,7 +207,8 @@ async fn find_roster(deployment: &Deployment, address: &str) -> Result<(ShardId,
 }
 
 fn ownership_problems(roster: &Roster) -> Vec<Problem> {
-    let (mut covered, mut twice) = (SlotSet::default(), SlotSet::default());
+    let mut covered = SlotSet::default();
+    let mut twice = SlotSet::default();
     for state in roster.answering() {
         twice = twice.with(&covered.within(&state.owned()));
         covered = covered.with(&state.owned());
@@ -306,7 +306,8 @@ fn shard_problems(
             .as_ref()
             .is_some_and(|record| !record.forgotten().is_empty());
         problems.extend(state.open_move().filter(|_| !is_old_copy).map(|open| {
-            let (step, partner) = (open.step.name(), open.partner);
+            let step = open.step.name();
+            let partner = open.partner;
             let cause = format!(
                 "The shard {id} is at `{step}` in the move of the slots {}.",
                 open.slots

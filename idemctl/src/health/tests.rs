@@ -64,7 +64,8 @@ fn status(base: &str, nodes: &[&str]) -> Status {
 fn cases() -> Vec<(String, Status)> {
     let on_c = |fields: &str| status(CLUSTER, &[PRIMARY, "", fields]);
     let on_primary = |fields: &str| status(CLUSTER, &[&format!("{PRIMARY} {fields}"), "", ""]);
-    let (forming, electing) = ("cluster_state:forming cluster_epoch:0", "cluster_state:electing");
+    let forming = "cluster_state:forming cluster_epoch:0";
+    let electing = "cluster_state:electing";
     let empty = &format!("{forming} cluster_version:0 master_repl_offset:0 cluster_auto_init:0");
     let abandoned = |left_ms: u64| {
         on_primary(&format!(

@@ -21,7 +21,8 @@ pub(crate) fn plan<'a>(
     layout: &Layout,
     candidates: &[Candidate<'a>],
 ) -> Result<(Vec<Pair<'a>>, Layout), String> {
-    let (mut pairs, mut next) = (Vec::<Pair<'a>>::new(), layout.clone());
+    let mut pairs = Vec::<Pair<'a>>::new();
+    let mut next = layout.clone();
     for &(new, named) in candidates {
         let refusal = |problem: &str| format!("{} {problem}; nothing was changed", new.dialed);
         let Some(dead) = dead_shard(layout, new, named).map_err(|problem| refusal(&problem))? else {
@@ -56,7 +57,8 @@ pub(crate) fn plan<'a>(
 
 /// The shard that `new` must replace, or `None` if an earlier run has finished that.
 fn dead_shard(layout: &Layout, new: &ShardState, named: Option<ShardId>) -> Result<Option<ShardId>, String> {
-    let (restored_from, has_slots) = (new.restored_from(), !new.owned().is_empty());
+    let restored_from = new.restored_from();
+    let has_slots = !new.owned().is_empty();
     if layout.successor(new.shard).is_some() {
         return Err("is replaced itself".to_owned());
     }

@@ -49,7 +49,8 @@ pub(crate) fn check_outsider(roster: &Roster, record: &Ownership) -> Result<(), 
 
 /// Checks a shard that is to be added. Its layout may be ahead only by a hand-over that the source confirms.
 pub(crate) fn check_addition(roster: &Roster, record: &Ownership) -> Result<(), String> {
-    let (new, layout) = (record.shard, &record.layout);
+    let new = record.shard;
+    let layout = &record.layout;
     check_owners(roster, layout)?;
     check_outsider(roster, record)?;
     let is_stranger = |id: &ShardId| *id != new && roster.layout.standing(*id).is_none();

@@ -35,12 +35,11 @@ pub(crate) fn rebalance(layout: &Layout, drained: &[ShardId], slots_max: usize) 
     }));
     // The largest shards keep the remainder, which saves moves.
     shards.sort_by_key(|(stays, id, slots)| (!stays, Reverse(slots.len()), *id));
-    let (count, all) = (
-        shards.iter().filter(|(stays, ..)| *stays).count(),
-        usize::from(SLOT_COUNT),
-    );
+    let count = shards.iter().filter(|(stays, ..)| *stays).count();
+    let all = usize::from(SLOT_COUNT);
     let (share, remainder) = (all.checked_div(count)?, all % count);
-    let (mut surplus, mut wants) = (Vec::new(), Vec::new());
+    let mut surplus = Vec::new();
+    let mut wants = Vec::new();
     for (index, (stays, id, slots)) in shards.iter().enumerate() {
         let quota = if *stays {
             share + usize::from(index < remainder)
@@ -72,10 +71,12 @@ mod tests {
 
     /// Plans again after each move, as the command does. Returns the number of moved slots.
     fn follow(layout: &mut Layout, drained: &[ShardId]) -> usize {
-        let (mut moved, mut sources) = (0, Vec::new());
+        let mut moved = 0;
+        let mut sources = Vec::new();
         while let Some(next) = rebalance(layout, drained, 1024).unwrap().first() {
             assert!(next.slots.without(&layout.slots.slots_of(next.source)).is_empty());
-            let (owner, version) = (next.target, layout.slots.version_of(&next.slots) + 1);
+            let owner = next.target;
+            let version = layout.slots.version_of(&next.slots) + 1;
             layout.slots.assign(&next.slots, Assignment { owner, version });
             assert!(
                 sources.last() == Some(&next.source) || !sources.contains(&next.source),

@@ -152,7 +152,8 @@ pub(crate) async fn find_primary(
     id: Option<ShardId>,
 ) -> Result<ShardState, NoPrimary> {
     let question = |address: String| async move { ask(deployment, &address).await };
-    let (mut search, mut no) = (Search::new(addresses.to_vec(), question), NoPrimary::default());
+    let mut search = Search::new(addresses.to_vec(), question);
+    let mut no = NoPrimary::default();
     let mut followers = Vec::new();
     while let Some((address, answer)) = search.fastest().await {
         let reason = match answer {

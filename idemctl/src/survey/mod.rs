@@ -170,7 +170,8 @@ impl Survey {
             .map(|(_, voters)| voters.clone());
         let voters = voters.unwrap_or_default();
 
-        let (mut nodes, mut processes) = (Vec::<Node>::new(), BTreeSet::new());
+        let mut nodes = Vec::<Node>::new();
+        let mut processes = BTreeSet::new();
         for Answer { address, info, .. } in answers {
             let id = info.as_ref().ok().and_then(|info| info.get("cluster_node_id"));
             let by_id = voters.iter().find(|voter| Some(&*voter.id) == id);

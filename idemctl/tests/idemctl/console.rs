@@ -148,7 +148,8 @@ fn the_console_covers_all_shards() {
     let (_process, url) = start(shards[0].primary());
     let (host, token) = url["http://".len()..].split_once('/').unwrap();
     let get = |path: &str| {
-        let (mut stream, mut response) = (TcpStream::connect(host).unwrap(), String::new());
+        let mut stream = TcpStream::connect(host).unwrap();
+        let mut response = String::new();
         write!(
             stream,
             "GET /{token}api/{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"

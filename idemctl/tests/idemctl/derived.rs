@@ -24,7 +24,8 @@ fn asked(node: &Node) -> String {
 
 #[test]
 fn a_program_cannot_abort_a_request_without_its_derived_id() {
-    let (node, vector) = (Node::primary(options()), vectors()["http_derived"][1].take());
+    let node = Node::primary(options());
+    let vector = vectors()["http_derived"][1].take();
     let text = |name: &str| vector[name].as_str().unwrap();
     abandon(&node, text("key"), text("fingerprint"), "enc-12345678-http-o");
     let resolve = "resolve ADDR --prefix payments: --ask ./ask --yes";
@@ -47,7 +48,8 @@ fn a_program_cannot_abort_a_request_without_its_derived_id() {
 
 #[test]
 fn the_gateways_id_needs_no_name() {
-    let (node, vector) = (Node::primary(options()), vectors()["http_derived"][2].take());
+    let node = Node::primary(options());
+    let vector = vectors()["http_derived"][2].take();
     let text = |name: &str| vector[name].as_str().unwrap();
     abandon(&node, text("key"), text("fingerprint"), "http-gateway-o");
     check(
@@ -61,7 +63,8 @@ fn the_gateways_id_needs_no_name() {
 /// The step of a handler has an ordinary result, although its key has the prefix of a request.
 #[test]
 fn a_step_has_the_derived_id_of_its_operation() {
-    let (node, vector) = (Node::primary(options()), vectors()["http_derived"][0].take());
+    let node = Node::primary(options());
+    let vector = vectors()["http_derived"][0].take();
     let text = |name: &str| vector[name].as_str().unwrap();
     let step = format!("{}#charge", text("key"));
     abandon(&node, &step, &"a".repeat(64), "o");

@@ -13,7 +13,8 @@ use crate::support::{abandon, check, idemctl, install, json_lines};
 
 /// A server with two key files. The second one has destroyed the key of the first.
 fn server() -> Node {
-    let (node, secret) = (Node::primary(options()), "1".repeat(64));
+    let node = Node::primary(options());
+    let secret = "1".repeat(64);
     for (name, current, keys) in [
         ("keys", "old", json!({"old": secret})),
         ("rotated", "new", json!({"old": null, "new": secret})),
@@ -103,7 +104,8 @@ async fn a_worker_replays_the_results_that_resolve_and_replace_have_encrypted() 
 
 #[test]
 fn inspect_decrypts_a_result_or_names_its_key() {
-    let (node, key) = (server(), "idem:http:v1:a");
+    let node = server();
+    let key = "idem:http:v1:a";
     abandon_encrypting(&node, key, "f");
     let resolve = format!("resolve ADDR {key} --completed result --http-status 201 --encryption-key-file");
     check(

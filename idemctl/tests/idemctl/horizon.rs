@@ -26,7 +26,8 @@ fn only_a_lower_horizon_needs_a_confirmation() {
     check(&status, 0, "Server: healthy");
     check(&status, 0, "ago (new_deployment)");
 
-    let (first_ms, hour_ago_ms) = (horizon_ms(), now_ms() - HOUR_MS);
+    let first_ms = horizon_ms();
+    let hour_ago_ms = now_ms() - HOUR_MS;
     for (flags, text) in [
         ("--clear".to_owned(), "add --yes to clear"),
         (format!("--set {hour_ago_ms}"), "add --yes to lower"),
@@ -46,7 +47,8 @@ fn only_a_lower_horizon_needs_a_confirmation() {
     }
 
     for (time_ms, flag) in [(hour_ago_ms, "--yes"), (hour_ago_ms + HOUR_MS / 2, "")] {
-        let (time, began_ms) = (Time::from(UnixMs::new(time_ms)), now_ms());
+        let time = Time::from(UnixMs::new(time_ms));
+        let began_ms = now_ms();
         check(
             &idemctl(&node, &format!("horizon ADDR --set {time} {flag}")),
             0,

@@ -9,7 +9,8 @@ use crate::support::{abandon, check, idemctl, install, json_lines};
 fn every_command_accepts_nodes_of_several_shards() {
     let shards = Shards::start(&[1, 3, 1], &options());
     shards.create(&[0, 1]);
-    let (single, cluster) = (shards[0].primary(), shards[1].cluster());
+    let single = shards[0].primary();
+    let cluster = shards[1].cluster();
     let key = key_in("k", "16383");
     let owner = [single, shards[1].primary()]
         .into_iter()
@@ -59,7 +60,8 @@ fn every_command_accepts_nodes_of_several_shards() {
 fn shards_at_new_addresses_get_the_harmless_advice() {
     let old = Shards::created(&[1, 1], &options());
     let new = Shards::of(old.all.iter().map(|shard| {
-        let (node, mut moved) = (&shard.nodes()[0], Shard::new(1, &options(), None));
+        let node = &shard.nodes()[0];
+        let mut moved = Shard::new(1, &options(), None);
         node.stop();
         moved.nodes_mut()[0].data = node.data.clone();
         moved
@@ -90,10 +92,8 @@ fn idemctl_refuses_another_deployment() {
     for node in [&own, &other] {
         abandon(node, ["k"]);
     }
-    let (pinned, both) = (
-        format!("--deployment {}", id(&own)),
-        format!("{},{}", own.address, other.address),
-    );
+    let pinned = format!("--deployment {}", id(&own));
+    let both = format!("{},{}", own.address, other.address);
     for command in ["status ADDR --wait", "resolve ADDR k --abort", "console ADDR"] {
         check(&idemctl(&other, &format!("{command} {pinned}")), 1, &refusal);
     }
@@ -110,7 +110,8 @@ fn idemctl_refuses_another_deployment() {
     );
 
     // The other deployment takes over the address between the scan and the ABORT, and has the same owner token.
-    let (mut own, files) = (own, other.dir.path());
+    let mut own = own;
+    let files = other.dir.path();
     install(
         &files.join("ask"),
         "touch asked; until [ -e swapped ]; do sleep 0.05; done; echo not-done",

@@ -50,10 +50,8 @@ fn kill(signal: &str, pid: &str) {
 #[test]
 fn a_forward_verifies_the_real_name_and_ends_with_idemctl() {
     let site = Site::create();
-    let (dir, identity) = (
-        site.dir.path(),
-        site.authority.issue_for("pod", &[POD, "127.0.0.1"]),
-    );
+    let dir = site.dir.path();
+    let identity = site.authority.issue_for("pod", &[POD, "127.0.0.1"]);
     let node = Node::primary(
         site.with_users(options())
             .identity(&identity)
@@ -92,7 +90,8 @@ fn a_forward_verifies_the_real_name_and_ends_with_idemctl() {
 
 #[test]
 fn a_forward_starts_again_and_ends_with_a_signal() {
-    let (node, (_socket, closed)) = (Node::primary(options()), reserve_port());
+    let node = Node::primary(options());
+    let (_socket, closed) = reserve_port();
     let dir = node.dir.path();
     install(&dir.join("kubectl"), KUBECTL);
     // The first forward leads to a pod that is gone. The full memory then keeps idemctl waiting.
@@ -168,7 +167,8 @@ fn a_shard_whose_primary_rejects_only_idemctl_is_not_down() {
 #[test]
 #[ignore = "needs root"]
 fn each_program_ends_on_a_signal_as_process_1() {
-    let (site, (_socket, closed)) = (Site::create(), reserve_port());
+    let site = Site::create();
+    let (_socket, closed) = reserve_port();
     let gateway = format!(
         "--listen 127.0.0.1:0 --upstream http://{closed} --store redis://{closed} --namespace n --scope host --principal credential=a"
     );

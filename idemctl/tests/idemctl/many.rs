@@ -135,7 +135,8 @@ fn a_batch_follows_the_slots_that_move_after_the_preview() {
     let keys = ["0", "1", "2", "3", "16382", "16383"].map(|slot| key_in("p:", slot));
     abandon_kept(shards[0].primary(), keys[..4].iter().map(|key| (&**key, 0)));
     abandon_kept(shards[1].primary(), keys[4..].iter().map(|key| (&**key, 0)));
-    let (node, dir) = (shards[0].primary(), shards[0].primary().dir.path());
+    let node = shards[0].primary();
+    let dir = shards[0].primary().dir.path();
     let script = format!(
         r#"touch asked; until [ -e moved ]; do sleep 0.02; done
         {READ_KEY}; echo "{{\"key\":\"$key\",\"answer\":\"not-done\"}}"; done"#

@@ -45,10 +45,8 @@ fn the_start_of_an_outage_frees_the_backlog_and_no_lost_operation() {
 
     let lower =
         |time_ms: u64, flags: &str| idemctl(&new, &format!("horizon ADDR --down-since {time_ms} {flags}"));
-    let (horizon_ms, survived_ms) = (
-        new.number("idem_horizon_ms"),
-        new.number("idem_horizon_survived_ms"),
-    );
+    let horizon_ms = new.number("idem_horizon_ms");
+    let survived_ms = new.number("idem_horizon_survived_ms");
     let survived = Time::from(UnixMs::new(survived_ms)).to_string();
     check(&lower(down_ms - HOUR_MS, "--yes"), 1, "still served at");
     assert!(
@@ -102,7 +100,8 @@ fn a_horizon_without_an_outage_is_refused() {
 fn only_the_restored_shard_changes() {
     let mut shards = Shards::created(&[1, 1], &with_shifted_clock(options(), "-7200"));
     shards[1].primary().ask(&format!("HORIZON SET {}", 5 * HOUR_MS));
-    let (dead, restored) = (shards[0].id(), Shard::new(1, &options(), None));
+    let dead = shards[0].id();
+    let restored = Shard::new(1, &options(), None);
     restore(shards[0].primary(), &restored.nodes()[0]);
     let down_ms = fail(shards[0].primary());
     shards.all.push(restored);
@@ -110,8 +109,10 @@ fn only_the_restored_shard_changes() {
     shards.run(&format!("shards adopt @2 --replaces {dead} --to @1"));
 
     let lower = |time_ms: u64| shards.idemctl(&format!("horizon @1 --down-since {time_ms} --yes"));
-    let (healthy, restored) = (shards[1].primary(), shards[2].primary());
-    let (healthy_ms, key) = (healthy.number("idem_horizon_ms"), key_in("waiting", "1"));
+    let healthy = shards[1].primary();
+    let restored = shards[2].primary();
+    let healthy_ms = healthy.number("idem_horizon_ms");
+    let key = key_in("waiting", "1");
     assert_eq!(deliver(restored, &key, down_ms + HOUR_MS), "[pending]");
     check(&lower(down_ms - HOUR_MS), 1, "Nothing was changed");
     check(&lower(down_ms), 0, "adoption");

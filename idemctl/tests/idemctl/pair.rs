@@ -222,7 +222,8 @@ fn a_pause_that_ends_early_loses_no_write() {
 fn an_unfinished_switch_admits_no_other_successor() {
     let mut servers = Servers::start(Policy::Always);
     let (tool, fate) = servers.stop_at(Step::Promotion, Moment::Before);
-    let (old, third) = (&servers.nodes[servers.old], &servers.nodes[THIRD]);
+    let old = &servers.nodes[servers.old];
+    let third = &servers.nodes[THIRD];
     check(&servers.switch_to(THIRD), 2, "to finish a switch to that server");
     check(&servers.switch_to(servers.old), 2, "was not the last primary");
     let position = old.info("wal_position");

@@ -58,8 +58,10 @@ fn a_scan_starts_again_on_a_new_connection() {
         assert!(node.ask(&format!("MULTI; {sets}EXEC")).ends_with("OK]"));
     }
     abandon(&node, (0..40).map(|number| format!("op:{number}")));
-    let (listener, upstream) = (TcpListener::bind("127.0.0.1:0").unwrap(), node.address);
-    let (address, (steps, seen)) = (listener.local_addr().unwrap(), channel());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let upstream = node.address;
+    let address = listener.local_addr().unwrap();
+    let (steps, seen) = channel();
     thread::spawn(move || {
         let mut cuts = 0..REPLY.len();
         for mut client in listener.incoming().flatten() {

@@ -27,12 +27,11 @@ fn flags(names: [&str; 3], client: Option<&Identity>) -> Vec<String> {
 #[test]
 fn the_four_programs_use_the_same_sentences() {
     let site = Site::create();
-    let (ca, good) = (&site.authority, &site.identity);
+    let ca = &site.authority;
+    let good = &site.identity;
     let stranger = Authority::new(site.dir.path(), "other-ca").issue("stranger");
-    let (expired, misnamed) = (
-        ca.issue_expired("expired"),
-        ca.issue_for("misnamed", &["elsewhere"]),
-    );
+    let expired = ca.issue_expired("expired");
+    let misnamed = ca.issue_for("misnamed", &["elsewhere"]);
     let distrusting = Identity {
         ca: stranger.ca.clone(),
         ..good.clone()
@@ -89,7 +88,8 @@ fn the_four_programs_use_the_same_sentences() {
             Some(identity) => options().identity(identity).tls_only(good.tls()),
             None => options(),
         });
-        let (address, dir) = (node.address.to_string(), node.dir.path());
+        let address = node.address.to_string();
+        let dir = node.dir.path();
         let mut tool_flags = flags(["--cacert", "--cert", "--key"], client);
         tool_flags.extend(client.map(|_| "--tls".to_owned()));
         for password in ["", "secret"] {

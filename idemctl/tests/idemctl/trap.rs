@@ -96,7 +96,8 @@ fn relay(client: TcpStream, server: TcpStream, armed: Armed) {
         Arc::new(stream)
     });
     let on_reply = {
-        let (armed, awaits_reply) = (Arc::clone(&armed), Arc::clone(&awaits_reply));
+        let armed = Arc::clone(&armed);
+        let awaits_reply = Arc::clone(&awaits_reply);
         move |reply: &[u8]| {
             let Some(trigger) = awaits_reply.lock().unwrap().take() else {
                 return Fate::Delivered;

@@ -115,7 +115,8 @@ fn complete_large_results(client: &mut Client) {
 #[ignore = "needs strace"]
 fn a_stalled_spill_is_critical() {
     let node = Node::primary(options().option("result-memory-bytes", "1"));
-    let (log, stall) = (node.dir.path().join("strace"), "pwrite64:delay_enter=60000000");
+    let log = node.dir.path().join("strace");
+    let stall = "pwrite64:delay_enter=60000000";
     let _stall = Strace::attach_thread(node.server().pid(), "idem-results", &log, &[stall]);
     let mut client = node.client();
     complete_large_results(&mut client);
@@ -126,7 +127,8 @@ fn a_stalled_spill_is_critical() {
 #[ignore = "needs strace"]
 fn results_that_cannot_be_written_are_critical() {
     let node = Node::primary(options().option("result-memory-bytes", "1"));
-    let (log, fault) = (node.dir.path().join("strace"), "pwrite64:error=ENOSPC");
+    let log = node.dir.path().join("strace");
+    let fault = "pwrite64:error=ENOSPC";
     let _fault = Strace::attach_thread(node.server().pid(), "idem-results", &log, &[fault]);
     let mut client = node.client();
     complete_large_results(&mut client);
@@ -172,10 +174,8 @@ fn monitoring_sees_differences_and_the_guide_rotates_a_password_for_good() {
             .login("tester", "tester");
     }
     let mut cluster = Cluster::of(nodes).start();
-    let (dir, addresses) = (
-        site.dir.path(),
-        cluster.addresses().map(|address| address.to_string()),
-    );
+    let dir = site.dir.path();
+    let addresses = cluster.addresses().map(|address| address.to_string());
     let status = |flags: &str| {
         let line = format!(
             "REDISCLI_AUTH=CHANGE-monitoring idemctl status {} --user monitoring {flags}",
@@ -209,7 +209,8 @@ fn monitoring_sees_differences_and_the_guide_rotates_a_password_for_good() {
     check(&status("--wait"), 0, "healthy");
     let seen = cluster[0].ask("AUTH monitoring CHANGE-monitoring; INFO comparison");
     assert!(seen.contains("passwords_keyed_digests") && !seen.contains("passwords_digest"));
-    let (file, moved) = (cluster[0].dir.path().join("users.acl"), dir.join("moved"));
+    let file = cluster[0].dir.path().join("users.acl");
+    let moved = dir.join("moved");
     fs::rename(&file, &moved).unwrap();
     check(&status(""), 2, "a restart would fail");
     fs::rename(&moved, &file).unwrap();

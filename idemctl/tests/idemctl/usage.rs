@@ -95,10 +95,8 @@ fn each_documented_user_gets_what_its_rules_allow() {
 #[test]
 fn the_timeout_also_covers_the_first_contact() {
     // Two connections get no reply, as from a busy server. The third one is refused.
-    let (node, slow) = (
-        Node::new("stopped", options()),
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
+    let node = Node::new("stopped", options());
+    let slow = TcpListener::bind("127.0.0.1:0").unwrap();
     let arguments = format!("status {} --timeout 60s", slow.local_addr().unwrap());
     std::thread::scope(|scope| {
         let running = scope.spawn(|| idemctl(&node, &arguments));
@@ -116,10 +114,8 @@ fn the_timeout_also_covers_the_first_contact() {
 /// The password of `replica` must not be enough to collect the operator's password.
 #[test]
 fn idemctl_never_connects_to_an_address_that_a_replica_announces() {
-    let (primary, trap) = (
-        Node::primary(options()),
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
+    let primary = Node::primary(options());
+    let trap = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = trap.local_addr().unwrap().to_string();
     let _replica = Node::replica(
         primary.address,

@@ -56,7 +56,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             Ok(Exit::Clean)
         }
         Comparison::Different(found) => {
-            let (lsn, message) = (found.lsn.get(), found.message);
+            let lsn = found.lsn.get();
+            let message = found.message;
             let json = object! { equal: false, first_lsn: lsn, reason: found.reason, message: message };
             out.json_or_text(&json, format_args!("different at lsn {lsn}: {message}"))?;
             Ok(found.exit)

@@ -178,12 +178,10 @@ impl Printer<'_> {
 
 fn print_frame(file: &str, offset: u64, header: &FrameHeader, out: &mut Output) -> Result<()> {
     let kind = if header.is_proof { "proof" } else { "group" };
-    let (lsn, synced, records, bytes) = (
-        header.lsn.get(),
-        header.synced.get(),
-        header.count,
-        header.payload_bytes,
-    );
+    let lsn = header.lsn.get();
+    let synced = header.synced.get();
+    let records = header.count;
+    let bytes = header.payload_bytes;
     let json = object! {
         frame: kind, lsn: lsn, synced_lsn: synced, records: records, record_bytes: bytes, file: file, offset: offset,
     };

@@ -93,7 +93,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     if first > Lsn::ZERO {
         retry_if_overtaken(|| timeline.print_stored(&source, out))?;
     }
-    let (dir, key) = (args.dir.display(), Escaped(&args.key.0));
+    let dir = args.dir.display();
+    let key = Escaped(&args.key.0);
     if timeline.databases.is_empty() {
         note!("found no record of the key {key}");
     }
@@ -121,7 +122,8 @@ struct KeyTimeline<'a> {
 impl KeyTimeline<'_> {
     /// Prints the results of the newest valid snapshot that the log has not shown.
     fn print_stored(&mut self, source: &Source, out: &mut Output) -> Result<()> {
-        let (args, key) = (self.args, &self.args.key.0[..]);
+        let args = self.args;
+        let key = &self.args.key.0[..];
         for start in source.snapshots()?.into_iter().rev() {
             let mut state = State::new(source);
             let read = snapshot::read(source, &snapshot_name(start), None, &mut |raw, item| {
@@ -130,7 +132,8 @@ impl KeyTimeline<'_> {
                 }
             });
             let Ok(snapshot) = read else { continue };
-            (state.base, state.time) = (start, snapshot.trailer.log_time);
+            state.base = start;
+            state.time = snapshot.trailer.log_time;
             let totals = state.each_key(Some(key), |found| {
                 let record = IdemRecord::decode_stored(string(found.value));
                 let is_result =
@@ -141,8 +144,8 @@ impl KeyTimeline<'_> {
                 self.completed.insert(found.db);
                 self.databases.insert(found.db);
                 found.print(args.values, |mut line| {
-                    (line.event, line.position) =
-                        (Some("stored"), Some((snapshot.trailer.end_lsn, state.time)));
+                    line.event = Some("stored");
+                    line.position = Some((snapshot.trailer.end_lsn, state.time));
                     out.print(&line)
                 })
             })?;
@@ -193,7 +196,9 @@ impl KeyTimeline<'_> {
         for &db in self.databases.iter().filter(|db| part.changes_db(**db)) {
             if let Some(event) = self.event_name(db, &part.record, raw.time) {
                 let mut line = Line::new(raw, part, self.args.values);
-                (line.event, line.db, line.key) = (Some(event), Some(db), Some(key));
+                line.event = Some(event);
+                line.db = Some(db);
+                line.key = Some(key);
                 out.print(&line)?;
                 if part.completed().is_some() {
                     self.completed.insert(db);
@@ -205,7 +210,9 @@ impl KeyTimeline<'_> {
         part.apply(raw, &mut self.keyspace);
         if may_move && self.keyspace.get(0, key).is_none() {
             let mut line = Line::new(raw, part, false);
-            (line.event, line.db, line.key) = (Some("moved"), Some(0), Some(key));
+            line.event = Some("moved");
+            line.db = Some(0);
+            line.key = Some(key);
             out.print(&line)?;
         }
         Ok(())

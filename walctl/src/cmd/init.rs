@@ -31,10 +31,8 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let (path, dir) = (
-        output_guard::check_outside_data_directories(&args.dir)?,
-        args.dir.display(),
-    );
+    let path = output_guard::check_outside_data_directories(&args.dir)?;
+    let dir = args.dir.display();
     DiskStorage::create(&path).context(&dir)?;
     let destination = Destination::lock(&path)?;
     let storage = &destination.storage;

@@ -170,7 +170,9 @@ fn find_begins(source: &Source, end: Lsn, operations: &mut [Operation<'_>]) -> R
                     }
                 }
                 Record::IdempotencyPut { .. } | Record::Delete { .. } => {
-                    (operation.since_ms, operation.begin_lsn, deadlines[at]) = (None, None, None);
+                    operation.since_ms = None;
+                    operation.begin_lsn = None;
+                    deadlines[at] = None;
                 }
                 _ => {}
             }

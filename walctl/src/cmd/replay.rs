@@ -81,7 +81,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             None => (state.totals()?, 0),
         };
         totals.report_lost_files();
-        let (lost_results, lost_files) = (totals.lost_results, totals.lost_files.len());
+        let lost_results = totals.lost_results;
+        let lost_files = totals.lost_files.len();
         if lost_results > 0 {
             note!(
                 "{lost_results} keys have lost their result, which changes the digest; --export names them"
@@ -117,7 +118,8 @@ fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut 
         }
     }
     // A retry must not print a line twice, so the lines wait for the end of the search.
-    let (mut lines, mut is_complete) = (BTreeMap::new(), true);
+    let mut lines = BTreeMap::new();
+    let mut is_complete = true;
     let totals = state.each_key(Some(key), |found| {
         if args.db.is_some_and(|db| db != found.db) {
             return Ok(());

@@ -51,7 +51,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let name = args.file.file_name().unwrap_or_default().to_string_lossy();
     let bytes = file.len().context(args.file.display())?;
     progress::add_total(bytes);
-    let (mut header, mut items, mut printed) = (Object::default(), 0u64, Ok(()));
+    let mut header = Object::default();
+    let mut items = 0u64;
+    let mut printed = Ok(());
     let mut check_header = |found: &SnapshotHeader| {
         header = object! { cluster: found.cluster.to_string(), start_lsn: found.start_lsn.get() };
         if parse_snapshot_name(&name).is_some_and(|start| start != found.start_lsn) {

@@ -212,7 +212,8 @@ impl Stats {
 impl Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Count { records, bytes } = self.total;
-        let (groups, proofs) = (self.group_records.0.len(), self.proofs);
+        let groups = self.group_records.0.len();
+        let proofs = self.proofs;
         writeln!(
             f,
             "{records} records, {bytes} bytes, {groups} groups, {proofs} proofs"

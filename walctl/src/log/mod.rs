@@ -102,7 +102,8 @@ impl Log {
                 "the log was truncated or replaced before lsn {lsn}; run the command again"
             )));
         }
-        (self.following, self.queue.finished) = (true, false);
+        self.following = true;
+        self.queue.finished = false;
         Ok(())
     }
 

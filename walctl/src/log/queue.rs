@@ -49,7 +49,8 @@ impl Queue {
             .try_reserve_exact(frame.payload.len())
             .context(&file)?;
         self.payload.extend_from_slice(frame.payload);
-        (self.file, self.frame_offset) = (file, frame.offset);
+        self.file = file;
+        self.frame_offset = frame.offset;
         Ok(())
     }
 

@@ -24,7 +24,8 @@ pub(crate) enum Unusable {
 /// The newest base also reaches furthest: replay from an older one would have to cross the same damage.
 pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Result<State> {
     let snapshots = source.snapshots()?;
-    let (mut earliest, mut any_invalid) = (None, false);
+    let mut earliest = None;
+    let mut any_invalid = false;
     for &start in snapshots.iter().rev() {
         match load_snapshot(source, start, target)? {
             Ok(state) => return Ok(state),
@@ -113,7 +114,8 @@ pub(crate) fn load_snapshot(source: &Source, start: Lsn, target: Target) -> Resu
     {
         return invalid(format!("the log has another epoch at lsn {end}"));
     }
-    (state.time, state.last_crc) = (trailer.log_time, trailer.end_crc);
+    state.time = trailer.log_time;
+    state.last_crc = trailer.end_crc;
     state.cluster = Some(header.cluster);
     state.history = trailer.history;
     state.history.retain(|epoch| epoch.first_lsn < end);

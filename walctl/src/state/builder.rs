@@ -124,7 +124,9 @@ impl Builder<'_> {
     }
 
     fn stops_before(&self, entry: &Entry<'_>) -> Result<bool> {
-        let (target, from, to) = (self.target, entry.raw.lsn, entry.raw.end());
+        let target = self.target;
+        let from = entry.raw.lsn;
+        let to = entry.raw.end();
         let included = target.includes(to, entry.raw.time);
         let unsynced = to > self.synced && entry.parts().any(|part| part.changes_data());
         let problem = match target {

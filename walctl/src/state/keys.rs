@@ -205,7 +205,8 @@ impl State {
         if self.files_in_log.contains(listed) {
             return self.expect_same_log(Lsn::new(listed.first), self.read_span(listed, visit)?);
         }
-        let (mut faults, mut readable_blocks) = (Vec::new(), 0);
+        let mut faults = Vec::new();
+        let mut readable_blocks = 0;
         match ResultFile::open(&self.source, listed) {
             Err(_) if self.source.has_removed_file(listed) => return Err(Error::Overtaken),
             Err(fault) => faults.push(fault),
@@ -253,7 +254,8 @@ impl State {
             .rfind(|first| *first <= positions.start);
         let mut log =
             Log::open(&self.source, segment.unwrap_or(positions.start)..positions.end)?.salvage(true);
-        let (mut items, mut has_mismatch) = (0, false);
+        let mut items = 0;
+        let mut has_mismatch = false;
         while let Some(next) = log.next_record()? {
             let entry = match next {
                 Ok(entry) => entry,

@@ -42,7 +42,8 @@ pub fn records(dir: &Path) -> Vec<Logged> {
     while let LogStep::Frame { file, frame } = reader.next_step().unwrap() {
         for record in frame_records(file, frame) {
             let raw = record.raw;
-            let (mut bytes, decoded) = (Vec::new(), raw.decode().unwrap());
+            let mut bytes = Vec::new();
+            let decoded = raw.decode().unwrap();
             decoded.encode(raw.lsn, raw.time, raw.db, &mut bytes);
             found.push(Logged {
                 lsn: raw.lsn,
@@ -267,7 +268,8 @@ pub fn random_log(seed: u64, groups: u64) -> TestLog {
 
 /// Encodes `record` as a primary logs it.
 fn with_tombstones(state: &Keyspace, time: UnixMs, db: u8, record: Record<'_>) -> Vec<u8> {
-    let (mut parts, mut bytes) = (Vec::new(), Vec::new());
+    let mut parts = Vec::new();
+    let mut bytes = Vec::new();
     let edits = match record {
         Record::Transaction { records } => records.iter().collect(),
         single => vec![(db, single)],

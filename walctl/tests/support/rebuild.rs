@@ -13,11 +13,9 @@ pub fn apply_line(keyspace: &mut Keyspace, line: &Json) {
     let list = |value: &Json| value.as_array().cloned().unwrap_or_default();
     let key = bytes(&line["key"]);
     let value = bytes(&line["value"]);
-    let (fingerprint, owner, result) = (
-        bytes(&line["fingerprint"]),
-        bytes(&line["owner"]),
-        bytes(&line["result"]),
-    );
+    let fingerprint = bytes(&line["fingerprint"]);
+    let owner = bytes(&line["owner"]);
+    let result = bytes(&line["result"]);
     let deadline = line["deadline_ms"].as_u64().map_or(Deadline::NONE, Deadline::at);
     let pairs: Vec<(Vec<u8>, Vec<u8>)> = list(&line["value"])
         .iter()

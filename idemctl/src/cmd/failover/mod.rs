@@ -59,10 +59,8 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         .to
         .map(|name| survey.voter(&name).map(|voter| voter.address.clone()))
         .transpose()?;
-    let (mut command, old) = (
-        redis::cmd("FAILOVER"),
-        survey.primary().map(|(node, _)| node.address.clone()),
-    );
+    let mut command = redis::cmd("FAILOVER");
+    let old = survey.primary().map(|(node, _)| node.address.clone());
     if args.force {
         let (address, dialed) = waiting_member(&survey, wanted.as_deref())?;
         change(&deployment, &dialed, command.arg("FORCE")).await?;

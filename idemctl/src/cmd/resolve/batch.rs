@@ -45,7 +45,8 @@ impl<'a> Applier<'a> {
         decisions: Vec<(&'o Operation, Action)>,
         outcomes: &mut Vec<(&'o Operation, Outcome)>,
     ) -> Result<()> {
-        let (mut groups, mut one_by_one) = (BTreeMap::<_, Group<'_>>::new(), Vec::new());
+        let mut groups = BTreeMap::<_, Group<'_>>::new();
+        let mut one_by_one = Vec::new();
         for (operation, action) in decisions {
             match prepare(operation, &action, self.encryption, self.is_dry_run).await {
                 Prepared::Finished(outcome) => outcomes.push((operation, outcome)),

@@ -139,7 +139,8 @@ async fn explain_exclusions(primary: &mut Primary, query: &Query<'_>, found: &Fo
     };
     let others = scan(primary, &any_prefix).await?;
     if let Some(other) = others.operations.first() {
-        let (count, example) = (counted(others.total, "abandoned operation"), key_word(&other.key));
+        let count = counted(others.total, "abandoned operation");
+        let example = key_word(&other.key);
         note(format!(
             "--prefix is not a pattern, and it excludes {count}, such as {example}"
         ));
@@ -238,7 +239,8 @@ impl<'a> Batch<'a> {
         &mut self,
         decisions: &mut (impl Stream<Item = (&'a Operation, Result<Decision>)> + Unpin),
     ) -> Result<bool> {
-        let (deadline, mut bytes) = (Instant::now() + BATCH_DELAY_MAX, 0);
+        let deadline = Instant::now() + BATCH_DELAY_MAX;
+        let mut bytes = 0;
         while self.actions.len() + self.outcomes.len() < BATCH_OPERATIONS_MAX && bytes < BATCH_BYTES {
             let Ok(next) = timeout_at(deadline, decisions.next()).await else {
                 break;

@@ -43,10 +43,8 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
         .as_deref()
         .map(|path| read_input(args, path))
         .transpose()?;
-    let (db, mut primary) = (
-        args.db.unwrap_or(0),
-        Primary::find(Deployment::new(&args.target)?).await?,
-    );
+    let db = args.db.unwrap_or(0);
+    let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
     let outcome = match inspect(&mut primary, db, key).await? {
         None => Outcome::unresolved("missing", "the key has no record; check its prefix and --db"),
         Some(operation) => {

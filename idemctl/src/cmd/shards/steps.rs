@@ -11,7 +11,8 @@ use crate::shards::{Roster, retry};
 
 /// `SHARDS CREATE` or `SHARDS MERGE`.
 pub(super) fn with_layout(subcommand: &str, layout: &Layout) -> Cmd {
-    let (mut command, mut bytes) = (redis::cmd("SHARDS"), Vec::new());
+    let mut command = redis::cmd("SHARDS");
+    let mut bytes = Vec::new();
     layout.encode(&mut bytes);
     command.arg(subcommand).arg(bytes);
     command

@@ -98,7 +98,8 @@ impl Backup {
         until: Lsn,
         mut must_stop: impl FnMut(&Link) -> bool,
     ) -> Result<()> {
-        let (dir, mut is_idle) = (self.dir.display(), false);
+        let dir = self.dir.display();
+        let mut is_idle = false;
         note!("following {} from lsn {} into {dir}", link.primary, self.end());
         let mut offset = OffsetWatch::new(&self.log);
         while self.end() < until {

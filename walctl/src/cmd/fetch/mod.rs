@@ -149,7 +149,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 }
 
 fn follow(args: &Args, dialer: &Dialer, path: &Path) -> Result<Outcome> {
-    let (dir, until) = (args.into.display(), args.until_lsn.unwrap_or(Lsn::MAX));
+    let dir = args.into.display();
+    let until = args.until_lsn.unwrap_or(Lsn::MAX);
     let mut nodes = args.nodes(dialer);
     let mut renewal = args
         .renew_after
@@ -235,7 +236,8 @@ fn give_way_to_new_log(
 ) -> Result<()> {
     // An empty node has a provisional cluster id, so only a working primary can name the new log.
     let link = args.nodes(dialer).find_source()?;
-    let (address, primary) = (link.primary.clone(), link.receiver.primary().clone());
+    let address = link.primary.clone();
+    let primary = link.receiver.primary().clone();
     drop(link);
     let dir = args.into.display();
     let message = match new_log::decide(args.new_log, backup, &primary) {

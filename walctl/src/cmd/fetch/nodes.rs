@@ -102,11 +102,14 @@ impl<'a> Nodes<'a> {
         self.cluster = self
             .cluster
             .or((!local.history.is_empty()).then_some(local.cluster));
-        let (began, is_start) = (Instant::now(), self.last_primary.is_none());
-        let (mut noted, mut rejected_since) = (BTreeSet::new(), None);
+        let began = Instant::now();
+        let is_start = self.last_primary.is_none();
+        let mut noted = BTreeSet::new();
+        let mut rejected_since = None;
         loop {
             let addresses = self.addresses();
-            let (mut rejections, mut has_answer) = (Vec::new(), false);
+            let mut rejections = Vec::new();
+            let mut has_answer = false;
             for address in &addresses {
                 let mut result = self.attempt(address, local);
                 has_answer |= matches!(result, Err(Failure::Redirected(..)));
@@ -166,7 +169,8 @@ impl<'a> Nodes<'a> {
     }
 
     fn connect(&self, address: &Address, local: &Hello) -> Result<(Receiver, LinkHandle), LinkError> {
-        let (follower, handle) = (Follower::new(local.clone(), true), LinkHandle::new()?);
+        let follower = Follower::new(local.clone(), true);
+        let handle = LinkHandle::new()?;
         Ok((
             Receiver::connect(address, &self.dialer, follower, handle.clone())?,
             handle,
@@ -207,7 +211,8 @@ impl<'a> Nodes<'a> {
             FollowerStep::FullResync(reason) => Some(reason),
             _ => None,
         };
-        (self.cluster, self.last_primary) = (Some(remote.cluster), Some(address.clone()));
+        self.cluster = Some(remote.cluster);
+        self.last_primary = Some(address.clone());
         Ok(Link {
             primary: address.clone(),
             dialer: self.dialer.clone(),

@@ -204,7 +204,8 @@ pub(super) fn check_renamable(dir: &Path, flag: &str) -> Result<()> {
 
 /// Presents the usable result files of `old` as received already. The primary sends each file whose link fails.
 fn link_results(old: &Path, new: &Path, is_urgent: &AtomicBool) -> Result<()> {
-    let (source, next) = (Source::directory(old)?, new.join(NEXT_NAME));
+    let source = Source::directory(old)?;
+    let next = new.join(NEXT_NAME);
     DiskStorage::create(&next)
         .and_then(|next| next.create_dir(Dir::Results))
         .context(next.display())?;

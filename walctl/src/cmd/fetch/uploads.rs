@@ -70,7 +70,8 @@ impl Uploads {
             interval: Duration::from_millis(args.upload_every),
             current_at_ms: Arc::new(AtomicU64::new(marker::UNKNOWN)),
         };
-        let (shared, dir) = (uploads.clone(), dir.to_owned());
+        let shared = uploads.clone();
+        let dir = dir.to_owned();
         std::thread::spawn(move || shared.run(uploader, dir));
         uploads
     }
@@ -101,7 +102,8 @@ impl Uploads {
 
     /// Waits for the first copy, and for up to one interval until the backup has heard from its primary.
     fn wait_for_backup(&self, dir: &Path) {
-        let (began, began_ms) = (Instant::now(), now_ms());
+        let began = Instant::now();
+        let began_ms = now_ms();
         let is_current =
             || marker::modified_ms(&dir.join(BACKUP_MARKER)).is_ok_and(|at_ms| at_ms >= began_ms);
         while !(dir.join(CONTROL_NAME).exists() && (is_current() || began.elapsed() >= self.interval)) {

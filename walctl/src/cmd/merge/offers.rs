@@ -288,7 +288,8 @@ pub(super) fn each_batch(offers: Offers<'_>, visit: impl FnMut(Vec<Offer>) -> Re
 }
 
 fn read_batches(offers: &Offers<'_>, send: impl Fn(Vec<Offer>) -> Result<()>) -> Result<Vec<String>> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     let unreadable = offers.each(&mut |offer| {
         bytes += offer.key.len() + offer.packed.len();
         batch.push(offer);

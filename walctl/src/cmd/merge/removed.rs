@@ -57,7 +57,9 @@ impl RemainingRemovals {
 
     fn add(&mut self, entry: &Entry<'_>, prefix: &[u8]) {
         let time = entry.raw.time;
-        let (mut has_flush, mut has_horizon, mut follows_tombstone) = (false, false, false);
+        let mut has_flush = false;
+        let mut has_horizon = false;
+        let mut follows_tombstone = false;
         for part in entry.parts() {
             match part.record {
                 Record::FlushDb | Record::FlushAll => has_flush = true,

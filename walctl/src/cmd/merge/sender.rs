@@ -104,7 +104,8 @@ impl<'a> Sender<'a> {
         match words[..] {
             [b"stored"] if record.state.is_pending() => {
                 self.totals.stored_pending += 1;
-                let (key, owner) = (Escaped(key), Escaped(record.owner));
+                let key = Escaped(key);
+                let owner = Escaped(record.owner);
                 let json = object! { stored: "pending", db: db, key: key, owner: owner };
                 self.out.json_or_text(
                     &json,

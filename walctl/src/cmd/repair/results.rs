@@ -138,7 +138,8 @@ fn replay(source: &Source, file: &ListedFile, new: &mut dyn Write) -> Result<boo
             let Some((key, deadline, record)) = part.item() else {
                 continue;
             };
-            let (position, time) = (part.position(&entry.raw).get(), entry.raw.time);
+            let position = part.position(&entry.raw).get();
+            let time = entry.raw.time;
             if file.spans(position) && Place::new(position, time, deadline).class == file.id.class {
                 let mut value = Vec::new();
                 record.encode(&mut value);

@@ -32,7 +32,8 @@ impl Site {
     /// Locks the directory, and ends the work of an interrupted run.
     pub(super) fn open(args: &Args) -> Result<Site> {
         let destination = Destination::lock(&args.dir)?;
-        let (storage, dir) = (&destination.storage, args.dir.display());
+        let storage = &destination.storage;
+        let dir = args.dir.display();
         match destination.journal()? {
             Some(journal) if journal.step == Step::Restoring || args.dry_run => {
                 return Err(Error::usage(format!(
@@ -100,7 +101,8 @@ impl Site {
         write: impl FnOnce(&Staged<DiskStorage>) -> Result<T>,
     ) -> Result<T> {
         assert!(!self.is_dry_run, "a dry run writes nothing");
-        let (storage, dir) = (&self.destination.storage, self.destination.path.display());
+        let storage = &self.destination.storage;
+        let dir = self.destination.path.display();
         let attempt = || {
             let staged = unfinished::begin_repair(storage, &self.command).context(&dir)?;
             let written = write(&staged)?;

@@ -131,7 +131,8 @@ impl<'a> Restore<'a> {
     }
 
     fn attempt(&mut self, out: &mut Output) -> Result<Attempt> {
-        let (args, source) = (self.args, self.source);
+        let args = self.args;
+        let source = self.source;
         let mut prepared = prepare(&args.request(), source, self.bad_files.clone())?;
         prepared.later_records.extend(self.later_records.clone());
         // `--yes` must not accept the files that have just been removed as a loss.

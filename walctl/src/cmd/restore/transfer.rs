@@ -41,7 +41,8 @@ impl<'a> Transfer<'a> {
         destination: &'a Destination,
         prepared: &Prepared,
     ) -> Result<Self> {
-        let (storage, path) = (&destination.storage, destination.path.display());
+        let storage = &destination.storage;
+        let path = destination.path.display();
         let (copied, missing): (Vec<ListedFile>, Vec<ListedFile>) = prepared
             .plan
             .reused

@@ -18,7 +18,8 @@ use crate::exit::{Context, Error, Exit, Result};
 use crate::source::Source;
 
 pub(super) fn download(args: &Args, copy: &Download<'_>, destination: &Destination) -> Result<Source> {
-    let (into, dir) = (&destination.path, destination.path.join(DOWNLOAD_NAME));
+    let into = &destination.path;
+    let dir = destination.path.join(DOWNLOAD_NAME);
     unfinished::begin_restore(&destination.storage, &args.command(), |_| false).context(into.display())?;
     let storage = create(&dir, into).context(dir.display())?;
     match copy.write(&storage, &|bytes| destination.require_space(bytes)) {

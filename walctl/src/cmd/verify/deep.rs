@@ -89,7 +89,8 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
 
 /// A digest of all that a snapshot contributes to a state. It reads no result file, because the list has their checksums.
 fn summary(state: &State) -> Digest {
-    let (mut digest, catalog) = (Digest::default(), state.keyspace.catalog());
+    let mut digest = Digest::default();
+    let catalog = state.keyspace.catalog();
     for (db, entry) in state.live().filter(|(_, entry)| entry.item().is_none()) {
         digest.add(db, entry.key(), entry.deadline(), Some(entry.value()));
     }
@@ -155,11 +156,9 @@ impl DeepReport {
                 self.items.add(before, part.db, key, (place, deadline));
             }
             if let Some(invalid) = transition::check(before, part, has_item, after_tombstone) {
-                let (lsn, db, key) = (
-                    entry.raw.lsn.get(),
-                    part.db,
-                    Escaped(part.key().unwrap_or_default()),
-                );
+                let lsn = entry.raw.lsn.get();
+                let db = part.db;
+                let key = Escaped(part.key().unwrap_or_default());
                 let json = object! {
                     finding: invalid.message, kind: invalid.kind, lsn: lsn, time_ms: entry.raw.time.get(),
                     db: db, key: key, file: entry.file, offset: entry.offset,

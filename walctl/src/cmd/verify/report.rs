@@ -175,7 +175,9 @@ fn summary_text(report: &LogReport, deep: Option<&DeepReport>, results: &Results
         );
     }
     if results.files > 0 {
-        let (files, damaged, keys) = (results.files, results.damaged_files, results.damaged_keys);
+        let files = results.files;
+        let damaged = results.damaged_files;
+        let keys = results.damaged_keys;
         text += &format!("\nresults   {files} files checked, {damaged} damaged, {keys} keys affected");
     }
     if let Some(deep) = deep {

@@ -94,9 +94,13 @@ impl ResultsReport {
             self.damaged_keys += listed.items;
             return Ok(0);
         };
-        let (file, mut first, mut printed) = (Dir::Results.join(&name), None, Ok(()));
+        let file = Dir::Results.join(&name);
+        let mut first = None;
+        let mut printed = Ok(());
         let _ = keys.each_key(|entry| {
-            let (db, key, offset) = (entry.db, Escaped(entry.key), entry.offset);
+            let db = entry.db;
+            let key = Escaped(entry.key);
+            let offset = entry.offset;
             let mut bytes = vec![0; usize::try_from(entry.item_bytes()).unwrap_or(0)];
             results::read_for_copy(&items, offset, &mut bytes);
             let found = Item::parse(&bytes).map(|item| KeyEntry::of(&item, offset));
