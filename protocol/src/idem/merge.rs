@@ -1,4 +1,5 @@
-//! The rules of IDEMMERGE: a server takes over one record from another copy of its data.
+//! The rules of IDEMMERGE: a server takes over one record from another copy of its data. The header of
+//! `walctl/src/cmd/merge/mod.rs` explains a whole merge.
 //!
 //! A flush, a restore or a wrong volume leaves two histories, each with operations that the other lacks. Operations do
 //! not depend on each other, so the histories can be combined key by key: **a result outranks a pending record, and a
@@ -20,7 +21,7 @@
 //!
 //! Two owners under one key are two attempts, and both may have had their effect. The operator must hear of each such
 //! key. After *differs*, the server still has its attempt, so a repeated merge finds it again. *Supersede* removes that
-//! evidence, so the caller must first have noted the other attempt, and name its owner.
+//! evidence, so the caller must first have noted the other attempt, and name its owner. Until then, the reply is `contested`.
 //!
 //! One pending record never replaces another. The server's attempt may still run, and its COMPLETE must find its record.
 

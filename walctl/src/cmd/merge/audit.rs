@@ -1,7 +1,4 @@
-//! The list of operations that may have run twice: a file with one JSON object per line.
-//!
-//! While a merge runs, the file has a name that depends only on its source and its target. The next run after a kill therefore
-//! continues it, and reports the attempts that the killed run has already replaced. A finished list gets a dated name.
+//! The list of operations that may have run twice: a file with one JSON object per line. A finished list gets a dated name.
 
 use std::collections::HashSet;
 use std::fmt::{self, Display};

@@ -19,7 +19,7 @@ pub(super) struct History {
     pub(super) unusable: Vec<String>,
 }
 
-/// One directory with a fixed end. The source may be a backup of the target, and would otherwise grow with each merged record.
+/// One directory with a fixed end.
 pub(super) struct Generation {
     pub(super) source: Source,
     pub(super) end: Lsn,

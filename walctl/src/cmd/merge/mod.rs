@@ -1,18 +1,55 @@
 //! `walctl merge`: adds the IDEM records of a directory to running servers.
 //!
-//! The server decides about each key ([`idem_protocol::idem::merge`]), and only ever adds knowledge. The tool therefore needs
-//! no state of its own: after a failover, a slot move or its own kill, it simply offers records again.
+//! After a flush, a restore or a wrong volume, the servers lack operations that have run, and a retry would run them again.
+//! A backup or an old directory, the *source*, still has their records. But the servers have served since, so the source
+//! cannot replace their data. A merge instead *offers* the source's records one by one, while the servers keep serving.
 //!
-//! ```text
-//! offers::Offers ──▶ preview::Preview ──▶ question ──▶ HORIZON RAISE ──▶ sender::Sender ──▶ target::Target
-//! (reads the source)  (counts, checks)                                      └──▶ audit::Audit (the list, on disk)
-//! ```
+//! # The rule
 //!
-//! Two steps come before the write that they protect:
+//! The primary of the key decides about each offer, in the command IDEMMERGE: **a result outranks a pending record, and a
+//! pending record outranks none.** [`idem_protocol::idem::merge`] has the whole table. The primary stores an offer only if it
+//! ranks above the present record, so a merge never removes a record or replaces a result. A stale source is therefore
+//! harmless, and so is an offer that arrives twice. walctl records no progress: after a failover or a slot move it sends the
+//! unanswered offers again, and after a kill the operator repeats the command.
 //!
-//! * The horizon rises before the first record. A caller with `created_at` then doubts a missing operation instead of running it.
-//! * An entry of the list is synced before the server replaces the attempt that it names. A second run could not find that
-//!   attempt again.
+//! # The steps
+//!
+//! 1. **Fix the source** ([`history`]). walctl opens all its files, and notes where its log ends. The source may be a backup
+//!    of the very servers, and would otherwise grow with each merged record.
+//! 2. **Find the offers** ([`replay`], [`offers`]). These are each key's last record, if it is pending or completed, has a
+//!    deadline or KEEP, and has not expired. Forgotten and released records stay behind, as do all keys that are not IDEM
+//!    records. A DEL or a flush in the source's log hides a record too, so `--undelete-since` adds what those have removed.
+//!    Without that flag, the merge of a flushed log would succeed and look like a repair. walctl therefore refuses such a
+//!    log, unless it gets `--no-undelete`. A DEL can be intended, so it only causes a warning ([`removed`]).
+//! 3. **Preview and ask** ([`preview`]). A source of another deployment needs `--source-deployment`, because its keys may
+//!    name other operations. Nothing is written before this point.
+//! 4. **Raise the horizon,** on each primary that will get offers. A merge can take hours, and a retry can arrive before its
+//!    record. Behind the horizon, a caller with `created_at` then finds its operation in doubt, and does not run it. The
+//!    horizon rises to the last removal that the merge undoes. If none of those primaries has the source's log up to its end,
+//!    it rises at least to that end.
+//! 5. **Send the offers** ([`sender`], [`target`]). The removed records go first, because the servers certainly lack them, and
+//!    newer results precede older ones. The two clocks can differ, so [`Shift`](idem_protocol::idem::merge::Shift) moves each
+//!    time only in its safe direction.
+//!
+//! # Two attempts under one key
+//!
+//! If the server has another attempt than the source, the operation may have run twice. No merge can undo that, so the
+//! operator must hear of each such key. walctl appends it to a *list* on disk ([`audit`]), and exits with 11.
+//!
+//! Usually the server replies `differs` and retains its attempt, so a repeated merge would find the key again. But an offered
+//! result outranks the pending record of another owner, and replacing that record destroys the evidence. The server
+//! therefore first replies `contested`, and changes nothing. walctl syncs the entry to the list, and only then repeats the
+//! offer with `SUPERSEDE owner`. If yet another attempt has the key by then, the owner does not match, and that attempt is
+//! listed too. The name of an unfinished list depends only on the source and the target, so the run after a kill continues it.
+//!
+//! # What a merge cannot do
+//!
+//! * A caller without `created_at` can run a missing operation until its record arrives.
+//! * The source does not know what happened after its end. A result that was erased since returns. So can a pending record
+//!   that was aborted since, and a resolver must then look at it again.
+//! * The replays continue past damage. A lost DEL then offers a deleted result, and a lost COMPLETE its pending record, and
+//!   neither lets an operation run again. But an operation without any readable record stays missing, so walctl reports each
+//!   unreadable part.
 
 mod audit;
 mod connection;

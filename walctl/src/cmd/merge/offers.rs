@@ -1,4 +1,4 @@
-//! The records that a source offers: first what was removed, because the servers certainly lack that, and then the last records.
+//! Counts and reads the records that a source offers.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::sync_channel;

@@ -1,7 +1,4 @@
-//! The DELs and flushes in a source that a merge does not undo.
-//!
-//! A merge without `--undelete-since`, or with a late time, succeeds and would look like a repair. The operator must
-//! therefore hear of each removal that stays. A DEL can be intended, so only a flush is a reason to refuse.
+//! Finds the DELs and flushes in a source that a merge does not undo: those before `--undelete-since`, or all without it.
 
 use std::collections::HashSet;
 

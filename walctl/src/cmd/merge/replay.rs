@@ -2,9 +2,6 @@
 //!
 //! Neither keeps results in memory. A result is an *item* at some position of the log or of a result file, and the catalog
 //! knows which positions are hidden. A replay thus ends with a test for items, and [`items`](super::items) then reads them.
-//!
-//! Both continue past damage, and apply all that is readable. A lost DEL can then offer a result that was deleted, and a lost
-//! COMPLETE its pending record. Neither lets an operation run again.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -71,7 +71,7 @@ impl<'a> Sender<'a> {
                     batch.push(contested);
                 }
             }
-            // The requests that remain will replace the attempts that the list has just got.
+            // This sync must precede each SUPERSEDE.
             self.audit.sync()?;
         }
         Ok(())
