@@ -1,4 +1,18 @@
 //! The read-only storage through which every command reads its source.
+//!
+//! A [`Source`] takes no lock, so a server or a fetch can change the directory during a command. A running write looks like
+//! a torn tail, and a removed file like a hole. Reporting those as damage would send the operator to repair a healthy node.
+//! Excusing every missing file would hide real damage, and a restore would silently lose operations.
+//!
+//! A missing file is therefore excused only if the directory is *live*, and the removal is one that a server makes:
+//!
+//! * The server removes its oldest segments first, so a gap after an older segment is damage ([`Source::has_removed_log`]).
+//! * It removes dead result files, so a file that the newest snapshot still lists is lost ([`Source::has_removed_file`]).
+//! * It removes old snapshots ([`Source::has_removed_snapshot`]).
+//!
+//! A command that needs an excused file fails with [`Error::Overtaken`], and most commands then begin again. A merge runs
+//! too long for that, so it [pins](Source::pin) the files instead. The renewal of a backup removes a whole directory, and
+//! begins with its control file, which [`Source::check_not_removed`] notices.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -213,7 +227,6 @@ impl Source {
     }
 
     /// Fails if the whole directory is being removed, which would look like damage.
-    /// The renewal of a backup removes the oldest copy, and begins with its control file.
     pub(crate) fn check_not_removed(&self) -> Result<()> {
         if self.had_control && self.lacks(Dir::Root, CONTROL_NAME) {
             return Err(Error::usage(format!(
@@ -229,14 +242,12 @@ impl Source {
         self.is_live() && self.snapshots().is_ok_and(|starts| !starts.contains(&start))
     }
 
-    /// Whether a running server has removed the log at `lsn`. It removes its oldest segments first, so a gap
-    /// after an older segment is damage.
+    /// Whether a running server has removed the log at `lsn`.
     pub(crate) fn has_removed_log(&self, lsn: Lsn) -> bool {
         self.is_live() && self.first_lsn().is_ok_and(|first| first > lsn)
     }
 
-    /// Whether a running server has removed this result file after its death. A file that is present, or that the
-    /// newest snapshot still lists, has no such excuse for a failed read.
+    /// Whether a running server has removed this result file after its death.
     pub(crate) fn has_removed_file(&self, file: &ListedFile) -> bool {
         self.lacks(Dir::Results, &file.id.name())
             && self.is_live()

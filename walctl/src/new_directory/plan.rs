@@ -1,7 +1,4 @@
 //! Decides where each result file of the new directory comes from.
-//!
-//! Items keep their positions, so the state's tombstones and hidden ranges stay valid. A file keeps its name only together
-//! with its bytes, because other nodes reuse their own file of that name.
 
 use std::collections::BTreeSet;
 

@@ -105,7 +105,6 @@ impl<S: Storage> Files<'_, S> {
         self.rebuilt.keys += u64::from(is_shown);
         let value = match &item.value {
             Value::Bytes(bytes) => bytes.as_slice(),
-            // An empty value gives IOERR.
             Value::Lost | Value::Skipped(_) => &[],
         };
         let mut ops = Vec::new();

@@ -74,7 +74,7 @@ impl State {
         }
     }
 
-    /// Applies a record after damage. An IdempotencyPut holds its key's whole state, so it is correct without the lost records.
+    /// Applies a record after damage.
     pub(super) fn salvage(&mut self, entry: &Entry<'_>) {
         self.salvaged_from = self.salvaged_from.min(entry.raw.lsn);
         for part in entry.parts() {

@@ -1,7 +1,4 @@
 //! Hides the items that records after damage have replaced.
-//!
-//! The tombstones of those items are lost or left behind. Without new ones, a key would have two visible items,
-//! and a compaction could log the older one again.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,21 @@
-//! Replaces a backup with a new full copy. That bounds its size, and heals a backup that has fallen behind the kept log.
+//! Replaces a backup with a new full copy.
 //!
-//! A thread writes `DIR.new` while DIR still follows the primary. The new copy replaces DIR only when it has reached the
-//! end of DIR, so no record is ever in neither. DIR then becomes `DIR.previous`.
+//! A backup only grows, and it cannot resume once the primary has removed the log after its end. A new copy cures both, but
+//! it takes long, and the old one may be the only intact copy of some records. A thread therefore writes `DIR.new` beside
+//! DIR. The new copy replaces DIR only when it has reached the end of DIR, and the log of DIR is a prefix of its own. DIR then
+//! becomes `DIR.previous`. A kill between the two renames leaves no DIR, and the next run finishes the second one.
+//!
+//! The new copy takes the result files of DIR as hard links, so the primary sends only the others. A link also shares any
+//! damage, and the treatment of that risk depends on whether new records still reach a backup:
+//!
+//! | DIR | a file is linked | if the new copy has a damaged file |
+//! |---|---|---|
+//! | follows the primary ([`Renewal::poll`]) | after its checksum has matched | the renewal fails, because DIR may have the only intact one |
+//! | cannot resume ([`Renewal::catch_up`]) | unread, unless it is marked as damaged | it is accepted, because new records have no other backup |
+//!
+//! Reading all files can take hours, so in the second case [`LateCheck`] reads them while the new copy already follows.
+//!
+//! A renewal costs the space of up to three logs, and a full copy loads the primary, so a failed one is not repeated at once.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,15 +44,12 @@ use crate::output::note;
 use crate::output_guard::{file_id, publish};
 use crate::source::Source;
 
-/// A full copy loads the primary, so a failed one is not repeated at once.
 const RETRY_AFTER_MS: u64 = 600_000;
 
 /// What happens to a new copy that has inherited a damaged result file from the primary.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Damage {
-    /// The old copy still follows, and it may hold the only intact file.
     Refuse,
-    /// The old copy cannot resume, so a refusal would leave every new record without a backup.
     Accept,
 }
 
@@ -102,7 +113,7 @@ impl Renewal {
         }
     }
 
-    /// Replaces a backup that cannot resume. Reading its result files could take hours, so their check comes last.
+    /// Replaces a backup that cannot resume.
     pub(super) fn catch_up(&mut self, old: Backup, link: Link, nodes: &mut Nodes<'_>) -> Result<Backup> {
         self.late_check = None;
         self.is_urgent.store(true, Ordering::Relaxed);

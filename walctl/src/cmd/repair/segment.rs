@@ -1,8 +1,18 @@
-//! Replaces damaged or missing segments.
+//! Replaces damaged or missing segments, without a loss.
 //!
-//! A backup has the same records as its node, but its own segments and frames, so its files do not fit. This module frames
-//! the records again. Two logs have the same record wherever they have the same epoch at the same lsn.
-//! A replacement is used only if it has every record up to an end that the node's own files prove, because a backup may lag.
+//! A backup has the same records as its node, but its own segments and frames, so its files do not fit. This module takes
+//! each record from the node or from a backup, and frames it again. The server then continues its old history, and sets no
+//! horizon. A wrong or a missing record would thus go unnoticed, and two rules exclude both.
+//!
+//! **A backup's record must be the node's own.** A backup can have records that the node has truncated. Two logs have the same
+//! record wherever they have the same epoch at the same lsn, so each record's epoch must match the history in the node's
+//! control file. If the next segment's header is readable, its checksum confirms the whole replacement.
+//!
+//! **The node's own files must prove the end,** because a backup may lag. The next segment or a clean shutdown gives that end.
+//! Otherwise, the segment must end with an intact frame, and no backup may continue after it. Lost blocks read as zeros, like
+//! the unused end of a segment, so damage in the last frame may be a longer loss.
+//!
+//! A segment that fails either rule is left as it is. To find that out before any change, the frames are first written to a sink.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -92,7 +102,7 @@ fn has_later_records(backups: &[Source], control: &Control, end: Lsn) -> Result<
     Ok(false)
 }
 
-/// Whether a record of a backup belongs to this node's log. A backup can have records that the node has truncated.
+/// Whether a record of a backup belongs to this node's log.
 fn is_shared(control: &Control, entry: &Entry<'_>) -> bool {
     entry.epoch == epoch_below(control, entry.raw.end())
 }
@@ -180,7 +190,6 @@ impl Segment<'_> {
             return Ok(Ok(end));
         }
         let mut log = Log::open(self.own, self.first..Lsn::MAX)?.salvage(true);
-        // Lost blocks read as zeros, like the unused end of a segment. Damage in the last frame may thus be a longer loss.
         let mut is_last_frame_intact = self.header.is_some();
         while let Some(event) = log.next()? {
             match event {
