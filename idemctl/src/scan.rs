@@ -1,4 +1,15 @@
 //! Collects pending operations with IDEMSCAN.
+//!
+//! An operator takes an empty list to mean that no operation waits, and an overlooked one can run again at its deadline. A
+//! scan must therefore be complete, or say that it is not. Three events can hide an operation:
+//!
+//! * **A failover.** A cursor is valid only for the process that returned it, so a new connection begins the shard's scan again.
+//! * **A move.** A slot can move from a shard that the scan has not reached to one that it has passed. idemctl thus reads the
+//!   layout before and after the scan. It scans again, for up to `--timeout`, unless each slot had an owner both times and none has moved.
+//! * **A shard that is down.** The deadlines of the other shards keep running, so idemctl waits only briefly, and scans those.
+//!
+//! [`Found::gap`] names what is still missing. A command first handles the operations that were found, and then fails with
+//! [`Found::check_gap`].
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -81,7 +92,6 @@ impl Found {
     }
 }
 
-/// A cursor is valid only for the process that returned it, so a new connection starts the scan again.
 pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Found> {
     let scan_shard = async |primary: &mut Primary| {
         primary
@@ -92,7 +102,6 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
         return scan_shard(primary).await;
     }
     let mut roster = Roster::find(&primary.deployment).await?;
-    // The deadlines of the other shards keep running, so one that is down must not stop the scan.
     let mut deployment = primary.deployment.clone();
     deployment.timeout = Some(deployment.patience().min(SHARD_PATIENCE));
     let mut wait = deployment.wait(Some(primary.deployment.patience()));
@@ -124,7 +133,6 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
         if all.gap.is_some() {
             return Ok(all);
         }
-        // A slot can move from a shard that the scan has not reached to one that it has passed.
         roster.refresh(&deployment).await;
         let owned = |roster: &Roster| {
             roster

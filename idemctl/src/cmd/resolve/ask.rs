@@ -41,7 +41,6 @@ impl Program<'_> {
         let input = &key[self.prefix_bytes..];
         let fits_variable = key.len() <= VARIABLE_BYTES_MAX && !key.contains(&0);
         let is_plain = fits_variable && !key.contains(&b'\n') && !is_changed_by_read(input);
-        // A shell script would otherwise answer for another key.
         if !is_plain && !self.reads_binary_keys {
             return Ok(Err(format!(
                 "the key has a NUL, a newline, a backslash, outer whitespace or over {VARIABLE_BYTES_MAX} bytes; pass --binary-keys if the program reads stdin exactly"

@@ -1,7 +1,4 @@
 //! `idemctl resolve --prefix`: selects abandoned operations, shows a preview, asks, and applies the decisions in batches.
-//!
-//! The command acts on the list that its preview has described, and never scans again. Each command carries the owner
-//! token from that list, so it cannot change a later attempt.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +32,6 @@ const BATCH_DELAY_MAX: Duration = Duration::from_millis(100);
 const NOTABLE_ASKING_MS: u64 = 10_000;
 
 pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
-    // With the prefix `order:1`, stdin would have `23`, and the answer for that order would abort `order:123`.
     if args.ask.is_some()
         && !args.stream
         && prefix
@@ -71,7 +67,6 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
         result::encode_checked(first.attempt(), bytes.clone(), args.response(), args.raw)
             .map_err(Error::new)?;
     }
-    // `--postpone` cannot cause a second run.
     if args.postpone.is_none() && !selected.is_empty() {
         note(preview(&selected, result.is_none()).join("\n  "));
         if !skipped.is_empty() {
@@ -148,12 +143,10 @@ async fn explain_exclusions(primary: &mut Primary, query: &Query<'_>, found: &Fo
     Ok(())
 }
 
-/// A statement about an order does not hold for each of its steps.
 fn reason_to_skip(args: &Args, operation: &Operation, parents: &Parents<'_>) -> Option<&'static str> {
     if args.steps || args.postpone.is_some() {
         None
     } else if may_be_step(operation) {
-        // No provider has seen the order `17#ledger`, so the answer would be `not-done`.
         Some("the key is that of a step; pass --steps if the decision holds for KEY#STEP")
     } else if parents.has_steps(operation) {
         Some(
@@ -189,11 +182,9 @@ async fn decide(
         ));
     }
     Ok(match decider.decide(operation, id.as_deref()).await? {
-        // The provider has seen the first step, so its answer is `done`.
         Ok(Action::Complete(_)) if parents.has_steps(operation) => Err(
             "a result would skip the operation's remaining steps; abort it, so that a retry runs them".into(),
         ),
-        // No provider has seen the key, so the answer would be `not-done` for a charged card too.
         Ok(Action::Abort) if args.ask.is_some() && operation.is_http() && id.is_none() => Err(
             "the key of an HTTP request contains a hash, so `not-done` proves nothing; pass --derive with the name that the handler uses, and ask about IDEM_OPERATION".into(),
         ),

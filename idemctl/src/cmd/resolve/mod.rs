@@ -1,4 +1,28 @@
 //! `idemctl resolve`: completes or aborts abandoned operations, or postpones their deadlines.
+//!
+//! A wrong abort lets an operation run twice, and a wrong result is replayed to every retry. The decision comes from the
+//! operator or from a program, and idemctl must apply it to the very attempt for which it was made.
+//!
+//! **The record can change meanwhile.** Minutes can pass between the read and the write, and a retry may take the key. Each
+//! command therefore carries the fingerprint and the owner that idemctl has read, and the server rejects it for any other
+//! attempt. With `--prefix`, idemctl acts on the list of its preview, and never scans again. The same tokens make a command
+//! safe to repeat after a failover. After a rejection, [`apply`] reads the key again, and reports what has become of it.
+//!
+//! **The worker may still run.** idemctl changes only operations whose hold has ended, unless the operator forces one key.
+//!
+//! **A program can answer another question than idemctl has asked.** A provider knows no charge under a key that it has never
+//! seen, so the program would answer `not-done` for a charged card too. idemctl therefore does not abort in these cases:
+//!
+//! | the program would get | idemctl |
+//! |---|---|
+//! | `23` for `order:123`, with the prefix `order:1` | needs a prefix that ends with a separator, or `--stream` |
+//! | a key that a shell or an escape changes | skips it without `--binary-keys` |
+//! | a step, such as `17#ledger` | skips it without `--steps` |
+//! | the hashed key of an HTTP request | rejects `not-done`, unless the program also got a derived id |
+//!
+//! The opposite mistake is `done` for an operation with steps, of which the provider has seen only the first. That result would
+//! skip the remaining steps, so `--prefix` never completes such an operation. Each doubt leaves the operation pending, for
+//! the operator to decide. `--postpone` cannot cause a second run, so it needs neither a preview nor `--steps`.
 
 mod action;
 mod args;

@@ -100,7 +100,6 @@ impl StreamProgram {
     /// After an error, no later answer can be trusted, so the caller must stop.
     pub(super) async fn ask(&mut self, operation: &Operation, id: Option<&str>) -> Result<Decision> {
         let key = escaped(&operation.key);
-        // A program that does not decode the escapes would answer for another key.
         if key.as_bytes() != operation.key && !self.settings.reads_binary_keys {
             return Ok(Err(
                 r"the key has a backslash or an unprintable byte; pass --binary-keys if the program decodes \\ and \xNN".to_owned(),

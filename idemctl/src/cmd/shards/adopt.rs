@@ -1,8 +1,19 @@
-//! `idemctl shards adopt`.
+//! `idemctl shards adopt`: gives the slots of dead shards to restored or empty ones.
 //!
-//! 1. Every living shard commits the successors of the dead ones. It then ignores them, and ends its move with them.
+//! A slot with two owners grants each of its keys twice, and an adoption can cause that in two ways. First, the dead shard may
+//! only be slow. idemctl therefore refuses while one of its nodes answers, or a living shard still has a link to it. That
+//! check comes after all waits, because a shard can return during a wait.
+//!
+//! Second, a backup does not know which slots its shard has given away or received since, and a move may be open. Only the
+//! living shards know, so all of them must answer, and the change has three steps:
+//!
+//! 1. Every living shard commits the successors of the dead ones. It then ignores them, and ends its move with them. The living
+//!    shards come first, so that one of them refuses a second successor before a new shard has changed.
 //! 2. idemctl merges the layouts of all living shards again. No slot can leave or reach a dead shard any more.
 //! 3. Each new shard takes the slots that this layout gives to its dead one.
+//!
+//! [`adoption::plan`] finds the remaining work in the layout, so a second run finishes an interrupted one. With `--all-lost`,
+//! idemctl knows only the shards in the backups' layouts, and relies on the operator's word that no other one lives.
 
 use futures_util::future::join_all;
 use idem_client::redis;
@@ -105,7 +116,6 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
 
     // The new answers can name another successor.
     let (pairs, layout) = plan(&roster)?;
-    // The checks come after all waits, because a shard can return during a wait.
     roster.wait_for_answers(&deployment, &dead).await?;
     for pair in &pairs {
         check_dead(&deployment, &roster, pair.dead, &news).await?;
@@ -121,7 +131,6 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
             new.dialed
         ));
     }
-    // The first living shard refuses a second successor, before a new shard has changed.
     for state in roster.answering().chain(&news) {
         change(&deployment, state, &with_layout("MERGE", &layout)).await?;
     }
