@@ -201,7 +201,11 @@ fn a_replica_leads_to_its_primary_and_two_primaries_stop_every_change() {
         &replica.address.to_string(),
     );
     check(&idemctl(&replica, "failover ADDR"), 1, "not a cluster node");
-    check(&idemctl(&replica, "resolve ADDR k --postpone 1d --force"), 0, "postponed");
+    check(
+        &idemctl(&replica, "resolve ADDR k --postpone 1d --force"),
+        0,
+        "postponed",
+    );
     replica.promote();
     let both = format!("ADDR,{} --timeout 300ms", primary.address);
     check(

@@ -62,9 +62,21 @@ fn each_action_changes_only_an_abandoned_or_forced_operation() {
 fn a_repeat_is_harmless_and_postpone_never_shortens() {
     let node = server();
     abandon(&node, ["k"]);
-    check(&idemctl(&node, "resolve ADDR k --postpone 1s"), 0, "expires in 23h");
-    check(&idemctl(&node, "resolve ADDR k --postpone 8d"), 1, "idem-max-ttl-ms");
-    check(&idemctl(&node, "resolve ADDR --prefix '' --postpone 7d"), 0, "1 postponed");
+    check(
+        &idemctl(&node, "resolve ADDR k --postpone 1s"),
+        0,
+        "expires in 23h",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR k --postpone 8d"),
+        1,
+        "idem-max-ttl-ms",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR --prefix '' --postpone 7d"),
+        0,
+        "1 postponed",
+    );
     check(
         &idemctl(&node, "resolve ADDR k --completed - < /dev/null"),
         1,

@@ -31,7 +31,10 @@ fn bad_arguments_exit_with_1_and_name_the_problem() {
         ("resolve ADDR --prefix p --abort --stream", "cannot be used with"),
         ("resolve ADDR k --abort --older-than 1h", "cannot be used with"),
         ("resolve ADDR --prefix p --abort --newer-than 5", "with a unit"),
-        ("resolve ADDR --prefix p --postpone 1d --force", "cannot be used with"),
+        (
+            "resolve ADDR --prefix p --postpone 1d --force",
+            "cannot be used with",
+        ),
         ("resolve ADDR --prefix p: --ask true --rate 0", "1..=1000000"),
         ("resolve ADDR --prefix p --abort --rate 5", "cannot be used with"),
         ("replace ADDR k", "--completed"),

@@ -138,7 +138,10 @@ impl KeyTimeline<'_> {
                 let record = IdemRecord::decode_stored(string(found.value));
                 let is_result =
                     found.item.is_some() || record.is_ok_and(|record| record.state == IdemState::Completed);
-                if !is_result || args.db.is_some_and(|db| db != found.db) || self.completed.contains(&found.db) {
+                if !is_result
+                    || args.db.is_some_and(|db| db != found.db)
+                    || self.completed.contains(&found.db)
+                {
                     return Ok(());
                 }
                 self.completed.insert(found.db);

@@ -132,12 +132,7 @@ pub(crate) fn count_keys(prepared: &Prepared) -> Result<u64> {
 }
 
 /// Chooses the new ids, and finds the highest epoch that any file of the source mentions.
-fn origin(
-    source: &Source,
-    state: &State,
-    highest_epoch: u64,
-    same_cluster: bool,
-) -> Result<Origin> {
+fn origin(source: &Source, state: &State, highest_epoch: u64, same_cluster: bool) -> Result<Origin> {
     let cluster = if same_cluster {
         let known = source.identity().map(|(cluster, _)| cluster).or(state.cluster);
         known.ok_or_else(|| Error::usage("--same-cluster: no readable file contains the cluster id"))?

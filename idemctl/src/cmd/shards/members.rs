@@ -71,9 +71,7 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
     for state in &states {
         let is_repeated = !seen.insert(state.shard);
         let problem = match &state.record {
-            _ if is_repeated => {
-                "belongs to a shard that is already listed; name one node of each shard"
-            }
+            _ if is_repeated => "belongs to a shard that is already listed; name one node of each shard",
             Some(record) if record.restored_from.is_some() => "is restored; use `idemctl shards adopt`",
             Some(record) if record.layout.deployment != name => {
                 "already belongs to another deployment; check the address, or empty its directories"

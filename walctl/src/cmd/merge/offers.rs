@@ -268,7 +268,10 @@ fn bytes_to_read(replay: &Replay) -> u64 {
 /// Visits all offers in their order, on the calling thread. Returns the parts of the source that were unreadable.
 ///
 /// Another thread reads them, so that the next batch is ready when the servers have answered the last one.
-pub(super) fn each_batch(offers: Offers<'_>, visit: impl FnMut(Vec<Offer>) -> Result<()>) -> Result<Vec<String>> {
+pub(super) fn each_batch(
+    offers: Offers<'_>,
+    visit: impl FnMut(Vec<Offer>) -> Result<()>,
+) -> Result<Vec<String>> {
     // Without a queue, the memory holds two batches.
     let (sender, batches) = sync_channel(0);
     thread::scope(|scope| {
