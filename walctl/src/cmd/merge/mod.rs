@@ -7,10 +7,11 @@
 //! # The rule
 //!
 //! The primary of the key decides about each offer, in the command IDEMMERGE: **a result outranks a pending record, and a
-//! pending record outranks none.** [`idem_protocol::idem::merge`] has the whole table. The primary stores an offer only if it
-//! ranks above the present record, so a merge never removes a record or replaces a result. A stale source is therefore
-//! harmless, and so is an offer that arrives twice. walctl records no progress: after a failover or a slot move it sends the
-//! unanswered offers again, and after a kill the operator repeats the command.
+//! pending record outranks none.** A forgotten or released record counts as none; [`idem_protocol::idem::merge`] has the
+//! whole table. The primary stores an offer only if it ranks above the present record, so a merge never frees a key or
+//! replaces a result. A stale source therefore lets no operation run again, and an offer may arrive twice. walctl needs no
+//! record of its progress: after a failover or a slot move it sends the unanswered offers again, and after a kill the
+//! operator repeats the command.
 //!
 //! # The steps
 //!
