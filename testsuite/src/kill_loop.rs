@@ -121,6 +121,12 @@ impl Testbed<'_> {
 
 /// Runs at least `cycles` cycles on a new data directory. Returns the calls, or a violation.
 pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Ledger, String> {
+    let limit = format!("{}={PENDING_JOBS_MAX}", Keys::Jobs.prefix());
+    let testbed = &Testbed {
+        dir: testbed.dir.clone(),
+        options: testbed.options.clone().option("key-prefixes", limit),
+        lossy_disk: testbed.lossy_disk,
+    };
     let mut run = Run {
         testbed,
         traffic: Traffic::new(&Keys::ALL),
@@ -183,11 +189,6 @@ impl Run<'_> {
     fn start(&mut self) -> Idemd {
         let server = self.testbed.start();
         let mut client = server.client();
-        let limit = format!(
-            "CONFIG SET key-prefixes {}={PENDING_JOBS_MAX}",
-            Keys::Jobs.prefix()
-        );
-        assert_eq!(client.ask(&limit).as_error(), None);
         let mut ledger = self.traffic.ledger();
         ledger.call(&mut client, Action::Horizon.on(""));
         ledger.read_back(self.unread, |words| {
