@@ -10,7 +10,7 @@ use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
 use crate::ledger::{Ledger, Traffic, operation};
-use crate::model::{Call, Command, Keys, Outcome};
+use crate::model::{Action, Call, Command, Keys, Outcome};
 use crate::nodes::redirect;
 use crate::process::{Client, IdemdOptions};
 use crate::progress::{Progress, StopOnDrop};
@@ -109,8 +109,34 @@ impl Writers {
         for thread in self.threads {
             thread.join().expect("no node redirects to itself");
         }
-        std::mem::take(&mut self.shared.traffic.ledger())
+        let mut ledger = std::mem::take(&mut *self.shared.traffic.ledger());
+        remove_reads_of_replicas(&mut ledger.calls);
+        ledger
     }
+}
+
+/// A replica answers INSPECT too, and may lag. Only a primary executes the other commands, so an INSPECT counts if its
+/// client's commands to that node before and after it were executed.
+fn remove_reads_of_replicas(calls: &mut Vec<Call>) {
+    let mut is_counted = Vec::from_iter(calls.iter().map(|call| call.command.action != Action::Inspect));
+    // For each client and node whose last other command was executed, the reads since.
+    let mut unconfirmed = BTreeMap::<_, Vec<usize>>::new();
+    for (index, call) in calls.iter().enumerate() {
+        let link = (call.client, call.node);
+        if call.command.action == Action::Inspect {
+            unconfirmed.entry(link).and_modify(|reads| reads.push(index));
+        } else if call.reply().is_none() {
+            unconfirmed.remove(&link);
+        } else {
+            for read in unconfirmed.insert(link, Vec::new()).unwrap_or_default() {
+                is_counted[read] = true;
+            }
+        }
+    }
+    let all = std::mem::take(calls).into_iter().zip(is_counted);
+    *calls = all
+        .filter_map(|(call, is_counted)| is_counted.then_some(call))
+        .collect();
 }
 
 struct Writer {
@@ -181,8 +207,8 @@ impl Writer {
         let traffic = &self.shared.traffic;
         let call = traffic.send(&mut connection.client, self.id, vec![command.clone()]);
         match call.outcome {
-            Outcome::Answered(_) => connection.wrong_node_replies = 0,
-            Outcome::Refused(_) => {
+            Outcome::Answered(_) if !call.has_error("") => connection.wrong_node_replies = 0,
+            Outcome::Answered(_) | Outcome::Refused(_) => {
                 connection.wrong_node_replies +=
                     u32::from(call.has_error("MOVED ") || call.has_error("READONLY "));
             }

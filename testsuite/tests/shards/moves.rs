@@ -30,7 +30,8 @@ fn a_deployment_grows_from_one_shard_to_three_and_back_under_load() {
             .iter()
             .all(|shard| (5461..=5462).contains(&shard.record().owned.len()))
     );
-    shards.run("status @1 --wait --timeout 120s");
+    // The writers abandon operations on purpose.
+    shards.run("status @1 --wait --nodes-only --timeout 120s");
     assert!(shards.idemctl("shards remove @0 @1").stderr.contains("--drain"));
     shards.rebalance(&[1, 2]);
     shards.run("shards remove @0, @1");
