@@ -14,10 +14,8 @@ impl Alias {
     /// Listens on a free port.
     pub fn of(target: SocketAddr) -> Alias {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-        let (address, target) = (
-            listener.local_addr().expect("the listener is bound"),
-            Arc::new(Mutex::new(target)),
-        );
+        let address = listener.local_addr().expect("the listener is bound");
+        let target = Arc::new(Mutex::new(target));
         let current = Arc::clone(&target);
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {

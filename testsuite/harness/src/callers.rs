@@ -101,7 +101,8 @@ impl Callers {
                 .stdout(Stdio::piped())
                 .spawn()
                 .expect("the program starts");
-            let (mut input, ledger) = (child.stdin.take().expect("stdin is a pipe"), Arc::clone(&ledger));
+            let mut input = child.stdin.take().expect("stdin is a pipe");
+            let ledger = Arc::clone(&ledger);
             let lines = read_lines(child.stdout.take().expect("stdout is a pipe"));
             let thread = std::thread::spawn(move || {
                 let mut order = 0;

@@ -98,7 +98,8 @@ impl TestServer {
     fn remove_keys(&self) -> Result<(), String> {
         let mut client = Client::connect(self.address).map_err(|error| error.to_string())?;
         let mut keys = self.other_keys.lock().unwrap_or_else(PoisonError::into_inner);
-        let (pattern, mut cursor) = (self.key("*"), b"0".to_vec());
+        let pattern = self.key("*");
+        let mut cursor = b"0".to_vec();
         loop {
             let reply = call(
                 &mut client,

@@ -57,7 +57,8 @@ impl Shared {
 
 impl Network {
     pub(super) fn to(nodes: &[Node]) -> Network {
-        let (count, peer_ports) = (nodes.len(), nodes.iter().map(Node::peer_address));
+        let count = nodes.len();
+        let peer_ports = nodes.iter().map(Node::peer_address);
         let nodes = Vec::from_iter(nodes.iter().map(|node| node.address).chain(peer_ports));
         let bind = |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
         let listeners: Vec<_> = nodes.iter().map(bind).collect();
@@ -70,7 +71,8 @@ impl Network {
             changed: Condvar::new(),
         });
         for (index, listener) in listeners.into_iter().enumerate() {
-            let (shared, address) = (Arc::clone(&shared), nodes[index]);
+            let shared = Arc::clone(&shared);
+            let address = nodes[index];
             std::thread::spawn(move || {
                 for caller in listener
                     .incoming()
@@ -205,7 +207,8 @@ impl Link {
                 find_hello(&prefix).inspect(|hello| self.identify(hello));
             }
             self.wait_while_cut(is_from_caller);
-            let (delays, bytes) = (self.shared.lock().delays, &buffer[..count]);
+            let delays = self.shared.lock().delays;
+            let bytes = &buffer[..count];
             let delay = self.identity.get().map_or(Duration::ZERO, |(caller, _)| {
                 delays[*caller].max(delays[self.callee_index])
             });

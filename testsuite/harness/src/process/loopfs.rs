@@ -31,7 +31,8 @@ impl LossyDisk {
     /// Creates an image of `bytes` in `directory` and mounts it at `directory/disk`. Fails when the machine lacks the
     /// tools or the permission.
     pub fn new(directory: &Path, bytes: u64) -> Result<LossyDisk, String> {
-        let (image, mount_point) = (directory.join("image"), directory.join("disk"));
+        let image = directory.join("image");
+        let mount_point = directory.join("disk");
         let file = std::fs::File::create(&image).and_then(|file| file.set_len(bytes));
         file.map_err(|error| format!("cannot create the image: {error}"))?;
         std::fs::create_dir(&mount_point)

@@ -46,10 +46,8 @@ impl Gate {
     /// Opens a proxy for one peer port, and returns its port.
     pub(super) fn guard(&self, peer: SocketAddr) -> u16 {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
-        let (address, shared) = (
-            listener.local_addr().expect("the listener is bound"),
-            Arc::clone(&self.0),
-        );
+        let address = listener.local_addr().expect("the listener is bound");
+        let shared = Arc::clone(&self.0);
         shared.lock().ports.push(address);
         std::thread::spawn(move || {
             for dialer in listener

@@ -43,7 +43,8 @@ impl Router {
     /// Repeats a command until the owner of its key answers. A repetition must be harmless.
     #[track_caller]
     pub fn call(&mut self, args: &[&[u8]]) -> Value {
-        let (mut answer, mut tried) = (None, 0);
+        let mut answer = None;
+        let mut tried = 0;
         wait_until("a shard answers", || {
             for _ in 0..3 {
                 let next = match self.send(self.current, args) {

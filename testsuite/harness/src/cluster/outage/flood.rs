@@ -38,9 +38,11 @@ impl Flood {
                 maximum,
             },
         );
-        let (shared, hello) = (Arc::<Shared>::default(), client_hello(tls));
+        let shared = Arc::<Shared>::default();
+        let hello = client_hello(tls);
         let spawn = |address| {
-            let (shared, hello) = (Arc::clone(&shared), hello.clone());
+            let shared = Arc::clone(&shared);
+            let hello = hello.clone();
             std::thread::spawn(move || attack(address, count, &hello, &shared))
         };
         let flood = Flood {
@@ -90,7 +92,8 @@ fn client_hello(tls: &Tls) -> Vec<u8> {
     let record = || {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let socket = TcpStream::connect(listener.local_addr()?)?;
-        let (mut server, mut hello) = (listener.accept()?.0, Vec::new());
+        let mut server = listener.accept()?.0;
+        let mut hello = Vec::new();
         // The client sends its hello, and fails at the end of its input.
         server.shutdown(std::net::Shutdown::Write)?;
         drop(Stream::connect(socket, Some(tls), "127.0.0.1", TIMEOUT));

@@ -40,7 +40,8 @@ impl Hosts {
         let entries = format!("{dead}{LIVE} {NAMES}\n");
         fs::write(dir.path().join("hosts"), &entries).expect("the test directory is writable");
         let namespace = Namespace::new(MOUNT, &[dir.path().as_os_str()])?;
-        let (mut addresses, mut dead_addresses) = (Vec::new(), Vec::new());
+        let mut addresses = Vec::new();
+        let mut dead_addresses = Vec::new();
         for (node, name) in nodes.iter_mut().zip(NAMES.split(' ')) {
             dead_addresses.extend(has_dead_address.then(|| drop_packets_at(node.peer_address())));
             node.address.set_ip(LIVE.into());

@@ -83,7 +83,8 @@ impl Stage {
         };
         if fault == DiskFault::Full {
             let disk = SmallDisk::mount(nodes[0].dir.path(), DISK_BYTES as u64)?;
-            let (mut trial, filler) = (start(nodes, disk.enter()), disk.host_path().join("filler"));
+            let mut trial = start(nodes, disk.enter());
+            let filler = disk.host_path().join("filler");
             trial.measure(|cluster| {
                 fs::write(&filler, vec![0; DISK_BYTES]).expect_err("the disk is smaller");
                 cluster.successor_of(0);
