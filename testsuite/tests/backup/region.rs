@@ -2,10 +2,10 @@
 
 use std::fs;
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_testsuite::nodes::{Node, options, text};
+use idem_testsuite::wait::wait_until;
 
 use super::machines::{Machines, block};
 use super::s3::{S3, URL};
@@ -55,17 +55,25 @@ impl Region {
     }
 }
 
-/// Retries operations that were created at `created`. Returns how many are lost; none may run again.
+/// Retries operations that were created at `created`, with their true age. Returns how many are lost; none may run again.
 fn count_lost(node: &Node, numbers: Range<u32>, created: Instant) -> usize {
+    let horizon_age_ms = node
+        .client()
+        .ask("HORIZON")
+        .as_int()
+        .expect("a restore sets the horizon");
+    let outage = created.elapsed() - Duration::from_millis(horizon_age_ms.unsigned_abs());
     let is_lost = |number: &u32| {
-        // The server subtracts the age from the command's arrival, so a delayed command would seem younger.
-        let age_ms = (created.elapsed() + TIMEOUT).as_millis();
-        let reply = node.ask(&format!(
-            "IDEM op:{number} BEGIN f retry {HOUR_MS} HOLD 1 KEEP AGE {age_ms}"
-        ));
+        let sent = Instant::now();
+        let age_ms = (sent - created).as_millis();
+        let command = format!("IDEM op:{number} BEGIN f retry {HOUR_MS} HOLD 1 KEEP AGE {age_ms}");
+        let reply = text(&node.client().ask(&command));
+        // The server subtracts the age from the command's arrival. The promise thus needs a delay below the outage.
+        let is_beyond_promise = sent.elapsed() >= outage;
         let is_in_doubt = reply.starts_with("[abandoned") || reply == "[pending]";
-        assert!(is_in_doubt || reply.starts_with("[completed"), "{reply}");
-        is_in_doubt
+        let is_completed = reply.starts_with("[completed");
+        assert!(is_completed || is_in_doubt || is_beyond_promise, "{reply}");
+        !is_completed
     };
     numbers.filter(is_lost).count()
 }
