@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use idem_testsuite::cluster::{Cluster, Timeouts};
-use idem_testsuite::nodes::{Node, outrun_the_log, stop_and_compare};
+use idem_testsuite::nodes::{Node, outrun_the_log, receive, send, stop_and_compare};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::wait::{wait_for_scrub, wait_until};
 use idem_testsuite::{files, walctl};
@@ -204,6 +204,47 @@ fn a_scrub_rebuilds_a_damaged_or_missing_index() {
         );
     }
     assert_replays(&node, 0..CHECKED);
+}
+
+#[test]
+fn each_damaged_index_counts_once_under_load() {
+    let mut node = Node::primary(all_on_disk());
+    // Indexes of such different sizes are not merged.
+    for numbers in [0..3000, 3000..3600] {
+        fill_file(&node, numbers);
+    }
+    outrun_the_log(&node);
+    node.stop();
+    node.start();
+    let indexes = files::tree(&node.data.join("index"));
+    assert!(indexes.len() >= 2, "{:?}", indexes.keys());
+    for (index, contents) in &indexes {
+        // The server has the filters in memory, and reads the pages for each lookup.
+        fs::write(index, vec![1; contents.len()]).unwrap();
+    }
+    let mut client = node.client();
+    let reads = Vec::from_iter((0..600).map(|number| format!("GET op:{number}; GET op:{}", 3000 + number)));
+    let count = send(&mut client, &reads.join("; "));
+    receive(&mut client, count);
+    assert!(
+        (1..=indexes.len() as u64).contains(&node.number("damaged_files_found")),
+        "{}",
+        node.logs()
+    );
+}
+
+#[test]
+fn verify_counts_the_keys_of_an_unreadable_key_block() {
+    let (node, name) = stopped_node();
+    // Intact items would stand in for their key block.
+    for damage in [Item, KeyBlock] {
+        damage.apply(&node.data, &name);
+    }
+    let verified = walctl::verify(&node.data);
+    assert!(
+        verified.last()["results"]["damaged_keys"].as_u64() > Some(1),
+        "{verified:?}"
+    );
 }
 
 const IN_ONE_FILE: [Damage; 7] = [Item, KeyBlock, Counts, Directory, Truncated, Zeroed, NoFile];

@@ -99,12 +99,13 @@ impl Store {
     fn note_fault<L>(&mut self, fault: Fault, turn: &mut Turn<'_, L>) {
         match fault {
             Fault::File(id, reason) => self.note_damage(DataFile::Results(id), &reason, turn),
-            Fault::Index(number, _) if self.last_damaged_index == Some(number) => {}
             Fault::Index(number, _) => {
-                self.last_damaged_index = Some(number);
-                turn.emit(Effect::Damage(format!(
-                    "{fault}. The server rebuilds this index from the result files"
-                )));
+                let is_news = self.reported_indexes.insert(number);
+                if is_news {
+                    turn.emit(Effect::Damage(format!(
+                        "{fault}. The server rebuilds this index from the result files"
+                    )));
+                }
             }
             Fault::Transient(error) => turn.emit(Effect::Failure(format!(
                 "cannot read {error}; its keys get IOERR meanwhile"

@@ -3,7 +3,7 @@
 mod events;
 mod queries;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 use std::time::Duration;
 
@@ -66,7 +66,8 @@ pub struct Store {
     compaction: Compaction,
     repairs: FileRepairs,
     log_repair: LogRepair,
-    last_damaged_index: Option<u64>,
+    /// Every lookup meets a damaged index until it is rebuilt, and the new one has another number.
+    reported_indexes: BTreeSet<u64>,
     free: FreeSpace,
     space: Space,
     /// The same without a failed write.
