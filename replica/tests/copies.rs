@@ -261,7 +261,8 @@ fn a_damaged_file_is_copied_and_marked_only_after_the_primary_has_tried_a_repair
     for _ in 0..2 {
         primary.copy(&dir).unwrap();
         assert!(
-            marks::list(&storage(&dir)) == [file.id] && results::are_present(&storage(&dir), &primary.files)
+            marks::list(&storage(&dir)).unwrap() == [file.id]
+                && results::are_present(&storage(&dir), &primary.files)
         );
     }
     assert_eq!(*primary.reported.lock().unwrap(), [file.id; 3]);

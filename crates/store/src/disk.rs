@@ -156,10 +156,13 @@ impl<S: Storage> Checked<S> {
                 Err(fault) => found.faults.push(fault),
             }
         }
-        let marked = marks::list(&storage).into_iter();
-        found
-            .faults
-            .extend(marked.map(|id| Fault::File(id, "it was found damaged before this start".to_owned())));
+        match marks::list(&storage) {
+            Ok(marked) => {
+                let fault = |id| Fault::File(id, "it was found damaged before this start".to_owned());
+                found.faults.extend(marked.into_iter().map(fault));
+            }
+            Err(error) => found.faults.push(Fault::Transient(format!("results/: {error}"))),
+        }
         Ok(Replay {
             storage,
             results,

@@ -81,8 +81,12 @@ impl Serving<'_> {
         let peers = self.other_nodes();
         let hello = self.hello();
         let body = move || {
-            // Without the mark, a restart delays the repair until the next scrub pass.
-            let _ = marks::set(&storage, file.id);
+            if let Err(error) = marks::set(&storage, file.id) {
+                let id = file.id;
+                tracing::warn!(
+                    "cannot mark results/{id} as damaged, so a restart would delay its repair: {error}"
+                );
+            }
             let result = match repair::fetch(&storage, &file, &peers, &hello, &mut bad) {
                 Ok(()) => idem_results::read_counts(&storage, &file).map_err(|fault| fault.to_string()),
                 Err(error @ LinkError::Fatal(_)) => end_at_once(&error.to_string()),

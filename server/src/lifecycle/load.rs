@@ -259,6 +259,10 @@ impl Loader {
         }
         copy::finish_rewind(&storage, &path)?;
         let (rebuild, report) = recover::recover(&storage, options, node_config(options));
+        // The early read of the control file may have failed. A voter must not escape the check of its floor that way.
+        if self.voter.is_none() {
+            self.voter = voter::resume(&path, report.control.as_ref(), links)?;
+        }
         // Without its Raft file, a node gives up its log anyway.
         let floor_check = self
             .voter

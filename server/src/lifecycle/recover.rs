@@ -184,9 +184,13 @@ pub(super) fn check_files(
             let dir = options.dir.display();
             return StartError::failure(format!("cannot read {dir}/{fault}; fix that, and start again"));
         }
-        // Without the mark, each copy would keep the node's own file, and the next start would refuse it again.
         for (file, _) in unknown.iter().filter(|_| can_copy) {
-            let _ = idem_wal::results::marks::set(storage, file.id);
+            if let Err(error) = idem_wal::results::marks::set(storage, file.id) {
+                let id = file.id;
+                tracing::error!(
+                    "cannot mark results/{id} as damaged, so a copy may reuse it; remove that file: {error}"
+                );
+            }
         }
         let reasons = String::from_iter(unknown.iter().take(10).map(|(_, reason)| format!("\n  {reason}")));
         let message = format!(

@@ -113,18 +113,18 @@ pub(super) fn resume(
     control: Option<&Control>,
     links: Links<'_>,
 ) -> Result<Option<Voter>, StartError> {
-    // `start` reports an unusable file.
-    match (idem_raft::read_identity(dir), control) {
-        (Ok(Some(identity)), Some(control))
-            if identity.cluster.is_some()
-                && identity.node == control.node
-                && control.role == Role::ClusterNode =>
-        {
+    let Some(control) = control.filter(|control| control.role == Role::ClusterNode) else {
+        return Ok(None);
+    };
+    match idem_raft::read_identity(dir) {
+        Ok(Some(identity)) if identity.cluster.is_some() && identity.node == control.node => {
             Prepared::new(Some(&identity), links)?
                 .start(dir, control, false)
                 .map(Some)
         }
-        _ => Ok(None),
+        // `start` reports a damaged file.
+        Ok(_) | Err(idem_raft::Error::Damaged(_)) => Ok(None),
+        Err(error) => Err(raft_error(dir, &error)),
     }
 }
 

@@ -192,9 +192,9 @@ fn clear(storage: &DiskStorage) -> io::Result<()> {
             storage.remove(dir, &name)?;
         }
     }
-    marks::list(storage)
-        .into_iter()
-        .for_each(|id| marks::clear(storage, id));
+    for id in marks::list(storage)? {
+        marks::clear(storage, id);
+    }
     storage.create_dir(Dir::Results)
 }
 

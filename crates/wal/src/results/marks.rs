@@ -23,17 +23,19 @@ pub fn clear<S: Storage>(storage: &S, id: FileId) {
     let _ = storage.remove(Dir::Results, &format!("{id}{SUFFIX}"));
 }
 
-/// Whether a file is marked.
+/// Whether a file is marked, or may be.
 pub fn is_set<S: Storage>(storage: &S, id: FileId) -> bool {
-    storage.open(Dir::Results, &format!("{id}{SUFFIX}")).is_ok()
+    match storage.open(Dir::Results, &format!("{id}{SUFFIX}")) {
+        Ok(_) => true,
+        Err(error) => error.kind() != io::ErrorKind::NotFound,
+    }
 }
 
 /// The marked files.
-pub fn list<S: Storage>(storage: &S) -> Vec<FileId> {
-    let names = storage.list(Dir::Results).unwrap_or_default();
-    Vec::from_iter(
-        names
-            .iter()
-            .filter_map(|name| FileId::parse(name.strip_suffix(SUFFIX)?)),
-    )
+pub fn list<S: Storage>(storage: &S) -> io::Result<Vec<FileId>> {
+    let names = storage.list(Dir::Results)?;
+    let marked = names
+        .iter()
+        .filter_map(|name| FileId::parse(name.strip_suffix(SUFFIX)?));
+    Ok(marked.collect())
 }

@@ -124,7 +124,10 @@ pub fn discard<S: Storage>(
     dead: impl IntoIterator<Item = FileId>,
 ) -> Result<Vec<FileId>, FatalError> {
     // A replica's log may not end these files yet. Its start then needs their index.
-    if storage.list(Dir::Index).is_ok_and(|names| !names.is_empty()) {
+    let Ok(indexes) = storage.list(Dir::Index) else {
+        return Ok(Vec::new());
+    };
+    if !indexes.is_empty() {
         sync_directory(storage, Dir::Index)?;
         sync_directory(storage, Dir::Root)?;
     }

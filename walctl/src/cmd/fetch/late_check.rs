@@ -68,8 +68,12 @@ fn make_intact(storage: &DiskStorage, file: &ListedFile, peers: &[(Address, Dial
     let Err(damage) = scrub::check_result_file(storage, file) else {
         return true;
     };
-    // No renewal links a marked file unread. Without the mark, the next check finds the damage again.
-    let _ = marks::set(storage, file.id);
+    if let Err(error) = marks::set(storage, file.id) {
+        note!(
+            "cannot mark results/{} as damaged, so a renewal may link it unread: {error}",
+            file.id
+        );
+    }
     let repaired = repair::fetch(storage, file, peers, hello, &mut results::BadCopies::default());
     match &repaired {
         Ok(()) => note!("replaced the damaged results/{}: {damage}", file.id),

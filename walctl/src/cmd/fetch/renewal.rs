@@ -122,10 +122,15 @@ impl Renewal {
         let new = self.finish(&old, nodes, Damage::Accept)?;
         self.is_urgent.store(false, Ordering::Relaxed);
         let new = self.replace(old, new)?;
-        let files = Source::directory(&self.dir)?
-            .newest_file_list()
-            .unwrap_or_default();
-        self.late_check = Some(LateCheck::begin(&self.dir, files, nodes.peers(), new.hello())?);
+        match Source::directory(&self.dir)?.newest_file_list() {
+            Some(files) => {
+                self.late_check = Some(LateCheck::begin(&self.dir, files, nodes.peers(), new.hello())?)
+            }
+            None => note!(
+                "cannot read the snapshot in {}, so its result files stay unchecked; run walctl verify on it",
+                self.dir.display()
+            ),
+        }
         Ok(new)
     }
 
@@ -166,7 +171,7 @@ impl Renewal {
                 }
             }
             let storage = DiskStorage::open(&self.new).context(self.new.display())?;
-            if damage == Damage::Refuse && !marks::list(&storage).is_empty() {
+            if damage == Damage::Refuse && !marks::list(&storage).context(self.new.display())?.is_empty() {
                 return Err(Error::usage(
                     "the primary has a damaged result file; follow \"A file is damaged\" in runbook.md",
                 ));

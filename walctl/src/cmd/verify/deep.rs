@@ -45,7 +45,7 @@ pub(super) struct DeepReport {
 /// Checks the log up to `end`. The verdict already covers anything wrong after that.
 pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
     let mut snapshots_by_end = BTreeMap::new();
-    for start in source.snapshots().unwrap_or_default() {
+    for start in source.snapshots()? {
         if let Ok(state) = load_snapshot(source, start, Target::Lsn(end))? {
             snapshots_by_end.insert(state.lsn, (start, summary(&state)));
         }
@@ -69,13 +69,17 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
         {
             state = load_snapshot(source, *start, Target::End)?.ok();
             if let Some(state) = &state {
-                // The check of the result files reports the unreadable ones.
-                let _ = state.each_key(None, |key| {
+                let read = state.each_key(None, |key| {
                     if let Some(item) = key.item {
                         report.items.add(state, key.db, key.key, (item, key.deadline));
                     }
                     Ok(())
                 });
+                if let Err(error) = read {
+                    note!(
+                        "cannot read the snapshot's results, so --deep can miss a second BEGIN of their keys: {error}"
+                    );
+                }
             }
         }
         let Some(state) = &mut state else { continue };

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 
 use idem_cli::text::Escaped;
 use idem_protocol::results::{Item, ItemError, KeyEntry, ListedFile};
+use idem_protocol::wal::snapshot_name;
 use idem_results::{Params, ResultFile, has_keys, inspect};
 use idem_wal::recovery::{Finding, LogReport, Row};
 use idem_wal::results;
 use idem_wal::storage::{Dir, Storage};
 
-use crate::exit::Result;
-use crate::output::{Output, object};
+use crate::exit::{Context, Result};
+use crate::output::{Output, note, object};
 use crate::source::Source;
 use crate::{marker, progress, verdict};
 
@@ -47,11 +48,25 @@ pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
 fn needed_files(source: &Source, log: &LogReport) -> BTreeSet<ListedFile> {
     let mut files = verdict::live_files(source, log);
     if marker::exists(source.path()) {
-        let starts = source.snapshots().into_iter().flatten();
-        let listed = starts.flat_map(|start| results::listed_by(source, start).unwrap_or_default());
-        files.extend(listed.filter(|file| results::file_bytes(source, file.id).is_ok()));
+        match listed_files(source) {
+            Ok(listed) => files.extend(listed),
+            Err(error) => note!(
+                "cannot read which files the snapshots list, so only the live ones are checked: {error}"
+            ),
+        }
     }
     files
+}
+
+/// The files that any snapshot lists, except those that the source has never copied.
+fn listed_files(source: &Source) -> Result<Vec<ListedFile>> {
+    let mut files = Vec::new();
+    for start in source.snapshots()? {
+        files.extend(results::listed_by(source, start).context(snapshot_name(start))?);
+    }
+    let present = results::list(source).context("results/")?;
+    files.retain(|file| present.contains(&file.id));
+    Ok(files)
 }
 
 /// The totals of the check. The findings are printed as they are found, because one file can hold millions of keys.
@@ -97,7 +112,9 @@ impl ResultsReport {
         let file = Dir::Results.join(&name);
         let mut first = None;
         let mut printed = Ok(());
-        let _ = keys.each_key(|entry| {
+        let mut readable_keys = 0;
+        let read = keys.each_key(|entry| {
+            readable_keys += 1;
             let db = entry.db;
             let key = Escaped(entry.key);
             let offset = entry.offset;
@@ -112,6 +129,9 @@ impl ResultsReport {
                 printed = out.json_or_text(&json, format_args!("  db {db}, key {key}: {file} offset {offset}: {error}"));
             }
         });
+        if read.is_err() {
+            self.damaged_keys += listed.items.saturating_sub(readable_keys);
+        }
         printed.map(|()| first.unwrap_or(0))
     }
 }
