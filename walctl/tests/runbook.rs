@@ -1,4 +1,4 @@
-//! Runs every `console` block of `runbook.md` and `recovery.md` in `docs/guides`, and compares the output.
+//! Runs every `console` block of the README, the runbook and the recovery guide, and compares the output.
 //!
 //! * `$ walctl …` is a command. Its stdout and then its stderr follow. `? 4` is a nonzero exit code.
 //! * `[..]` matches any text in a line, and `...` matches any lines.
@@ -17,18 +17,32 @@ const DATA: &str = "/var/lib/idemd";
 
 #[test]
 fn every_runbook_command_prints_the_documented_output() {
-    check_page("docs/guides/runbook.md", 3);
+    check_text(&read("docs/guides/runbook.md"), 3);
 }
 
 #[test]
 fn every_recovery_command_prints_the_documented_output() {
-    check_page("docs/guides/recovery.md", 1);
+    check_text(&read("docs/guides/recovery.md"), 1);
 }
 
-fn check_page(page: &str, blocks_min: usize) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
-    let text = std::fs::read_to_string(path).unwrap();
-    let blocks = parse(&text).unwrap_or_else(|error| panic!("{error}"));
+#[test]
+fn every_command_of_the_readme_prints_the_documented_output() {
+    let readme = read("README.md");
+    let mut sections = readme.split("\n## ");
+    check_text(
+        sections
+            .find(|section| section.starts_with("The promise"))
+            .unwrap(),
+        3,
+    );
+}
+
+fn read(page: &str) -> String {
+    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page)).unwrap()
+}
+
+fn check_text(text: &str, blocks_min: usize) {
+    let blocks = parse(text).unwrap_or_else(|error| panic!("{error}"));
     assert!(
         blocks.len() >= blocks_min,
         "only {} blocks were found",
@@ -41,7 +55,7 @@ fn check_page(page: &str, blocks_min: usize) {
             failures.push(failure);
         }
     }
-    assert!(failures.is_empty(), "{page}\n{}", failures.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 /// A fenced block with its fixtures and commands.
