@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::env;
-use crate::ledger::{Ledger, Traffic};
+use crate::ledger::{Ledger, Recorder};
 use crate::model::{self, Action, Call, Clocks, Keys, Outcome};
 use crate::process::loopfs::LossyDisk;
 use crate::process::{Idemd, IdemdOptions};
@@ -27,8 +27,8 @@ use crate::walctl;
 
 const CLIENTS: u64 = 4;
 const PIPELINE_MAX: u64 = 8;
-/// The server refuses new jobs while this many are pending.
-const PENDING_JOBS_MAX: u64 = 20;
+/// The server refuses new operations of one prefix while this many are pending.
+const PENDING_MAX: u64 = 20;
 /// The exit codes of `walctl verify` that a kill can cause: clean, torn tail and unproven tail.
 const CRASH_EXIT_CODES: [i32; 3] = [0, 2, 3];
 
@@ -121,7 +121,7 @@ impl Testbed<'_> {
 
 /// Runs at least `cycles` cycles on a new data directory. Returns the calls, or a violation.
 pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Ledger, String> {
-    let limit = format!("{}={PENDING_JOBS_MAX}", Keys::Jobs.prefix());
+    let limit = format!("{}={PENDING_MAX}", Keys::Limited.prefix());
     let testbed = &Testbed {
         dir: testbed.dir.clone(),
         options: testbed.options.clone().option("key-prefixes", limit),
@@ -129,7 +129,7 @@ pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Ledger, Stri
     };
     let mut run = Run {
         testbed,
-        traffic: Traffic::new(&Keys::ALL),
+        recorder: Recorder::new(&Keys::ALL),
         rng: Rng::new(seed),
         unread: 0,
     };
@@ -161,7 +161,7 @@ pub(crate) fn needs_another_cycle(planned: u64, done: u64, acknowledged: u64, pe
 
 struct Run<'a> {
     testbed: &'a Testbed<'a>,
-    traffic: Traffic,
+    recorder: Recorder,
     rng: Rng,
     /// The index of the first call whose key was not read after a restart.
     unread: usize,
@@ -169,7 +169,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn acknowledged(&self) -> u64 {
-        self.traffic.ledger().acknowledged() as u64
+        self.recorder.ledger().acknowledged() as u64
     }
 
     fn cycle(&mut self) -> Result<(), String> {
@@ -181,7 +181,7 @@ impl Run<'_> {
         let server = self.start();
         self.work_until_killed(&server)?;
         drop(server);
-        self.traffic.ledger().note_crash();
+        self.recorder.ledger().note_crash();
         self.testbed.verify()
     }
 
@@ -189,7 +189,7 @@ impl Run<'_> {
     fn start(&mut self) -> Idemd {
         let server = self.testbed.start();
         let mut client = server.client();
-        let mut ledger = self.traffic.ledger();
+        let mut ledger = self.recorder.ledger();
         ledger.call(&mut client, Action::Horizon.on(""));
         ledger.read_back(self.unread, |words| {
             client.call(words).expect("the server replies")
@@ -199,12 +199,12 @@ impl Run<'_> {
     }
 
     fn work_until_killed(&mut self, server: &Idemd) -> Result<(), String> {
-        let traffic = &self.traffic;
+        let recorder = &self.recorder;
         std::thread::scope(|scope| {
             for id in 0..CLIENTS {
                 let mut connection = server.client();
                 let mut rng = Rng::new(self.rng.next());
-                scope.spawn(move || traffic.send_until_lost(&mut connection, id, PIPELINE_MAX, &mut rng));
+                scope.spawn(move || recorder.send_until_lost(&mut connection, id, PIPELINE_MAX, &mut rng));
             }
             std::thread::sleep(Duration::from_micros(self.rng.between(5_000, 250_000)));
             if server.has_exited() {
@@ -227,10 +227,12 @@ impl Run<'_> {
     }
 
     fn judge(self) -> Result<Ledger, String> {
-        let mut ledger = self.traffic.ledger().clone();
-        // The server runs for a moment after its disk has lost power. No other fault of this loop causes an error.
+        let mut ledger = self.recorder.ledger().clone();
+        let mut clocks = Clocks::Steady;
+        // The server runs for a moment after its disk has lost power. Its time then stops, and its reads and writes fail.
         if self.testbed.lossy_disk.is_some() {
-            let is_disk_error = |call: &Call| call.has_error("MISCONF") || call.has_error("IOERR");
+            clocks = Clocks::Lagging;
+            let is_disk_error = |call: &Call| call.has_error("MISCONF") || call.has_met_unreadable_key();
             ledger
                 .calls
                 .retain(|call| call.client >= CLIENTS || !is_disk_error(call));
@@ -242,10 +244,7 @@ impl Run<'_> {
         {
             return Err(format!("the server has refused {call:?}"));
         }
-        match model::violations(&ledger.calls, Clocks::Steady)
-            .into_iter()
-            .next()
-        {
+        match model::violations(&ledger.calls, clocks).into_iter().next() {
             Some(violation) => Err(violation),
             None => Ok(ledger),
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::resp::value::Value;
 use idem_protocol::wal::SEGMENT_HEADER_BYTES;
 use idem_testsuite::files;
-use idem_testsuite::ledger::{Ledger, Traffic};
+use idem_testsuite::ledger::{Ledger, Recorder};
 use idem_testsuite::model::{Action, Attempt, Begin, Call, Clocks, Keys, Outcome, Payload, violations};
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::process::{Idemd, IdemdOptions, Policy};
@@ -18,12 +18,12 @@ use idem_testsuite::testdir::TestDir;
 fn record(node: &Node, count: usize) -> Ledger {
     let mut client = node.client();
     let mut rng = Rng::new(node.dir.seed());
-    let traffic = Traffic::new(&Keys::ALL);
-    traffic.ledger().call(&mut client, Action::Horizon.on(""));
+    let recorder = Recorder::new(&Keys::ALL);
+    recorder.ledger().call(&mut client, Action::Horizon.on(""));
     for _ in 0..count {
-        traffic.send(&mut client, 0, vec![traffic.next(&mut rng)]);
+        recorder.send(&mut client, 0, vec![recorder.next(&mut rng)]);
     }
-    let mut ledger = traffic.ledger().clone();
+    let mut ledger = recorder.ledger().clone();
     ledger.call(&mut client, Action::Horizon.on(""));
     ledger
 }
@@ -32,7 +32,7 @@ fn start() -> Node {
     Node::primary(
         options()
             .policy(Policy::Everysec)
-            .option("key-prefixes", "job:=40"),
+            .option("key-prefixes", "limited:=40"),
     )
 }
 
@@ -71,7 +71,7 @@ fn falsify(reply: &Value) -> Option<Value> {
         "[completed" | "[conflict" => words(&["acquired"]),
         "[acquired" => words(&["conflict"]),
         "[state" => Value::Null,
-        "[stored" => words(&["unchanged"]),
+        "[stored" => words(&["differs"]),
         _ => return None,
     })
 }
@@ -258,6 +258,28 @@ fn no_hold_and_no_record_ends_early_or_returns() {
         &["[acquired 6 22000]"],
         &["[acquired 5 22000]", "[acquired 6 60000]", "[acquired]"],
     );
+}
+
+#[test]
+fn no_lag_of_the_clock_makes_an_operation_younger() {
+    let begin = |owner, age_ms, repeat_ms| {
+        let args = Begin {
+            age_ms: Some(age_ms),
+            repeat_ms,
+            ..Begin::of_library(100_000, 10_000)
+        };
+        Action::Begin(of(owner), args)
+    };
+    let forgotten = [(0, 0, begin("a", 100_000, None), "[abandoned a-forgotten 5]")];
+    for retry in [begin("b", 0, None), begin("b", 0, Some(50_000))] {
+        check(
+            &forgotten,
+            (0, 0, retry),
+            &["[abandoned a-forgotten 5]"],
+            &["[acquired 6 100000]"],
+        );
+    }
+    check(&[], (0, 0, kept("a")), &[], &["-OOM the key prefix"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Records the calls of a test's clients to real servers, and lets the [model](crate::model) judge them.
 //!
-//! A test with a single fault makes its calls with [`Ledger::step`]. Concurrent clients share one [`Traffic`].
+//! A test with a single fault makes its calls with [`Ledger::step`]. Concurrent clients share one [`Recorder`].
 //!
 //! A history shows a lost write only if a later command asks for it, so each check first reads every key.
 
@@ -252,7 +252,7 @@ pub fn read_key(key: &str, mut ask: impl FnMut(Command) -> Value) {
 
 /// The workload and the ledger that concurrent clients share.
 #[derive(Debug)]
-pub struct Traffic {
+pub struct Recorder {
     workload: Mutex<Workload>,
     ledger: Mutex<Ledger>,
 }
@@ -261,10 +261,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Traffic {
+impl Recorder {
     /// An empty history, for keys of these kinds.
-    pub fn new(kinds: &[Keys]) -> Traffic {
-        Traffic {
+    pub fn new(kinds: &[Keys]) -> Recorder {
+        Recorder {
             workload: Mutex::new(Workload::new(kinds)),
             ledger: Mutex::default(),
         }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
-use crate::ledger::{Ledger, Traffic, operation};
+use crate::ledger::{Ledger, Recorder, operation};
 use crate::model::{Action, Call, Command, Keys, Outcome};
 use crate::nodes::redirect;
 use crate::process::{Client, IdemdOptions};
@@ -52,7 +52,7 @@ pub struct Writers {
 }
 
 struct Shared {
-    traffic: Traffic,
+    recorder: Recorder,
     new_keys: AtomicU64,
     writes: Progress,
 }
@@ -62,7 +62,7 @@ impl Writers {
     #[track_caller]
     pub(crate) fn spawn(roles: Vec<Role>, seed: u64, stride: u64) -> Writers {
         let shared = Arc::new(Shared {
-            traffic: Traffic::new(&KEYS),
+            recorder: Recorder::new(&KEYS),
             new_keys: AtomicU64::default(),
             writes: Progress::default(),
         });
@@ -95,7 +95,7 @@ impl Writers {
 
     /// The calls that have ended since `time`.
     pub fn since(&self, time: Instant) -> Ledger {
-        let all = self.shared.traffic.ledger();
+        let all = self.shared.recorder.ledger();
         let mut recent = Ledger::default();
         recent
             .calls
@@ -109,7 +109,7 @@ impl Writers {
         for thread in self.threads {
             thread.join().expect("no node redirects to itself");
         }
-        let mut ledger = std::mem::take(&mut *self.shared.traffic.ledger());
+        let mut ledger = std::mem::take(&mut *self.shared.recorder.ledger());
         remove_reads_of_replicas(&mut ledger.calls);
         ledger
     }
@@ -123,10 +123,10 @@ fn remove_reads_of_replicas(calls: &mut Vec<Call>) {
     let mut unconfirmed = BTreeMap::<_, Vec<usize>>::new();
     for (index, call) in calls.iter().enumerate() {
         let link = (call.client, call.node);
-        if call.command.action == Action::Inspect {
-            unconfirmed.entry(link).and_modify(|reads| reads.push(index));
-        } else if call.reply().is_none() {
+        if call.reply().is_none() {
             unconfirmed.remove(&link);
+        } else if call.command.action == Action::Inspect {
+            unconfirmed.entry(link).and_modify(|reads| reads.push(index));
         } else {
             for read in unconfirmed.insert(link, Vec::new()).unwrap_or_default() {
                 is_counted[read] = true;
@@ -170,7 +170,7 @@ impl Writer {
             }
         } else {
             for _ in 0..BURST_COMMANDS {
-                let command = self.shared.traffic.next(&mut self.rng);
+                let command = self.shared.recorder.next(&mut self.rng);
                 self.call(&command)?;
             }
         }
@@ -204,8 +204,8 @@ impl Writer {
                 wrong_node_replies: 0,
             },
         };
-        let traffic = &self.shared.traffic;
-        let call = traffic.send(&mut connection.client, self.id, vec![command.clone()]);
+        let recorder = &self.shared.recorder;
+        let call = recorder.send(&mut connection.client, self.id, vec![command.clone()]);
         match call.outcome {
             Outcome::Answered(_) if !call.has_error("") => connection.wrong_node_replies = 0,
             Outcome::Answered(_) | Outcome::Refused(_) => {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use idem_harness::ledger::Traffic;
+use idem_harness::ledger::Recorder;
 use idem_harness::model::{Command, Outcome};
 use idem_harness::nodes::redirect;
 use idem_harness::process::Client as Connection;
@@ -23,7 +23,7 @@ pub(crate) struct Shared {
     /// connections for a dead node too, which would leave needlessly many commands open.
     pub(crate) nodes: BTreeMap<SocketAddr, SocketAddr>,
     pub(crate) history: History,
-    pub(crate) traffic: Traffic,
+    pub(crate) recorder: Recorder,
     /// Counts the random commands that a node has executed.
     pub(crate) answers: Progress,
 }
@@ -88,7 +88,7 @@ impl Client {
         connection.set_timeout(self.timeout);
         let call = self
             .shared
-            .traffic
+            .recorder
             .send(&mut connection, self.id, vec![command.clone()]);
         self.shared.history.write(&call);
         // After a timeout, the next command on this connection would get the late reply.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use idem_harness::ledger::{Traffic, read_key};
+use idem_harness::ledger::{Recorder, read_key};
 use idem_harness::model::{self, Clocks, Keys, Outcome};
 use idem_harness::progress::{Progress, StopOnDrop};
 use idem_harness::wait::wait_up_to;
@@ -56,7 +56,7 @@ impl Workload {
         let shared = Arc::new(Shared {
             nodes,
             history: History::create(out),
-            traffic: Traffic::new(&KEYS),
+            recorder: Recorder::new(&KEYS),
             answers: Progress::default(),
         });
         let origin = Instant::now();
@@ -90,7 +90,7 @@ impl Workload {
 
     /// Reads each key that the clients have used since the last call.
     pub(crate) fn read_new_keys(&mut self) {
-        let ledger = self.shared.traffic.ledger();
+        let ledger = self.shared.recorder.ledger();
         let calls = ledger.calls[self.unread..]
             .iter()
             .filter(|call| call.client < CLIENTS);
@@ -121,7 +121,7 @@ impl Workload {
         }
         self.unread = 0;
         self.read_new_keys();
-        let mut ledger = self.shared.traffic.ledger();
+        let mut ledger = self.shared.recorder.ledger();
         // These clients give up on purpose.
         for call in &mut ledger.calls {
             if call.outcome == Outcome::TimedOut {
@@ -145,7 +145,7 @@ fn compete(mut client: Client, shared: &Shared, origin: Instant) {
             client.forget_node();
         }
         for _ in 0..COMMANDS_PER_BURST {
-            let command = shared.traffic.next(&mut client.rng);
+            let command = shared.recorder.next(&mut client.rng);
             if client.call(&command).is_some() {
                 shared.answers.add_one();
             }

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use idem_harness::ledger::{Ledger, Traffic};
+use idem_harness::ledger::{Ledger, Recorder};
 use idem_harness::model::{Clocks, Keys};
 use idem_harness::process::Client;
 use idem_harness::rng::Rng;
@@ -25,17 +25,18 @@ fn connect(server: &Server) -> Result<Client, Failure> {
 
 /// Returns the calls of the clients.
 pub(super) fn write_and_kill(server: Server) -> Result<Ledger, Failure> {
-    let traffic = &Traffic::new(&[Keys::Timeless, Keys::Jobs]);
+    let recorder = &Recorder::new(&[Keys::Timeless, Keys::Jobs]);
     let connections = (0..CLIENTS)
         .map(|_| connect(&server))
         .collect::<Result<Vec<_>, _>>()?;
     thread::scope(|scope| {
         for (id, mut connection) in (0..).zip(connections) {
-            scope
-                .spawn(move || traffic.send_until_lost(&mut connection, id, PIPELINE_MAX, &mut Rng::new(id)));
+            scope.spawn(move || {
+                recorder.send_until_lost(&mut connection, id, PIPELINE_MAX, &mut Rng::new(id))
+            });
         }
         let began = Instant::now();
-        while traffic.ledger().calls.len() < KILL_AFTER_CALLS && began.elapsed() < KILL_AFTER_TIME {
+        while recorder.ledger().calls.len() < KILL_AFTER_CALLS && began.elapsed() < KILL_AFTER_TIME {
             thread::sleep(Duration::from_millis(5));
         }
         say(&format!(
@@ -44,7 +45,7 @@ pub(super) fn write_and_kill(server: Server) -> Result<Ledger, Failure> {
         ))?;
         server.kill()
     })?;
-    let mut ledger = traffic.ledger().clone();
+    let mut ledger = recorder.ledger().clone();
     ledger.note_crash();
     say(&format!(
         "acknowledged  {:>6}   BEGINs and COMPLETEs that succeeded\n\

@@ -48,7 +48,7 @@ impl From<Value> for Outcome {
 /// One command and its outcome.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// The commands of one client run in the order of the history, even if they are pipelined.
+    /// A command runs after all answered ones that its client has sent before it, even in a pipeline.
     pub client: u64,
     /// The node that received the command, if it has a TCP address.
     pub node: Option<SocketAddr>,
@@ -83,6 +83,11 @@ impl Call {
             Action::Complete(..) => self.reply() == Some(&Value::Int(1)),
             _ => false,
         }
+    }
+
+    /// Whether the node could not read the key. A merge must continue then, so it gets `differs` without an attempt.
+    pub fn has_met_unreadable_key(&self) -> bool {
+        self.has_error("IOERR") || (self.word(0) == Some("differs") && self.word(1).is_none())
     }
 
     /// Whether the node has replied with an error that begins with `code`.

@@ -4,10 +4,11 @@
 //! follows the calls in the order of their ends. When a call ends, it must have run, perhaps after some of the calls that are
 //! still open. A call without a reply can also be left out. If no choice explains a reply, no correct server can have given it.
 //!
-//! The search is depth-first, and first tries the order of the ends. That order is nearly always right, so a correct history
-//! costs little more than one pass. Only a violation makes the search try everything, and it visits each state once.
+//! The search is depth-first, and first tries the order of the ends without the unanswered calls. That is nearly always right,
+//! so a history usually costs one pass. Otherwise, the unanswered calls could be tried in every subset. But a state in which
+//! fewer of them have run can still do all that the same state with more of them can, so the search skips the second.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Write;
 use std::time::Instant;
 
@@ -116,7 +117,7 @@ impl Search<'_> {
     fn run(&self) -> Result<(), String> {
         let mut furthest = Progress::default();
         let mut stack = vec![Progress::default()];
-        let mut seen = HashSet::new();
+        let mut seen = HashMap::<Progress, Vec<BTreeSet<usize>>>::new();
         while let Some(mut progress) = stack.pop() {
             while progress.early.remove(&progress.next) {
                 progress.next += 1;
@@ -124,13 +125,22 @@ impl Search<'_> {
             let Some(ending) = self.calls.get(progress.next).filter(|call| !call.may_run_late()) else {
                 return Ok(());
             };
-            if !seen.insert(progress.clone()) {
+            let is_answered = |index: &usize| self.calls[*index].call.reply().is_some();
+            let (early, unanswered) = progress.early.iter().copied().partition(is_answered);
+            let known = seen
+                .entry(Progress {
+                    early,
+                    ..progress.clone()
+                })
+                .or_default();
+            if known.iter().any(|fewer| fewer.is_subset(&unanswered)) {
                 continue;
             }
+            known.push(unanswered);
             if progress.next > furthest.next {
                 furthest = progress.clone();
             }
-            // The stack reverses the order, so the ending call is tried first.
+            // The stack reverses the order, so the last push is tried first.
             for index in (progress.next..self.calls.len()).rev() {
                 if self.calls[index].call.sent <= ending.call.ended && self.may_run(index, &progress) {
                     let executions = self.execute(index, &progress).into_iter().rev();
@@ -176,11 +186,13 @@ impl Search<'_> {
                 clocks: self.clocks,
                 choices: &mut choices,
             };
+            rules::expire(&mut after.key, &mut now);
+            let found = after.key.stored.clone();
             let expected = rules::execute(&mut after.key, &call.command, &mut now);
             let is_possible = match call.reply() {
                 Some(reply) => expected.accept(reply, &mut after.key, &mut now),
-                // Leaving such a call out has the same effect, and would otherwise be tried in every combination.
-                None => after.key != before.key,
+                // Leaving the call out has the same effect.
+                None => after.key.stored != found,
             };
             after.server_ms = now.server_ms;
             after.early.insert(index);

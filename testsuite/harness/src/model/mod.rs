@@ -24,6 +24,7 @@
 //! # Deliberately absent
 //!
 //! * Relations between keys. The model knows which BEGIN a prefix's limit may refuse, but does not count the prefix.
+//! * A needless doubt, and a grant from before the horizon, unless the history has HORIZON and steady clocks.
 //! * A lowered horizon, and a loss of acknowledged records. `testsuite/src/sim/forgetting` covers them.
 
 mod command;

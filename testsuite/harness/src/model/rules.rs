@@ -6,12 +6,13 @@ use super::command::{
 use super::expected::Expected;
 use super::record::{Kept, Key, Origin, Pending, Phase, Record, Source, Stored};
 use super::time::{Moment, Now};
+use super::workload::Keys;
 
+const AT_LIMIT: Expected = Expected::Error("OOM the key prefix");
 const FORGOTTEN_SUFFIX: &str = "-forgotten";
 
 /// Changes `key` as a correct server would, and returns its reply.
 pub(super) fn execute(key: &mut Key, command: &Command, now: &mut Now<'_>) -> Expected {
-    expire(key, now);
     match (&command.action, &mut key.stored) {
         (Action::Set(value, deadline_ms), stored) => {
             *stored = Stored::Text(value.clone(), *deadline_ms);
@@ -26,14 +27,19 @@ pub(super) fn execute(key: &mut Key, command: &Command, now: &mut Now<'_>) -> Ex
         (_, Stored::Text(..)) => Expected::Error("WRONGTYPE"),
         (Action::Inspect, _) => Expected::Inspection,
         (Action::Begin(attempt, args), Stored::Nothing) => {
-            // A prefix's limit refuses only new operations. A step belongs to one that has begun.
-            if !command.key.contains('#') && now.choices.either() {
-                return Expected::Error("OOM the key prefix");
+            if meets_limit(&command.key, now) {
+                return AT_LIMIT;
             }
             acquire(key, attempt, *args, None, now)
         }
         (Action::Begin(attempt, args), Stored::Record(record)) => {
             let record = record.clone();
+            if has_doubt_ended(&record, attempt, *args, now) {
+                if meets_limit(&command.key, now) {
+                    return AT_LIMIT;
+                }
+                return store_grant(key, attempt, *args, grant(*args, record.origin(), now), now);
+            }
             begin_again(key, attempt, *args, record, now)
         }
         (Action::Complete(attempt, result), stored) => Expected::flag(complete(stored, attempt, result, now)),
@@ -51,7 +57,13 @@ pub(super) fn execute(key: &mut Key, command: &Command, now: &mut Now<'_>) -> Ex
     }
 }
 
-fn expire(key: &mut Key, now: &mut Now<'_>) {
+/// A prefix's limit may refuse any new operation. A step belongs to one that has begun.
+fn meets_limit(key: &str, now: &mut Now<'_>) -> bool {
+    key.starts_with(Keys::Limited.prefix()) && !key.contains('#') && now.choices.either()
+}
+
+/// Precedes each command.
+pub(super) fn expire(key: &mut Key, now: &mut Now<'_>) {
     if let Stored::Record(record) = &mut key.stored
         && let Some(deadline) = &mut record.deadline
         && now.has_passed(deadline)
@@ -147,12 +159,6 @@ fn begin_again(
         Phase::Completed(result) => return Expected::Completed(result.clone()),
         Phase::Pending(pending) => pending,
     };
-    if has_doubt_ended(*pending, args, now) {
-        if now.choices.either() {
-            return Expected::Error("OOM the key prefix");
-        }
-        return store_grant(key, attempt, args, grant(args, origin, now), now);
-    }
     let is_retry = args.is_retryable && pending.source != Source::Doubt && record.attempt == *attempt;
     // Only these two kinds of BEGIN learn whether the hold has ended.
     let asks = is_retry || args.hold_ms.is_some();
@@ -167,16 +173,22 @@ fn begin_again(
 }
 
 /// Whether a BEGIN may replace a forgotten record, because neither the command's age nor the record's is in doubt.
-fn has_doubt_ended(pending: Pending, args: Begin, now: &mut Now<'_>) -> bool {
-    let Some(kept) = pending.kept.filter(|_| pending.source == Source::Doubt) else {
+fn has_doubt_ended(record: &Record, attempt: &Attempt, args: Begin, now: &mut Now<'_>) -> bool {
+    let Phase::Pending(Pending {
+        source: Source::Doubt,
+        kept: Some(kept),
+        ..
+    }) = record.phase
+    else {
         return false;
     };
-    let created = kept.origin.created.span;
+    let created = kept.origin.created;
     let age_ms_max = kept.ttl_ms.min(args.ttl_ms) * 9 / 10;
-    args.age_ms.is_some()
+    record.attempt.fingerprint == attempt.fingerprint
+        && args.age_ms.is_some()
         && !is_in_doubt(args, now)
-        && !now.has_reached(now.span, created.plus(age_ms_max + 1))
-        && now.has_reached(created, now.horizon)
+        && !now.has_age(created, age_ms_max + 1)
+        && now.has_reached(created.span, now.horizon)
 }
 
 /// BEGIN with HOLD on an abandoned record with `origin`.
@@ -193,7 +205,7 @@ fn repeat(
     };
     let mut pending = grant(args, origin, now);
     let kept = pending.kept.as_mut().expect("REPEAT needs KEEP");
-    if now.has_reached(now.span, kept.origin.created.span.plus(repeat_ms)) {
+    if now.has_age(kept.origin.created, repeat_ms) {
         return Expected::Abandoned;
     }
     // A lost successor of an attempt from before the horizon may still run.

@@ -5,8 +5,9 @@
 //! judge try both. Once a reply has needed the answer "yes", that answer is final, because a resolver may have acted on it.
 //!
 //! The test's time is the judge of *early*: a hold or a record that ends too soon grants an operation twice, whatever the
-//! server's clock showed. Replies also reveal times on that clock, and those are checked without a tolerance: a revealed
-//! deadline never changes, and never lies further ahead than its command has asked for.
+//! server's clock showed. Replies also reveal times on that clock, and outside shards those are checked exactly: a revealed
+//! deadline never changes, and never lies further ahead than its command has asked for. A lifetime below [`CLOCK_ERROR_MS`]
+//! has only that second check.
 
 /// A server's clock may gain this much on the test's, because a replica stores its clock offset in steps of a second.
 const CLOCK_ERROR_MS: i64 = 1000;
@@ -94,7 +95,7 @@ impl Moment {
                 min: unix_ms.cast_signed(),
                 max: unix_ms.cast_signed(),
             },
-            ahead_ms: FOREVER_MS,
+            ahead_ms: span.max,
             has_passed: is_past,
         }
     }
@@ -212,7 +213,23 @@ impl Now<'_> {
     pub(super) fn has_passed(&mut self, moment: &mut Moment) -> bool {
         let is_known = moment.has_passed || self.server_ms >= moment.on_server.max;
         moment.has_passed = is_known || self.has_reached(self.span, moment.span);
+        if moment.has_passed && self.clocks == Clocks::Steady {
+            self.server_ms = self.server_ms.max(moment.on_server.min);
+        }
         moment.has_passed
+    }
+
+    /// Whether an operation is at least `ms` old. However far a clock lags, it has the age that a command has stated.
+    pub(super) fn has_age(&mut self, created: Moment, ms: u64) -> bool {
+        -created.ahead_ms - self.conversion_error_ms() >= ms.cast_signed()
+            || self.has_reached(self.span, created.span.plus(ms))
+    }
+
+    fn conversion_error_ms(&self) -> i64 {
+        match self.clocks {
+            Clocks::Steady | Clocks::Lagging => 0,
+            Clocks::Sharded => CLOCK_ERROR_MS,
+        }
     }
 
     /// Notes the server's time in a reply. Returns false if a steady clock has gone back.
@@ -240,12 +257,12 @@ impl Now<'_> {
     /// Whether a reply may show `moment` this many milliseconds ahead of the server's time.
     pub(super) fn is_ahead_by(&self, moment: Moment, ms: i64) -> bool {
         let shown = self.span.shifted(ms);
-        let conversion_ms = if self.clocks == Clocks::Sharded {
-            CLOCK_ERROR_MS
+        let ahead_ms_max = if moment.has_passed {
+            moment.ahead_ms.min(0)
         } else {
-            0
+            moment.ahead_ms
         };
-        ms <= moment.ahead_ms + conversion_ms
+        ms <= ahead_ms_max + self.conversion_error_ms()
             && shown.max + CLOCK_ERROR_MS >= moment.span.min
             && shown.min - self.lag_ms_max() <= moment.span.max
     }

@@ -16,7 +16,7 @@ use crate::rng::Rng;
 
 const HOT_KEYS: u64 = 4;
 const RECENT_KEYS: u64 = 50;
-const ANSWERS_PER_KEY: u64 = 12;
+const CALLS_PER_KEY: u64 = 12;
 /// Longer than any test.
 const LONG_MS: u64 = 6 * 86_400_000;
 /// The most bytes of a large payload. The others have up to 64.
@@ -29,32 +29,36 @@ pub enum Keys {
     Timeless,
     /// Every action and option of IDEM, with holds that end.
     Jobs,
-    /// The same, with the name of a step.
+    /// Jobs whose prefix may have a limit. The model allows its error for no other key.
+    Limited,
+    /// Steps under that prefix, which the limit must not refuse.
     Steps,
-    /// The same, and merges compete with the clients.
+    /// Jobs with which merges compete.
     Merged,
-    /// The same, and records expire.
+    /// Jobs whose records expire.
     Brief,
-    /// The same, with large payloads and many lifetimes. Clients also read, replace, prolong and delete them as strings.
+    /// Jobs with large payloads and many lifetimes. Clients also read, replace, prolong and delete them as strings.
     Edited,
 }
 
 impl Keys {
     /// Every kind.
-    pub const ALL: [Keys; 6] = [
+    pub const ALL: [Keys; 7] = [
         Keys::Timeless,
         Keys::Jobs,
+        Keys::Limited,
         Keys::Steps,
         Keys::Merged,
         Keys::Brief,
         Keys::Edited,
     ];
 
-    /// The start of the keys' names. A server can have a limit for it.
+    /// The start of the keys' names.
     pub fn prefix(self) -> &'static str {
         match self {
             Keys::Timeless => "timeless:",
-            Keys::Jobs | Keys::Steps => "job:",
+            Keys::Jobs => "job:",
+            Keys::Limited | Keys::Steps => "limited:",
             Keys::Merged => "merged:",
             Keys::Brief => "brief:",
             Keys::Edited => "edited:",
@@ -66,7 +70,8 @@ impl Keys {
 #[derive(Debug)]
 pub struct Workload {
     kinds: Vec<Keys>,
-    answers: u64,
+    /// The calls that may have run.
+    calls: u64,
     /// Makes each owner and each payload unique.
     serial: u64,
     /// The attempts that may own each key, oldest first.
@@ -78,7 +83,7 @@ impl Workload {
     pub fn new(kinds: &[Keys]) -> Workload {
         Workload {
             kinds: kinds.to_vec(),
-            answers: 0,
+            calls: 0,
             serial: 0,
             attempts: BTreeMap::new(),
         }
@@ -123,7 +128,7 @@ impl Workload {
 
     /// Takes note of a call's outcome.
     pub fn learn(&mut self, call: &Call) {
-        self.answers += u64::from(call.reply().is_some());
+        self.calls += u64::from(!matches!(call.outcome, Outcome::Refused(_)));
         let (Action::Begin(attempt, _) | Action::Merge { attempt, .. }) = &call.command.action else {
             return;
         };
@@ -142,7 +147,7 @@ impl Workload {
     }
 
     fn pick_key(&self, rng: &mut Rng) -> (Keys, String) {
-        let first_hot = self.answers / ANSWERS_PER_KEY;
+        let first_hot = self.calls / CALLS_PER_KEY;
         let oldest = match rng.below(10) {
             0 => 0,
             1 => first_hot.saturating_sub(RECENT_KEYS),

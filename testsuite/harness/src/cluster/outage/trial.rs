@@ -157,7 +157,7 @@ impl Stage {
         if unreadable.is_some() {
             ledger
                 .calls
-                .retain(|call| call.node != unreadable || !call.has_error("IOERR"));
+                .retain(|call| call.node != unreadable || !call.has_met_unreadable_key());
         }
         ledger.check(&mut cluster[cluster.primary()].client());
         if self.compares_directories {
