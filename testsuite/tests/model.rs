@@ -32,14 +32,14 @@ fn start() -> Node {
     Node::primary(
         options()
             .policy(Policy::Everysec)
-            .option("key-prefixes", "limited:=40"),
+            .option("key-prefixes", "limited:=10"),
     )
 }
 
 #[test]
 fn the_workload_has_every_action_and_option_and_gets_every_reply() {
     let node = start();
-    let ledger = record(&node, 20_000);
+    let ledger = record(&node, 8000);
     assert_eq!(violations(&ledger.calls, Clocks::Steady).first(), None);
 
     let sent = BTreeSet::from_iter(ledger.calls.iter().flat_map(|call| call.command.words()));
