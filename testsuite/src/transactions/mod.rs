@@ -2,7 +2,7 @@
 //!
 //! Each writer sends the numbered transactions of a [`Workload`] in order, while a reader observes the keys. After a random
 //! time, the server is killed and restarted. The recovered transactions must be a prefix of those sent. That prefix
-//! must include every acknowledged or observed transaction (see [`crate::oracle`]).
+//! must include every acknowledged or observed transaction.
 
 mod connection;
 mod workloads;
