@@ -4,7 +4,7 @@
 //!
 //! * **target**: a system under test, such as an in-process node, the real binary or Redis ([`idem_harness::contract::Target`]).
 //! * **case**: commands and their expected replies, as text in `protocol/testdata`.
-//! * **ledger**: the calls of a test's clients. One [`model`] judges them, in every fault test.
+//! * **ledger**: the calls of a test's clients. The [`model`] judges them.
 //! * **trace**: the system calls of a run, recorded by strace ([`trace`]).
 //! * **invariant**: a property of the traces or logs of every correct build ([`invariants`]).
 //!
