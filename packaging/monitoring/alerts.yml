@@ -303,7 +303,7 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }} has kept keys without their slots for an hour."
+          summary: "{{ $labels.job }} has had keys without their slots for an hour."
           description: Run idemctl status. A move may wait for a shard that is down, or the shard has lost its slots; see the runbook.
 
       - alert: IdemAccessDenied

@@ -18,7 +18,7 @@ use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, OLDEST_FORMAT, RawRecor
 use crate::{ClusterId, Epoch, HistoryEntry, Lsn, UnixMs};
 
 /// The number of valid snapshots that a directory keeps. It takes as many new ones to free what they hold.
-pub const SNAPSHOTS_KEPT: u8 = 2;
+pub const SNAPSHOTS_RETAINED: u8 = 2;
 /// The first eight bytes.
 pub const MAGIC: [u8; 8] = *b"IDEMSNP1";
 /// Bytes before the first item.

@@ -6,19 +6,19 @@ use idem_protocol::Lsn;
 use idem_protocol::wal::FRAME_HEADER_BYTES;
 use idem_wal::batch::{GROUP_BYTES_MAX, Group};
 
-const KEPT_BYTES: u64 = 2 << 20;
+const RETAINED_BYTES: u64 = 2 << 20;
 
 /// The records of the newest groups. The local disk may not have them yet.
 #[derive(Debug)]
 pub struct Backlog {
-    groups: VecDeque<KeptGroup>,
+    groups: VecDeque<RetainedGroup>,
     end: Lsn,
-    kept_bytes: u64,
+    retained_bytes: u64,
     group_bytes_max: u64,
 }
 
 #[derive(Debug)]
-struct KeptGroup {
+struct RetainedGroup {
     first: Lsn,
     end: Lsn,
     records: Vec<u8>,
@@ -26,18 +26,18 @@ struct KeptGroup {
 
 impl Default for Backlog {
     fn default() -> Backlog {
-        Backlog::new(KEPT_BYTES, GROUP_BYTES_MAX)
+        Backlog::new(RETAINED_BYTES, GROUP_BYTES_MAX)
     }
 }
 
 impl Backlog {
-    /// The backlog drops a group once `kept_bytes` of log follow it. It skips a group above `group_bytes_max`, because
+    /// The backlog drops a group once `retained_bytes` of log follow it. It skips a group above `group_bytes_max`, because
     /// copying that would pause the clients. The links read both from the disk.
-    pub fn new(kept_bytes: u64, group_bytes_max: u64) -> Backlog {
+    pub fn new(retained_bytes: u64, group_bytes_max: u64) -> Backlog {
         Backlog {
             groups: VecDeque::new(),
             end: Lsn::ZERO,
-            kept_bytes,
+            retained_bytes,
             group_bytes_max,
         }
     }
@@ -47,13 +47,13 @@ impl Backlog {
         assert!(self.end <= group.first, "the backlog gets groups in lsn order");
         self.end = group.end;
 
-        let is_old = |kept: &mut KeptGroup| kept.end.plus(self.kept_bytes) <= group.first;
+        let is_old = |retained: &mut RetainedGroup| retained.end.plus(self.retained_bytes) <= group.first;
         while self.groups.pop_front_if(is_old).is_some() {}
 
         let record_bytes = group.end.bytes_since(group.first);
         if record_bytes <= self.group_bytes_max {
             let length = usize::try_from(record_bytes).expect("the group is in memory");
-            self.groups.push_back(KeptGroup {
+            self.groups.push_back(RetainedGroup {
                 first: group.first,
                 end: group.end,
                 records: group.bytes[FRAME_HEADER_BYTES..][..length].to_vec(),

@@ -59,14 +59,14 @@ pub struct Copied {
 
 impl Copied {
     /// Writes the control file. After this call, [`install::finish`] replaces the directory's log, also after a crash.
-    /// The arguments describe that old log and name its place in `diverged/`. A log that was only behind is not kept.
+    /// The arguments describe that old log and name its place in `diverged/`. A log that was only behind is not saved.
     pub fn commit(self, old_epoch: Epoch, old_end: Lsn) -> Result<(), LinkError> {
-        let kept = if self.includes_old_log {
+        let saved = if self.includes_old_log {
             None
         } else {
             Some((old_epoch.number, old_end))
         };
-        let name = install::unused_name(&self.dir, kept);
+        let name = install::unused_name(&self.dir, saved);
         Ok(self.control.publish(|control| {
             control.newest_epoch = control.newest_epoch.max(old_epoch);
             control.pending_change = PendingChange::Install;

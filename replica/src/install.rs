@@ -24,8 +24,8 @@ use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::{Dir, DiskStorage};
 use idem_wal::{FatalError, WriteError, results};
 
-/// The name in `diverged/` of a log that is not kept, because the copy has all its records.
-const UNKEPT_NAME: &str = "0-0";
+/// The name in `diverged/` of a log that is not saved, because the copy has all its records.
+const DISCARDED_NAME: &str = "0-0";
 
 const SUBDIRECTORIES: [&str; 3] = [Dir::Wal.path(), Dir::Snap.path(), Dir::Results.path()];
 
@@ -65,7 +65,7 @@ pub(crate) fn create_next(dir: &Path) -> Result<DiskStorage, WriteError> {
 
 /// Commits the empty log of a new cluster node, which [`finish`] then installs. The node knows of `newest_epoch`.
 ///
-/// `old` is the last epoch number and the end of the present log. With `None`, that log is not kept.
+/// `old` is the last epoch number and the end of the present log. With `None`, that log is not saved.
 pub fn commit_empty(
     dir: &Path,
     old: Option<(u64, Lsn)>,
@@ -97,11 +97,11 @@ pub(crate) fn remove_empty_log(dir: &Path) -> io::Result<()> {
     sync(dir)
 }
 
-/// A name in `diverged/` that no earlier log has. `kept` is the last epoch number and the end of a log that must stay.
-pub(crate) fn unused_name(dir: &Path, kept: Option<(u64, Lsn)>) -> String {
-    let mut name = match kept {
+/// A name in `diverged/` that no earlier log has. `saved` is the last epoch number and the end of a log that must stay.
+pub(crate) fn unused_name(dir: &Path, saved: Option<(u64, Lsn)>) -> String {
+    let mut name = match saved {
         Some((epoch, end)) => format!("{epoch}-{end}"),
-        None => UNKEPT_NAME.to_owned(),
+        None => DISCARDED_NAME.to_owned(),
     };
     while dir.join(Dir::Diverged.path()).join(&name).exists() {
         name.push('+');
@@ -113,7 +113,7 @@ fn is_diverged_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| b"0123456789-+".contains(&byte))
 }
 
-/// Installs a committed copy, if there is one. Returns the new path of the old log, if this call moved and kept it.
+/// Installs a committed copy, if there is one. Returns the new path of the old log, if this call moved and saved it.
 ///
 /// The caller holds the directory lock and has closed the old log. After an error, the process must exit.
 pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
@@ -121,7 +121,7 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     let is_committed = next.is_dir() && next.join(CONTROL_NAME).try_exists()?;
     if !is_committed {
         // A crash may have interrupted the last step.
-        remove_unkept(dir);
+        remove_discarded(dir);
         return Ok(None);
     }
     let control = Control::decode(&fs::read(next.join(CONTROL_NAME))?).ok();
@@ -148,8 +148,8 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     move_log(&next, dir)?;
     remove_next(dir)?;
     // The remaining steps only free space, so a failure must not stop the start.
-    remove_unkept(dir);
-    if is_unkept(&control.pending_detail) {
+    remove_discarded(dir);
+    if is_discarded(&control.pending_detail) {
         return Ok(None);
     }
     if let Some(old) = &moved {
@@ -158,14 +158,14 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     Ok(moved)
 }
 
-fn is_unkept(name: &str) -> bool {
-    name.trim_end_matches('+') == UNKEPT_NAME
+fn is_discarded(name: &str) -> bool {
+    name.trim_end_matches('+') == DISCARDED_NAME
 }
 
-fn remove_unkept(dir: &Path) {
+fn remove_discarded(dir: &Path) {
     let diverged = dir.join(Dir::Diverged.path());
     for old in fs::read_dir(&diverged).into_iter().flatten().flatten() {
-        if is_unkept(&old.file_name().to_string_lossy()) {
+        if is_discarded(&old.file_name().to_string_lossy()) {
             let _ = fs::remove_dir_all(old.path());
             let _ = fs::remove_dir(&diverged);
         }
@@ -218,7 +218,7 @@ pub(crate) fn diverged_logs(dir: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Removes the result files in `diverged/` whose last deadline has passed, or all if `removes_all`. Returns the next deadline.
 ///
-/// After a mistaken REPLICAOF, these files are the only copy of results that are older than the kept log.
+/// After a mistaken REPLICAOF, these files are the only copy of results that are older than the retained log.
 pub fn expire_diverged(dir: &Path, now: UnixMs, removes_all: bool) -> Option<Deadline> {
     let mut deadlines = Vec::new();
     for storage in diverged_logs(dir).flat_map(|old| DiskStorage::open(&old)) {
@@ -369,7 +369,7 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path();
         create_log(dir, 1, "");
-        for (next_bytes, kept) in [(2, vec![1]), (2 << 30, vec![1, 6]), (3, vec![(2 << 30) + 5])] {
+        for (next_bytes, saved) in [(2, vec![1]), (2 << 30, vec![1, 6]), (3, vec![(2 << 30) + 5])] {
             create_log(
                 &dir.join(NEXT_NAME),
                 next_bytes,
@@ -381,7 +381,7 @@ mod tests {
                 .map(|old| log_bytes(&old.unwrap().path()))
                 .collect();
             sizes.sort_unstable();
-            assert_eq!(sizes, kept);
+            assert_eq!(sizes, saved);
         }
     }
 }

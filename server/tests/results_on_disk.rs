@@ -156,9 +156,9 @@ impl Server {
             }
             Effect::Housekeep(task) => {
                 let store = RefCell::new(&mut self.store);
-                return Ok(self
-                    .housekeeper
-                    .handle(task, &|event| store.borrow_mut().handle(Event::Housekept(event)))?);
+                return Ok(self.housekeeper.handle(task, &|event| {
+                    store.borrow_mut().handle(Event::Housekeeping(event))
+                })?);
             }
             Effect::Failure(text) | Effect::Damage(text) => return Err(text.into()),
             _ => return Ok(()),

@@ -89,7 +89,7 @@ fn end(client: &mut Client) -> u64 {
     info_number(client, "wal_lsn").expect("wal_lsn is in INFO")
 }
 
-/// On a busy machine, the writers could otherwise leave the backup behind by more than the kept log.
+/// On a busy machine, the writers could otherwise leave the backup behind by more than the retained log.
 fn wait_for_backup(client: &mut Client) {
     let began = Instant::now();
     wait_up_to(TIMEOUT, "the backup has the earlier writes", || {

@@ -102,7 +102,7 @@ fn no_seed_breaks_an_invariant() {
         coverage.remounts,
         coverage.recopies,
         coverage.copied_files,
-        coverage.kept_files,
+        coverage.reused_files,
         coverage.equal_files,
         coverage.edits,
         coverage.compaction_reads,

@@ -58,7 +58,7 @@ fn fill_and_expire(has_replica: bool) {
             let (small, mut keys) = (usize::from(has_replica), 0..2000);
             for _ in 0..2 {
                 let (first, mut refusals) = (keys.start, 0);
-                // The kept log yields first, so the first refusal is not the last one.
+                // The retained log yields first, so the first refusal is not the last one.
                 while refusals < 10 {
                     let key = keys.next().expect("the disk fills up");
                     let is_done = operate(single, key, TTL_MS, rng.pick(&[500, 3000]));

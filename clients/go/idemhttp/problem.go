@@ -28,7 +28,7 @@ func failed(detail string) *problem              { return &problem{"failed", 500
 
 // onlyStatus replaces a response that is too large.
 func onlyStatus(status int) *problem {
-	return &problem{status: status, detail: "The response is too large to store, so only its status is kept."}
+	return &problem{status: status, detail: "The response is too large to store, so only its status is stored."}
 }
 
 func badKey(detail string) *problem {

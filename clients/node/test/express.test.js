@@ -247,7 +247,7 @@ both("a refusal that is too large keeps its status and the outer headers only", 
   const app = await start((req, res) => refusals[req.get("idempotency-key")](res.status(422).set("x-inner", "1")), { before: [outer] });
   for (const key of refusals.keys()) {
     for (const replayed of [undefined, "true"]) {
-      const headers = check(await app.post({ key }), 422, /about:blank.*only its status is kept/);
+      const headers = check(await app.post({ key }), 422, /about:blank.*only its status is stored/);
       assert.deepEqual([headers["x-outer"], headers["x-inner"], headers["idempotent-replayed"]], ["1", undefined, replayed]);
     }
   }

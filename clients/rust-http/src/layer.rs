@@ -147,7 +147,7 @@ impl<S: Store> Builder<S> {
         self
     }
 
-    /// Sets how long a response is kept after the first request: 1 ms to `max_retention` in whole milliseconds.
+    /// Sets how long a response is stored after the first request: 1 ms to `max_retention` in whole milliseconds.
     /// Default: 24 hours. A failed attempt blocks its key for the same time, unless it is resolved; see
     /// [`keep_unresolved`](Self::keep_unresolved).
     pub fn retention(mut self, retention: Duration) -> Self {

@@ -220,7 +220,7 @@ impl Problem {
                 "Send an empty body with Content-Length: 0. If it was not empty, an outer layer of the service has read it, and must put it back."
             }
             Problem::Randomness => "The service cannot get random bytes. The handler did not run.",
-            Problem::Shortened(_) => "The response is too large to store, so only its status is kept.",
+            Problem::Shortened(_) => "The response is too large to store, so only its status is stored.",
             Problem::TooManyInFlight => "Too many requests are in flight. The handler did not run.",
             Problem::StoreUnavailable => "The idempotency store is unavailable. The handler did not run.",
             Problem::KeyUnavailable => "The encryption key is unavailable. The handler did not run.",

@@ -30,7 +30,7 @@ pub enum Space {
     /// All work runs.
     #[default]
     Ample,
-    /// No room is left for imports and compaction. During a compaction, the store gives up the kept log.
+    /// No room is left for imports and compaction. During a compaction, the store gives up the retained log.
     /// `Store::keeps_diverged` decides about the result files in `diverged/`.
     Tight,
     /// The log cannot replace a used spare. BEGIN runs until it would need the space for completions.

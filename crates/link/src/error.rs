@@ -34,7 +34,7 @@ pub enum LinkError {
     },
     /// The primary has an unrelated log.
     #[error(
-        "the primary belongs to cluster {primary}, but this data belongs to cluster {local}. The data is kept. \
+        "the primary belongs to cluster {primary}, but this data belongs to cluster {local}. The data is unchanged. \
          Check the primary's address and directory. To use this data, send REPLICAOF NO ONE; to copy that primary, use an empty directory"
     )]
     OtherCluster {
@@ -45,7 +45,7 @@ pub enum LinkError {
     },
     /// The primary may be older than the replica.
     #[error(
-        "the primary's history lacks epoch {0} of this log. The data is kept. \
+        "the primary's history lacks epoch {0} of this log. The data is unchanged. \
          To resync from that primary, send REPLICAOF host port; to use this data, send REPLICAOF NO ONE"
     )]
     UnknownEpoch(Epoch),

@@ -1,4 +1,4 @@
-//! The register of a cluster, kept by Raft on a thread of its own.
+//! The register of a cluster, replicated by Raft on a thread of its own.
 //!
 //! `node` has the thread's loop. `forming`, `election` and `voters` hold the decisions, without I/O.
 //!

@@ -87,11 +87,11 @@ pub(crate) struct Index<S: Storage> {
 
 impl<S: Storage> Index<S> {
     /// Loads an index if `is_wanted` accepts its header. Overwrites the hash settings in `params` with the stored ones.
-    /// Returns `kept` instead of reading the filters, if that is the same index.
+    /// Returns `reused` instead of reading the filters, if that is the same index.
     pub(crate) fn load(
         storage: &S,
         number: u64,
-        kept: Option<&Arc<Self>>,
+        reused: Option<&Arc<Self>>,
         params: &mut Params,
         is_wanted: impl Fn(&Params, &Names) -> bool,
     ) -> Result<Option<Arc<Self>>, Fault> {
@@ -105,11 +105,11 @@ impl<S: Storage> Index<S> {
         if !is_wanted(params, &names) {
             return Ok(None);
         }
-        if let Some(kept) = kept
-            && kept.pages.is_same(&pages, storage)
-            && !kept.parts.iter().any(Part::is_bad)
+        if let Some(reused) = reused
+            && reused.pages.is_same(&pages, storage)
+            && !reused.parts.iter().any(Part::is_bad)
         {
-            return Ok(Some(Arc::clone(kept)));
+            return Ok(Some(Arc::clone(reused)));
         }
         let mut parts = Vec::new();
         let mut at = UNIT_BYTES + length.next_multiple_of(UNIT_BYTES);

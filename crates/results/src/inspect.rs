@@ -50,10 +50,10 @@ pub fn inspect_again<S: Storage>(
                 && names.files.iter().any(|file| unindexed.contains(file))
         };
         let mut stored = params;
-        let kept = earlier
+        let reused = earlier
             .and_then(|view| view.find(number))
             .map(|active| &active.index);
-        match Index::load(storage, number, kept, &mut stored, is_wanted) {
+        match Index::load(storage, number, reused, &mut stored, is_wanted) {
             Ok(Some(index)) => {
                 // The index serves the files that no index with a higher number has taken.
                 indexes.push(ActiveIndex::new(index, |file| unindexed.remove(file)));

@@ -150,8 +150,8 @@ impl<S: Storage> Reader<S> {
                 if is_superseded(listed.id.seal, &answer.items) {
                     return Break(());
                 }
-                let kept = open.take().filter(|file| file.listed.id == listed.id);
-                let opened = kept.map_or_else(|| ResultFile::open(&self.storage, listed), Ok);
+                let reused = open.take().filter(|file| file.listed.id == listed.id);
+                let opened = reused.map_or_else(|| ResultFile::open(&self.storage, listed), Ok);
                 let found = opened.and_then(|file| {
                     let file = open.insert(file);
                     let range = offset..offset + entry.item_bytes_max();

@@ -76,7 +76,7 @@ pub struct Checked<S: Storage> {
     found: Inventory,
 }
 
-/// Loads the filters of an accepted log, except those that `earlier` has kept across a truncation. Only reads.
+/// Loads the filters of an accepted log, except those that `earlier` has retained across a truncation. Only reads.
 ///
 /// # Errors
 /// The live files whose keys the node does not know, with the reasons. The node must not serve.

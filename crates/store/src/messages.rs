@@ -89,7 +89,7 @@ pub enum Event {
     /// The answer to [`Effect::Work`]. The caller's later reads must use the index of this report.
     Worked(Report),
     /// An answer to [`Effect::Housekeep`].
-    Housekept(TaskEvent),
+    Housekeeping(TaskEvent),
     /// The answer to [`Effect::WriteSnapshot`].
     SnapshotWritten(Result<FinishedSnapshot, String>),
     /// The answer to [`Effect::Read`].

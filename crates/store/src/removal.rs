@@ -3,7 +3,7 @@
 //! A file *dies* when the engine applies a DropFile record for it, or when the barrier passes a record whose time is past
 //! the file's last deadline. The clock alone ends no file. The file arrives here once the writer has forgotten it.
 //!
-//! Death does not suffice. A crash or a failover can undo the record that proves it, and a start from a kept snapshot
+//! Death does not suffice. A crash or a failover can undo the record that proves it, and a start from a retained snapshot
 //! would then need the file. The store thus removes a file in three cases:
 //!
 //! | the file | the disk | decided by |

@@ -8,7 +8,7 @@ use std::time::Duration;
 use idem_engine::snapshot::SnapshotCursor;
 use idem_engine::{Log, Node};
 use idem_protocol::Lsn;
-use idem_protocol::snapshot::SNAPSHOTS_KEPT;
+use idem_protocol::snapshot::SNAPSHOTS_RETAINED;
 use idem_wal::housekeeping::Task;
 use idem_wal::snapshot::FinishedSnapshot;
 
@@ -91,9 +91,9 @@ impl Snapshots {
         !matches!(self.phase, Phase::Idle | Phase::Chosen(_))
     }
 
-    /// The value of `count` once new snapshots have replaced the kept ones and the running one.
+    /// The value of `count` once new snapshots have replaced the retained ones and the running one.
     pub(crate) fn count_once_replaced(&self) -> u64 {
-        let count = self.count + u64::from(SNAPSHOTS_KEPT);
+        let count = self.count + u64::from(SNAPSHOTS_RETAINED);
         if self.is_running() { count + 1 } else { count }
     }
 
@@ -113,7 +113,7 @@ impl Snapshots {
     pub(crate) fn ask_to_trim(&mut self, expected_bytes: u64) {
         // The first request frees the log between the snapshots. Later, snapshots of half the length replace the larger ones.
         if self.owed_bytes.is_none_or(|before| expected_bytes < before / 2) {
-            self.owed = SNAPSHOTS_KEPT;
+            self.owed = SNAPSHOTS_RETAINED;
             self.owed_bytes = Some(expected_bytes);
         }
     }

@@ -1,7 +1,7 @@
 //! Decides how full the disk is. The [space table](idem_engine::space) says what each level means for a write.
 
 use idem_engine::{Node, Space};
-use idem_protocol::snapshot::SNAPSHOTS_KEPT;
+use idem_protocol::snapshot::SNAPSHOTS_RETAINED;
 use idem_wal::batch::SPARES_READY;
 
 use crate::log::StoreLog;
@@ -75,7 +75,7 @@ impl Usage {
     /// The free bytes below which the disk is [`Space::Short`].
     pub(crate) fn needed_bytes(&self) -> u64 {
         let mut spare_bytes = self.spare_bytes;
-        let mut snapshots = u64::from(SNAPSHOTS_KEPT);
+        let mut snapshots = u64::from(SNAPSHOTS_RETAINED);
         if self.before == Space::Short {
             // Without the extra segment, the next write would make the disk short again.
             spare_bytes += self.segment_bytes;
@@ -91,7 +91,7 @@ impl Usage {
     /// The bytes that imports and compaction may take.
     pub(crate) fn room_bytes(&self) -> u64 {
         let all_needs =
-            self.spare_bytes + self.unwritten_bytes + u64::from(SNAPSHOTS_KEPT) * self.snapshot_bytes;
+            self.spare_bytes + self.unwritten_bytes + u64::from(SNAPSHOTS_RETAINED) * self.snapshot_bytes;
         let for_files = self.free.files.saturating_sub(BACKGROUND_MARGIN * all_needs);
         let for_log = self.free.log.saturating_sub(BACKGROUND_MARGIN * self.spare_bytes);
         for_files.min(for_log)

@@ -91,7 +91,7 @@ mod tests {
                 .unwrap();
             (socket.local_addr().unwrap().as_socket().unwrap(), socket)
         };
-        let [(closed, _kept), (open, listener), (silent, full)] = [(); 3].map(|()| bind());
+        let [(closed, _reserved), (open, listener), (silent, full)] = [(); 3].map(|()| bind());
         listener.listen(8).and_then(|()| full.listen(0)).unwrap();
         let timeout = Duration::from_millis(200);
         let _queue = Vec::from_iter(std::iter::from_fn(|| {

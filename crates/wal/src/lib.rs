@@ -36,7 +36,7 @@
 //! * A start changes nothing before the verdict, and nothing at all in a refused directory.
 //! * A snapshot is published only after the log is synced to its end lsn. Only then are older files removed, oldest
 //!   first.
-//! * A result file is synced before a snapshot that lists it is published, and stays while that snapshot is kept.
+//! * A result file is synced before a snapshot that lists it is published, and stays while that snapshot is retained.
 //! * There is no global state, so one process can open several logs.
 //!
 //! # Deliberately absent

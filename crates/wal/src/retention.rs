@@ -5,7 +5,7 @@
 //!
 //! # Invariants
 //!
-//! * The two newest valid snapshots are kept, and so is one that starts at a pin. Older snapshots are removed before any
+//! * The two newest valid snapshots are retained, and so is one that starts at a pin. Older snapshots are removed before any
 //!   segment.
 //! * A damaged snapshot does not count as one of the two. It is removed once it is older than both.
 //! * A segment is removed only if two valid snapshots exist. It must be wholly below the older one's start, below end −
@@ -21,7 +21,7 @@ mod pins;
 use std::collections::BTreeSet;
 
 use idem_protocol::Lsn;
-use idem_protocol::snapshot::SNAPSHOTS_KEPT;
+use idem_protocol::snapshot::SNAPSHOTS_RETAINED;
 use idem_protocol::wal::{parse_segment_name, parse_snapshot_name};
 
 pub use self::pins::{Pin, Pins};
@@ -70,7 +70,7 @@ pub fn plan(inventory: &Inventory) -> Removals {
         .collect();
     let Some(older) = valid
         .len()
-        .checked_sub(SNAPSHOTS_KEPT.into())
+        .checked_sub(SNAPSHOTS_RETAINED.into())
         .map(|index| valid[index])
     else {
         return Removals::default();

@@ -273,7 +273,7 @@ fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
             let status = first.0.last().unwrap().status();
             if source == 2 && (400..500).contains(&status) && first.1.len() > 4096 {
                 assert_eq!(heads.last().unwrap().status(), status, "{context}");
-                assert!(body.contains("only its status is kept"), "{context}");
+                assert!(body.contains("only its status is stored"), "{context}");
                 continue;
             }
             assert!(body == first.1, "{context}");

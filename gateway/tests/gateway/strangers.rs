@@ -126,7 +126,7 @@ fn provoked(request: &Message) -> Vec<u8> {
 
 #[track_caller]
 fn assert_shortened(replay: &Message, status: u16) {
-    replay.assert_problem(status, "only its status is kept");
+    replay.assert_problem(status, "only its status is stored");
     assert!(replay.is_replay() && replay.header("location").is_none());
 }
 

@@ -49,7 +49,7 @@ pub enum Usage {
     Fixed {
         /// Calls in this window.
         count: u32,
-        /// Kept for the layout; 0 in a fixed window.
+        /// Present in both layouts; 0 in a fixed window.
         previous: u32,
     },
     /// A sliding window: the previous window is weighted by its overlap.

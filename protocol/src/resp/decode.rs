@@ -17,8 +17,8 @@ use super::inline;
 use super::number::parse_i64;
 
 /// The capacity that a decoder keeps between commands. One command with a million arguments must not pin 8 MB.
-const KEPT_RANGES: usize = 1024;
-const KEPT_TEXT_BYTES: usize = 4096;
+const RETAINED_RANGES: usize = 1024;
+const RETAINED_TEXT_BYTES: usize = 4096;
 
 /// Bounds on one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -257,11 +257,11 @@ impl Decoder {
         self.inline = false;
         self.ranges.clear();
         self.text.clear();
-        if self.ranges.capacity() > KEPT_RANGES {
-            self.ranges.shrink_to(KEPT_RANGES);
+        if self.ranges.capacity() > RETAINED_RANGES {
+            self.ranges.shrink_to(RETAINED_RANGES);
         }
-        if self.text.capacity() > KEPT_TEXT_BYTES {
-            self.text.shrink_to(KEPT_TEXT_BYTES);
+        if self.text.capacity() > RETAINED_TEXT_BYTES {
+            self.text.shrink_to(RETAINED_TEXT_BYTES);
         }
     }
 

@@ -144,7 +144,7 @@ impl Serving<'_> {
             });
         }
         self.backend.is_size_outdated |= !matches!(event, TaskEvent::ResultsRemoved(_));
-        self.state.store.handle(StoreEvent::Housekept(event));
+        self.state.store.handle(StoreEvent::Housekeeping(event));
     }
 
     fn read_links(&mut self) {

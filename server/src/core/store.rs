@@ -71,7 +71,7 @@ impl Serving<'_> {
             Effect::SnapshotEnded(result) => {
                 if let Err(reason) = &result {
                     state.client_log.write(ClientLine::SnapshotFailed, now, || {
-                        tracing::error!("snapshot failed: {reason}; the log is kept instead")
+                        tracing::error!("snapshot failed: {reason}; the log is retained instead")
                     });
                 }
                 let reply = result

@@ -57,7 +57,7 @@ impl TestDir {
 
     /// Keeps the directory even if the test passes.
     pub fn keep(&mut self) -> PathBuf {
-        let directory = self.directory.take().expect("a directory is kept once");
+        let directory = self.directory.take().expect("a directory is taken once");
         directory.keep()
     }
 
@@ -82,7 +82,7 @@ impl Drop for TestDir {
             return;
         }
         if let Some(directory) = self.directory.take() {
-            eprintln!("the data directory is kept: {}", directory.keep().display());
+            eprintln!("the data directory remains: {}", directory.keep().display());
         }
         eprintln!(
             "the seed was {}; repeat with: {}",

@@ -45,7 +45,7 @@ fn main() -> ExitCode {
             Ok(summary) => println!("{}: {summary:?}", policy.word()),
             Err(violation) => {
                 eprintln!("{violation}");
-                eprintln!("the data directory is kept: {}", dir.keep().display());
+                eprintln!("the data directory remains: {}", dir.keep().display());
                 let (cycles, policy) = (flags.cycles, policy.word());
                 eprintln!("repeat with: chaos --seed {seed} --cycles {cycles} --appendfsync {policy}");
                 return ExitCode::FAILURE;

@@ -53,7 +53,7 @@ fn decode(stream: &[u8], piece_sizes: &[u8], limits: &Limits) -> Decoded {
             let step = decoder.step(input, limits);
             let held = decoder.held_bytes();
             // An argument takes at least 6 bytes on the wire and 8 in a vector that doubles. The constant covers
-            // capacity kept from earlier commands.
+            // capacity retained from earlier commands.
             assert!(
                 held <= 16 * input.len() + (16 << 10),
                 "{held} bytes are held for {} received",

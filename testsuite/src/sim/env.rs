@@ -49,7 +49,7 @@ pub struct Coverage {
     /// Result files that a copy has taken from the primary.
     pub copied_files: u64,
     /// Result files that a copy has taken from the receiver's own disk.
-    pub kept_files: u64,
+    pub reused_files: u64,
     /// Result files that were compared with an earlier file of their name.
     pub equal_files: u64,
     /// Deletions and deadline edits of completed records.

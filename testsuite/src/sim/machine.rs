@@ -54,7 +54,7 @@ pub(super) struct Machine {
     /// The server restarts inside a running process.
     is_restarting: bool,
     /// The filters that the process keeps across a truncation.
-    kept_index: Option<Index>,
+    reused_index: Option<Index>,
     can_truncate: bool,
     /// The synced records of the last process.
     left_on_disk: Vec<u8>,
@@ -86,7 +86,7 @@ impl Machine {
             unmounted: None,
             tick_at: env.wake_in(Actor::Machine(index), 0, TICK_MS),
             is_restarting: false,
-            kept_index: None,
+            reused_index: None,
             can_truncate: true,
             left_on_disk: Vec::new(),
         }
@@ -148,7 +148,7 @@ impl Machine {
                     &self.disk,
                     self.topology_index,
                     self.can_truncate,
-                    self.kept_index.take(),
+                    self.reused_index.take(),
                 )?);
             }
             return Ok(());
@@ -236,7 +236,7 @@ impl Machine {
             }
             Restart::Truncate(_) if env.rng.chance(env.mix.noise.copy_percent) => self.can_truncate = false,
             Restart::Truncate(lsn) => {
-                self.kept_index = Some(process.workers.index.clone());
+                self.reused_index = Some(process.workers.index.clone());
                 self.can_truncate = rewind::begin(&self.disk.storage(), lsn)?;
                 // A truncation may choose a snapshot that the start has skipped, and then miss one of its files.
                 let has_snapshot = !list_lsns(&self.disk.storage(), Dir::Snap)?.is_empty();
@@ -337,7 +337,7 @@ impl Machine {
 
     fn stop(&mut self, env: &mut Env<'_>, until: u64) {
         (self.left_on_disk, self.recopying) = (self.synced_log().to_vec(), None);
-        self.kept_index = None;
+        self.reused_index = None;
         self.kill_before_write = None;
         // The next start installs a copy that was committed.
         if let Some(Restart::Install(copy)) = self.process.take().and_then(|process| process.restart) {

@@ -344,7 +344,7 @@ fn a_backup_after_a_failover_copies_only_new_files() {
     assert_eq!(digest(&fetched, lsn), digest(&new.data, lsn));
 }
 
-/// A primary with two result files, and a stopped backup that has them and has missed the kept log.
+/// A primary with two result files, and a stopped backup that has them and has missed the retained log.
 fn outrun_backup(results_per_file: u32) -> (Node, PathBuf, [PathBuf; 2]) {
     let primary = Node::primary(options());
     let dir = primary.dir.path().join("backup");

@@ -32,7 +32,7 @@ fn flag_for(node: &Node) -> String {
 }
 
 /// The old backups beside `dir`, each before its generations.
-fn kept(dir: &Path) -> Vec<PathBuf> {
+fn set_aside(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir.parent().unwrap()).unwrap();
     let paths = paths.map(|entry| entry.unwrap().path());
     let sorted = BTreeSet::from_iter(paths.filter(|path| path.to_str().unwrap().contains(".until-20")));
@@ -61,7 +61,7 @@ fn the_flag_allows_one_log_and_can_stay() {
     }
     // The named log is not at this address.
     Fetch::start(&[old.address], &dir, &flag_for(&new)).assert_follows(&old);
-    assert!(kept(&dir).is_empty());
+    assert!(set_aside(&dir).is_empty());
 
     // An operator appends the flag to those of earlier restores.
     let flags = format!("{} --renew-after 1d {}", flag_for(&third), flag_for(&new));
@@ -71,11 +71,11 @@ fn the_flag_allows_one_log_and_can_stay() {
     for other in [&old, &third] {
         Fetch::start(&[other.address], &dir, &flags).assert_exits(6, &flag_for(other));
     }
-    let [kept] = &kept(&dir)[..] else {
-        panic!("{:?}", kept(&dir))
+    let [set_aside] = &set_aside(&dir)[..] else {
+        panic!("{:?}", set_aside(&dir))
     };
-    assert!(has_key(kept, "old") && has_key(&dir, "new") && !has_key(&dir, "old"));
-    assert_eq!(walctl::verify(kept).code, 0);
+    assert!(has_key(set_aside, "old") && has_key(&dir, "new") && !has_key(&dir, "old"));
+    assert_eq!(walctl::verify(set_aside).code, 0);
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn only_the_primary_of_a_restored_cluster_names_the_new_log() {
 
     let primary = cluster.freeze_roles();
     Fetch::start(&cluster.addresses(), &dir, &flag).assert_follows(&cluster[primary]);
-    assert!(kept(&dir).len() == 1 && has_key(&kept(&dir)[0], "old"));
+    assert!(set_aside(&dir).len() == 1 && has_key(&set_aside(&dir)[0], "old"));
 }
 
 #[test]
@@ -133,8 +133,8 @@ fn each_promotion_that_loses_records_needs_its_own_flag() {
         // A later epoch does not invalidate the flag.
         replica.kill_and_start();
         Fetch::start(&addresses, &dir, &flag).assert_follows(&replica);
-        let kept = kept(&dir);
-        assert!(kept.len() == round && has_key(&kept[round - 1], &lost) && !has_key(&dir, &lost));
+        let set_aside = set_aside(&dir);
+        assert!(set_aside.len() == round && has_key(&set_aside[round - 1], &lost) && !has_key(&dir, &lost));
         primary = replica;
     }
 }
@@ -150,7 +150,7 @@ fn a_replaced_primary_gets_no_flag() {
     new.promote();
     assert_eq!(fetch(&new, &dir, "").code, 0);
     Fetch::start(&[old.address], &dir, &flag_for(&old)).assert_exits(7, "may be a primary that was replaced");
-    assert!(kept(&dir).is_empty());
+    assert!(set_aside(&dir).is_empty());
 }
 
 #[test]
@@ -161,9 +161,9 @@ fn a_damaged_backup_gives_way_only_to_another_log() {
     fs::remove_file(files::segments(&dir).remove(0)).unwrap();
     assert_eq!(fetch(&old, &dir, &flag_for(&old)).code, 5);
     assert_eq!(fetch(&old, &dir, &flag_for(&new)).code, 5);
-    assert!(kept(&dir).is_empty());
+    assert!(set_aside(&dir).is_empty());
     assert_eq!(fetch(&new, &dir, &flag_for(&new)).code, 0);
-    assert!(kept(&dir).len() == 1 && has_key(&dir, "new"));
+    assert!(set_aside(&dir).len() == 1 && has_key(&dir, "new"));
 }
 
 #[test]
@@ -192,10 +192,10 @@ fn a_kill_before_any_rename_loses_no_generation() {
 
         let flags = format!("{} --renew-after 1d", flag_for(&new));
         Fetch::start(&[new.address], &dir, &flags).assert_follows(&new);
-        let kept = kept(&dir);
-        let generations = ["new", "previous"].map(|name| kept[0].with_added_extension(name));
-        assert_eq!(kept[1..], generations, "step {step}");
-        assert!(kept.iter().all(|backup| has_key(backup, "old")) && !has_key(&dir, "old"));
+        let set_aside = set_aside(&dir);
+        let generations = ["new", "previous"].map(|name| set_aside[0].with_added_extension(name));
+        assert_eq!(set_aside[1..], generations, "step {step}");
+        assert!(set_aside.iter().all(|backup| has_key(backup, "old")) && !has_key(&dir, "old"));
         if has_finished {
             assert!(step > 3);
             break;

@@ -337,11 +337,11 @@ fn a_node_whose_start_is_refused_copies_the_primary_and_keeps_its_old_files() {
         } else {
             cluster.others(primary)[0]
         };
-        let kept = cluster[victim].diverged().len();
+        let saved = cluster[victim].diverged().len();
         cluster[victim].kill();
         rot(&cluster[victim], round >= 2);
         cluster[victim].start();
-        assert!(cluster[victim].diverged().len() > kept);
+        assert!(cluster[victim].diverged().len() > saved);
         writers.advance();
     }
     writers.finish(&cluster);

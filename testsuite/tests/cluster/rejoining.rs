@@ -38,7 +38,7 @@ fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
     for other in cluster.others(old) {
         assert_eq!(cluster[other].number("sync_full"), 0);
     }
-    let has_tail = |kept: &std::path::PathBuf| walctl::dump(kept, &["--key", "tail"]).lines.len() == 1;
+    let has_tail = |saved: &std::path::PathBuf| walctl::dump(saved, &["--key", "tail"]).lines.len() == 1;
     assert!(
         cluster[old].diverged().iter().any(has_tail),
         "{:?}",

@@ -181,7 +181,7 @@ fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
             2,
             reason,
         );
-        let kept = node.diverged().len();
+        let saved = node.diverged().len();
         node.start();
         wait_for_log(node, reason);
         assert_ne!(node.info("cluster_node_id"), id);
@@ -189,7 +189,7 @@ fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
         cluster.wait_until_whole();
         assert_eq!(
             cluster[index].diverged().len(),
-            kept + usize::from(reason != "log is missing")
+            saved + usize::from(reason != "log is missing")
         );
     }
     cluster.stop_and_compare();

@@ -11,10 +11,10 @@ fn cut_at_every_byte(header_bytes: usize, prefix: fn(Chunk, usize) -> Vec<u8>) {
     let (primary, proxy, mut replica) = proxied_pair();
     // No Seal may follow the completion.
     assert_eq!(primary.ask("CONFIG SET result-memory-bytes 0"), "OK");
-    for kept in 0.. {
-        let idem = |action: &str| format!("IDEM {kept:03} {action}");
+    for passed in 0.. {
+        let idem = |action: &str| format!("IDEM {passed:03} {action}");
         // With KEEP, the completion also replaces the deadline.
-        let options = if kept % 3 == 0 { "" } else { " HOLD 30000 KEEP" };
+        let options = if passed % 3 == 0 { "" } else { " HOLD 30000 KEEP" };
         assert_eq!(
             primary.ask(&idem(&format!("BEGIN f o 3600000{options}"))),
             "[acquired]"
@@ -23,24 +23,24 @@ fn cut_at_every_byte(header_bytes: usize, prefix: fn(Chunk, usize) -> Vec<u8>) {
         // REPLICAOF ends the replica's back-off.
         replica.follow(proxy.address);
         replica.catch_up(&primary);
-        let read = format!("GET {kept:03}; PEXPIRETIME {kept:03}");
+        let read = format!("GET {passed:03}; PEXPIRETIME {passed:03}");
         let (pending, before) = (primary.ask(&read), primary.number("wal_lsn"));
         proxy.cut(
             || assert_eq!(primary.ask(&idem("COMPLETE f o r")), ":1"),
-            move |chunk| prefix(chunk, kept),
+            move |chunk| prefix(chunk, passed),
         );
         replica.wait_for("master_link_status", "down");
         let after = primary.number("wal_lsn");
-        if kept == header_bytes + usize::try_from(after - before).expect("the record is small") {
+        if passed == header_bytes + usize::try_from(after - before).expect("the record is small") {
             replica.wait_for("wal_synced_lsn", &after.to_string());
             assert_eq!(replica.ask(&read), primary.ask(&read));
-            println!("{} cuts", kept + 1);
+            println!("{} cuts", passed + 1);
             break;
         }
-        assert_eq!(replica.ask(&read), pending, "after {kept} bytes");
-        if kept % 2 == 1 {
+        assert_eq!(replica.ask(&read), pending, "after {passed} bytes");
+        if passed % 2 == 1 {
             replica.kill_and_start();
-            assert_eq!(replica.ask(&read), pending, "after {kept} bytes and a restart");
+            assert_eq!(replica.ask(&read), pending, "after {passed} bytes and a restart");
         }
         assert_eq!(replica.number("wal_lsn"), before);
     }
@@ -77,10 +77,10 @@ fn a_completion_is_whole_or_absent_after_a_cut_between_its_messages() {
 #[test]
 fn a_replica_that_is_promoted_inside_a_transaction_has_none_of_it() {
     // The record has 76 bytes, and its first write ends at byte 52.
-    for kept in quick_or_long(vec![1, 52, 75], (0..76).collect()) {
+    for passed in quick_or_long(vec![1, 52, 75], (0..76).collect()) {
         let (primary, proxy, replica) = proxied_pair();
         let write = || assert!(primary.ask("MULTI; SET a 1; SET b 1; EXEC").ends_with("[OK OK]"));
-        proxy.cut(write, move |chunk| record_prefix(chunk, kept));
+        proxy.cut(write, move |chunk| record_prefix(chunk, passed));
         assert_eq!(primary.number("wal_lsn") - replica.number("wal_lsn"), 76);
         primary.kill();
         replica.promote();

@@ -46,11 +46,11 @@ fn a_promoted_replica_with_a_fast_clock_ends_no_record_early() {
         old.start();
         old.follow(new.address);
         stop_and_compare(&new, &old);
-        let [kept] = &old.diverged()[..] else {
+        let [saved] = &old.diverged()[..] else {
             panic!("{:?}", old.diverged())
         };
-        assert_eq!(walctl::dump(kept, &["--key", "extra"]).lines.len(), 1);
-        assert_eq!(digest(kept, old_lsn), old_digest);
+        assert_eq!(walctl::dump(saved, &["--key", "extra"]).lines.len(), 1);
+        assert_eq!(digest(saved, old_lsn), old_digest);
     }
 }
 

@@ -130,8 +130,8 @@ fn a_failed_write_on_a_disk_with_space_keeps_the_result_files_in_diverged() {
         replica.try_ask("EXISTS op:10").as_deref() == Some(":1")
     });
     let old = replica.diverged().remove(0);
-    let kept = result_files(&old);
-    assert!(!kept.is_empty());
+    let before = result_files(&old);
+    assert!(!before.is_empty());
 
     // Unlike permissions, a file in place of the directory also stops root.
     let results = replica.data.join("results");
@@ -146,7 +146,7 @@ fn a_failed_write_on_a_disk_with_space_keeps_the_result_files_in_diverged() {
     wait_until("the server has looked", || {
         replica.number("uptime_in_seconds") > failed_at + 3
     });
-    assert_eq!(result_files(&old), kept);
+    assert_eq!(result_files(&old), before);
 }
 
 /// Writes until the replica's disk is 80 % full. Its result files then exceed its free space.
@@ -181,7 +181,7 @@ fn a_replica_with_a_disk_that_is_80_percent_full_receives_only_the_files_that_it
     replica.start();
     fill_to_80_percent(&primary, &replica, &disk, disk_mib);
     for (has_diverged, missed) in [(false, 0..300), (true, 300..600)] {
-        let (kept, copies, sent) = (
+        let (before, copies, sent) = (
             inodes(&data),
             primary.number("sync_full"),
             proxy.forwarded_bytes(),
@@ -201,7 +201,7 @@ fn a_replica_with_a_disk_that_is_80_percent_full_receives_only_the_files_that_it
         }
         replica.catch_up(&primary);
         assert_eq!(primary.number("sync_full"), copies + 1);
-        assert!(kept.is_subset(&inodes(&data)) && proxy.forwarded_bytes() - sent < 1 << 20);
+        assert!(before.is_subset(&inodes(&data)) && proxy.forwarded_bytes() - sent < 1 << 20);
         assert_eq!(data.join("diverged").exists(), has_diverged);
         replica.wait_for("result_disk_full", "0");
         assert_eq!(replica.ask("DBSIZE"), primary.ask("DBSIZE"));
@@ -231,13 +231,13 @@ fn a_cluster_node_with_a_disk_that_is_80_percent_full_rejoins_and_can_lead() {
     let (mut cluster, data) = (Cluster::of(nodes).start(), disk.host_path().join("data"));
     cluster.switch_to(0);
     fill_to_80_percent(&cluster[0], &cluster[2], &disk, 64);
-    let kept = inodes(&data);
+    let before = inodes(&data);
     cluster[2].kill();
     fill(&cluster[0], 0..300);
     outrun_the_log(&cluster[0]);
     cluster[2].start();
     cluster.wait_until_whole();
-    assert!(kept.is_subset(&inodes(&data)));
+    assert!(before.is_subset(&inodes(&data)));
     cluster.switch_to(2);
     fill(&cluster[2], 300..310);
     assert_replays(&cluster[2], 0..310);

@@ -115,7 +115,7 @@ fn a_full_disk_refuses_begin_completes_running_operations_and_frees_itself() {
     check_frees_itself(&small_snapshots(), 30);
 }
 
-/// The kept log and the open span may each be larger than the disk.
+/// The retained log and the open span may each be larger than the disk.
 #[test]
 #[ignore = "needs a mount namespace"]
 fn a_full_disk_frees_itself_with_the_default_limits() {

@@ -86,7 +86,7 @@ pub(crate) fn result_files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Takes two snapshots, so that every kept snapshot lists the result files.
+/// Takes two snapshots, so that every retained snapshot lists the result files.
 pub(crate) fn save_twice(node: &Node) {
     node.save();
     node.ask("INCR saves");

@@ -29,8 +29,8 @@ fn restore(shards: &mut Shards, source: &Path) {
 #[test]
 fn a_restored_shard_gets_only_the_slots_that_have_not_moved_since() {
     let mut shards = Shards::created(&[1, 1], &options());
-    let (kept, moved, mut router) = (key_in("k", "1"), key_in("k", "2"), shards.router());
-    router.ask(&format!("SET {kept} old"));
+    let (staying, moved, mut router) = (key_in("k", "1"), key_in("k", "2"), shards.router());
+    router.ask(&format!("SET {staying} old"));
     router.ask(&format!("SET {moved} old"));
     let (dead, data) = (shards[0].id(), shards[0].nodes()[0].data.clone());
     restore(&mut shards, &data);
@@ -40,7 +40,7 @@ fn a_restored_shard_gets_only_the_slots_that_have_not_moved_since() {
     assert!(
         shards[2]
             .primary()
-            .ask(&format!("GET {kept}"))
+            .ask(&format!("GET {staying}"))
             .starts_with("-CLUSTERDOWN")
     );
     for refused in ["shards create @2", "shards add @2 --to @1"] {
@@ -55,13 +55,13 @@ fn a_restored_shard_gets_only_the_slots_that_have_not_moved_since() {
     });
     shards[2].primary().ask("HORIZON CLEAR");
     shards.run(&adopt);
-    crate::horizon::assert_recent_horizon(shards[2].primary(), "adoption", &kept);
+    crate::horizon::assert_recent_horizon(shards[2].primary(), "adoption", &staying);
     shards.run(&adopt);
     shards.run("shards adopt @2 --replaces @0 --to @1");
     shards.assert_one_owner();
     let mut router = shards.router();
     assert_eq!(
-        [&kept, &moved].map(|key| router.ask(&format!("GET {key}"))),
+        [&staying, &moved].map(|key| router.ask(&format!("GET {key}"))),
         ["old", "new"]
     );
 
@@ -71,7 +71,7 @@ fn a_restored_shard_gets_only_the_slots_that_have_not_moved_since() {
     wait_until("the old shard knows", || {
         returned.server().stderr().contains("has replaced this one")
     });
-    assert!(returned.ask(&format!("GET {kept}")).starts_with("-MOVED"));
+    assert!(returned.ask(&format!("GET {staying}")).starts_with("-MOVED"));
     assert_eq!(returned.number("shard_foreign_keys"), 1);
     assert!(shards.idemctl("status @0").stdout.contains("critical: replaced"));
 }

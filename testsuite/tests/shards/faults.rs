@@ -137,15 +137,15 @@ fn the_source_takes_no_write_while_the_targets_last_answer_is_lost() {
 #[test]
 fn a_cancelled_move_does_not_touch_the_next_one() {
     let (shards, gate) = gated([1, 1]);
-    let (source, [gone, kept]) = (
+    let (source, [gone, staying]) = (
         shards[0].primary(),
-        ["gone", "kept"].map(|prefix| key_in(prefix, "0")),
+        ["gone", "staying"].map(|prefix| key_in(prefix, "0")),
     );
-    source.ask(&format!("SET {gone} old; SET {kept} old"));
+    source.ask(&format!("SET {gone} old; SET {staying} old"));
     gate.hold(|message| *message == ShardMessage::End);
     move_until_held(&shards, &gate, "0");
     // These commands wait until the pause has cancelled the move.
-    assert_eq!(source.ask(&format!("DEL {gone}; SET {kept} new")), ":1; OK");
+    assert_eq!(source.ask(&format!("DEL {gone}; SET {staying} new")), ":1; OK");
     wait_until("the source logs the reason", || {
         source.server().stderr().contains("paused for one second")
     });
@@ -156,7 +156,7 @@ fn a_cancelled_move_does_not_touch_the_next_one() {
     gate.release();
     shards.move_slots(0, 1, "0");
     assert_eq!(
-        shards[1].primary().ask(&format!("EXISTS {gone}; GET {kept}")),
+        shards[1].primary().ask(&format!("EXISTS {gone}; GET {staying}")),
         ":0; new"
     );
     shards.stop_and_verify();

@@ -114,7 +114,7 @@ impl Loss {
         }
         if let Some(lsn) = self.first_damage {
             note!(
-                "kept: everything before lsn {lsn}, and {} IDEM records after it",
+                "recovered: everything before lsn {lsn}, and {} IDEM records after it",
                 self.salvaged
             );
         }

@@ -58,10 +58,10 @@ pub(crate) fn run() -> Result<(), Failure> {
             ))
         }
         Err(failure) => {
-            let kept = directory.keep();
+            let remaining = directory.keep();
             Err(Failure::new(format!(
                 "the demo failed: {failure} (its files are in {})",
-                kept.display()
+                remaining.display()
             )))
         }
     }

@@ -4,7 +4,7 @@
 const { STATUS_CODES } = require("node:http");
 
 const METHODS = ["POST", "PUT", "PATCH", "DELETE"];
-const STATUS_ONLY = "The response is too large to store, so only its status is kept.";
+const STATUS_ONLY = "The response is too large to store, so only its status is stored.";
 
 const TITLES = {
   "missing-or-invalid": "Idempotency-Key is missing or invalid",

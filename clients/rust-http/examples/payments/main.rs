@@ -66,7 +66,7 @@ struct Flags {
     /// Maximum response body size, 1 byte to 1 MiB.
     #[arg(long, value_name = "BYTES", default_value_t = 64 * 1024)]
     max_response: usize,
-    /// How long responses are kept, 1 ms to 7 days.
+    /// How long responses are stored, 1 ms to 7 days.
     #[arg(long, value_name = "MS", default_value_t = 24 * 60 * 60 * 1000)]
     retention_ms: u64,
     /// Maximum number of attempts in flight.

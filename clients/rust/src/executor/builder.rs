@@ -65,7 +65,7 @@ impl<S: Store> IdempotentExecutor<S> {
 }
 
 impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
-    /// Sets how long results are kept, unless a call overrides it: 1 ms to `max_retention` in whole milliseconds.
+    /// Sets how long results are stored, unless a call overrides it: 1 ms to `max_retention` in whole milliseconds.
     /// Default: one day.
     ///
     /// With [`created_at`](crate::CallOptions::created_at), a call that is older than nine tenths of the retention needs a resolver,
@@ -103,7 +103,7 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
         self
     }
 
-    /// Sets how long the values of steps are kept: the retention to `max_retention` in whole milliseconds. Default: 7 days, within
+    /// Sets how long the values of steps are stored: the retention to `max_retention` in whole milliseconds. Default: 7 days, within
     /// that range. A call with a longer retention gives its steps that retention.
     ///
     /// Once an operation is older than nine tenths of this time, each step without a record needs a resolver.

@@ -125,7 +125,7 @@ impl Probe {
     }
 
     /// The time since its removal for which the node has been in reach and not slow, without a break.
-    pub(super) fn kept_up_for(&self, now: Duration) -> Duration {
+    pub(super) fn in_step_for(&self, now: Duration) -> Duration {
         now - self.keeps_up_since
     }
 }

@@ -295,7 +295,7 @@ impl Node {
         self.barrier.set_policy(policy);
     }
 
-    /// Changes `proto-max-bulk-len`, in bytes. Longer values that already exist are kept.
+    /// Changes `proto-max-bulk-len`, in bytes. Longer values that already exist remain.
     pub fn set_bulk_bytes_max(&mut self, bytes: usize) {
         self.config.bulk_bytes_max = bytes;
     }

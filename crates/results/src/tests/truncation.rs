@@ -31,14 +31,15 @@ fn the_reads_do_not_grow_with_the_keys() {
             .apply(model.seal((0..keys).map(|number| (number, 10, 1))))
             .unwrap();
         let fresh = bytes_read_by(|| inspect(&storage, &model.live(), params));
-        let kept = bytes_read_by(|| inspect_again(&storage, &model.live(), params, Some(&results.reader())));
-        println!("{keys} keys: {fresh} bytes, and {kept} with kept filters");
-        assert!(fresh > 2 * keys && kept < 10_000);
+        let reused =
+            bytes_read_by(|| inspect_again(&storage, &model.live(), params, Some(&results.reader())));
+        println!("{keys} keys: {fresh} bytes, and {reused} with reused filters");
+        assert!(fresh > 2 * keys && reused < 10_000);
     }
 }
 
 #[test]
-fn a_kept_index_serves_the_files_that_are_live_after_the_truncation() {
+fn a_reused_index_serves_the_files_that_are_live_after_the_truncation() {
     let (disk, mut model, mut results) = start(params(64, 100));
     for span in 0..4 {
         results

@@ -314,9 +314,9 @@ fn act(before: &Shard, fault: Option<Fault>, event: Event<'_>) {
         Some(None)
     });
     for tail in [&before.tail, &before.lost_tail] {
-        for kept in 0..=tail.len() {
+        for surviving in 0..=tail.len() {
             event("failover", &|shard| {
-                shard.lost_tail = std::mem::replace(&mut shard.tail, tail[..kept].to_vec());
+                shard.lost_tail = std::mem::replace(&mut shard.tail, tail[..surviving].to_vec());
                 shard.append(None, shard.newest().value);
                 shard.inherited = shard.tail.len();
                 shard.machine = Machine::default();

@@ -32,7 +32,7 @@ pub struct StoreLog {
     pub(crate) spares: Spares,
     /// Groups that were closed early and are not submitted yet.
     pub closed: Vec<Group>,
-    /// Since this lsn, the primary depends on a member whose disk is full. That member's space is kept for completions.
+    /// Since this lsn, the primary depends on a member whose disk is full. That member's space is reserved for completions.
     members_lack_space_since: Option<Lsn>,
 }
 
@@ -183,12 +183,12 @@ impl AsMut<StoreLog> for StoreLog {
 
 impl Log for StoreLog {
     fn reserve(&mut self, write: Write, record_bytes: u64) -> Reservation {
-        let kept_bytes = if write == Write::Completion && !self.has_completion_spare() {
+        let reserved_bytes = if write == Write::Completion && !self.has_completion_spare() {
             ESSENTIAL_BYTES
         } else {
             0
         };
-        let (fit, mut spare_bytes) = self.place(record_bytes + kept_bytes);
+        let (fit, mut spare_bytes) = self.place(record_bytes + reserved_bytes);
         let mut evidence = Evidence {
             is_log_failing: self.spares.is_failing(),
             members: self.members(),

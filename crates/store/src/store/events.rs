@@ -23,7 +23,7 @@ impl Store {
                         .add(file.id, file.bytes, turn.node.appended(), &self.snapshots);
                 }
             }
-            Event::Housekept(event) => self.housekept(event, turn),
+            Event::Housekeeping(event) => self.housekeeping_done(event, turn),
             Event::SnapshotWritten(result) => self.snapshots.written(result, turn),
             Event::Read(answer) => self.compaction.read(answer),
             Event::Repaired(id, result, bad) => self.repaired(id, result, bad, turn),
@@ -44,7 +44,7 @@ impl Store {
         }
     }
 
-    fn housekept<L: AsMut<StoreLog>>(&mut self, event: TaskEvent, turn: &mut Turn<'_, L>) {
+    fn housekeeping_done<L: AsMut<StoreLog>>(&mut self, event: TaskEvent, turn: &mut Turn<'_, L>) {
         let log = turn.log.as_mut();
         match event {
             TaskEvent::SpareReady(spare) => {

@@ -165,9 +165,9 @@ impl Store {
 
     fn snapshot_frees_space<L: AsMut<StoreLog>>(&self, turn: &mut Turn<'_, L>) -> bool {
         let frees_read_span = turn.may_stop_reading(self.space) && self.snapshots.has_new_span(turn.node);
-        let frees_kept_log = self.is_trimming_log && self.snapshots.hold_log(turn);
+        let frees_retained_log = self.is_trimming_log && self.snapshots.hold_log(turn);
         let frees_files = self.removal.wants_snapshot(&self.snapshots, turn);
-        frees_read_span || frees_kept_log || frees_files
+        frees_read_span || frees_retained_log || frees_files
     }
 
     /// A full replica stops only while waiting frees space. It thus reads expired records span by span, and trims its log after each.
@@ -296,7 +296,7 @@ impl Store {
         self.trim_log(&usage, turn);
     }
 
-    /// The kept log repeats the results. It yields to clients, and to a compaction, which frees space.
+    /// The retained log repeats the results. It yields to clients, and to a compaction, which frees space.
     fn trim_log<L>(&mut self, usage: &Usage, turn: &mut Turn<'_, L>) {
         let trims_from = if self.compaction.is_running() {
             Space::Tight

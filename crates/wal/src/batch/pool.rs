@@ -5,7 +5,7 @@
 
 use super::plan::Spare;
 
-/// The number of regular spares that are kept ready.
+/// The number of regular spares that should be ready.
 pub const SPARES_READY: usize = 2;
 /// The minimum file length of the completion spare. It holds a COMPLETE with the largest result, 4 MiB.
 pub const COMPLETION_BYTES: u64 = 5 << 20;

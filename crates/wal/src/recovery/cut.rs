@@ -10,7 +10,7 @@ use super::tail::TailImage;
 use crate::storage::durable::{sync_directory, sync_file, widen, write_all_at};
 use crate::storage::{Dir, Storage, StorageFile};
 
-/// The number of cut files that are kept.
+/// The number of cut files that are retained.
 const CUT_FILES_MAX: usize = 16;
 
 /// The Unix milliseconds in the name of a cut file. `None` for any other name.

@@ -116,7 +116,7 @@ impl TailImage {
             let last = bytes
                 .iter()
                 .rposition(|byte| *byte != 0)
-                .expect("blocks of zeros are not kept");
+                .expect("blocks of zeros are not retained");
             offset + last as u64 + 1
         });
         data_end.max(self.frames_end.min(self.file_bytes))

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use idem_protocol::Lsn;
-use idem_protocol::snapshot::SNAPSHOTS_KEPT;
+use idem_protocol::snapshot::SNAPSHOTS_RETAINED;
 
 use super::DataFile;
 use crate::batch::Batch;
@@ -31,7 +31,7 @@ impl LogRepair {
         let is_new = self.files.insert(file);
         if is_new {
             self.bound = None;
-            self.owed = SNAPSHOTS_KEPT;
+            self.owed = SNAPSHOTS_RETAINED;
         }
         is_new
     }
@@ -81,7 +81,7 @@ impl LogRepair {
 
     /// Whether a start or a replica could still need a damaged file.
     pub fn is_log_damaged(&self) -> bool {
-        self.owed == SNAPSHOTS_KEPT
+        self.owed == SNAPSHOTS_RETAINED
     }
 
     /// The number of damaged files that are not replaced yet.

@@ -345,9 +345,9 @@ fn every_subset_of_the_unsynced_pages() {
             let disk = SimDisk::from_image(&image);
             let mut index = 0;
             disk.power_loss(&mut |what: &Unsynced| {
-                let kept = index >= pages || subset >> index & 1 == 1;
+                let survives = index >= pages || subset >> index & 1 == 1;
                 index += 1;
-                if kept { what.versions() } else { 0 }
+                if survives { what.versions() } else { 0 }
             });
             let label = || format!("{groups} groups, pages {subset:b}");
             let row = check(&label, &disk, &model);

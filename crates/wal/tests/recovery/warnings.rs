@@ -200,7 +200,7 @@ fn leftovers_are_removed_or_zeroed() {
 }
 
 #[test]
-fn at_most_sixteen_cut_files_are_kept() {
+fn at_most_sixteen_cut_files_are_retained() {
     let (disk, model) = log(false);
     for _ in 0..20 {
         let at = used(&disk);

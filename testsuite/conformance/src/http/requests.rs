@@ -17,7 +17,7 @@ list!(requests, Shop:
     another_host_name_gets_the_replay,
     a_duplicate_does_not_run_beside_the_first_request,
     a_lost_client_still_gets_its_result,
-    a_body_that_a_check_has_kept_is_compared,
+    a_body_that_a_check_has_saved_is_compared,
     a_body_that_a_check_has_consumed_never_counts_as_empty,
     a_request_without_an_optional_key_gets_a_new_id,
 );
@@ -101,7 +101,7 @@ fn a_lost_client_still_gets_its_result(shop: &mut Shop) {
 }
 
 /// An outer check, such as that of a signature, reads the body and keeps it in the framework's usual way.
-fn a_body_that_a_check_has_kept_is_compared(shop: &mut Shop) {
+fn a_body_that_a_check_has_saved_is_compared(shop: &mut Shop) {
     for send in [Shop::send, Shop::send_chunked] {
         shop.reset();
         let request = shop.payment().set("x-peek", "keep");

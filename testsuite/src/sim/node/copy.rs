@@ -186,7 +186,7 @@ fn choose_files(
         let name = file.id.name();
         if files::is_usable(old, &file) {
             disk.put(Dir::Results, &name, &read_file(old, Dir::Results, &name)?);
-            env.coverage.kept_files += 1;
+            env.coverage.reused_files += 1;
         } else if !results::are_present(&storage, &[file]) {
             lacking.push(file);
         } else if files::check(&storage, &file).is_err() {

@@ -114,9 +114,9 @@ impl Process {
         disk: &SimDisk,
         topology_index: usize,
         can_truncate: bool,
-        kept_index: Option<Index>,
+        reused_index: Option<Index>,
     ) -> DiskResult<Process> {
-        let (engine, log, workers) = start::open(env, machine, disk, kept_index)?;
+        let (engine, log, workers) = start::open(env, machine, disk, reused_index)?;
         let mut control = log.control.read();
         // The node also ignores the epoch of its log. That would mask the fault, because a primary syncs its EpochStart
         // before it sends it.

@@ -23,7 +23,7 @@ pub(in crate::sim) fn open(
     env: &mut Env<'_>,
     machine: usize,
     disk: &SimDisk,
-    kept_index: Option<Index>,
+    reused_index: Option<Index>,
 ) -> DiskResult<(Node, SimLog, Workers)> {
     let (storage, mix) = (disk.storage(), env.mix.store);
     rewind::finish(&storage)?;
@@ -40,7 +40,7 @@ pub(in crate::sim) fn open(
         hash_bits: mix.hash_bits,
         part_keys: mix.part_keys,
     };
-    let checked = disk::check(&storage, &report, params, kept_index.as_deref()).map_err(Refused)?;
+    let checked = disk::check(&storage, &report, params, reused_index.as_deref()).map_err(Refused)?;
     env.coverage.snapshot_starts += u64::from(report.snapshot.is_some());
     let opened = recovery::open(&storage, report, open_params(env))?;
     let (mut replay, limit_bytes) = (

@@ -37,7 +37,7 @@ enum WorkerStep {
     Work(Job),
     /// The oldest task, and the oldest of their events.
     Housekeep,
-    Housekept,
+    Housekeeping,
     BeginSnapshot(Lsn, SnapshotCursor),
     Encode(Lsn, SnapshotCursor, Box<SnapshotWriter<SimStorage>>),
     Read(Index, Read),
@@ -208,9 +208,9 @@ impl Workers {
                 WorkerStep::Report(Event::Worked(disk::perform(&mut self.results, job)?))
             }
             WorkerStep::Housekeep => return self.housekeep(env).map(|()| None),
-            WorkerStep::Housekept => {
+            WorkerStep::Housekeeping => {
                 let event = self.task_events.pop_front().expect("each event has one step");
-                self.store.handle(Event::Housekept(event));
+                self.store.handle(Event::Housekeeping(event));
                 return Ok(None);
             }
             WorkerStep::BeginSnapshot(start, cursor) => {
@@ -265,7 +265,7 @@ impl Workers {
                 _ => {}
             }
             self.task_events.push_back(event);
-            self.schedule(env, WorkerStep::Housekept);
+            self.schedule(env, WorkerStep::Housekeeping);
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ Every walctl command reads DIR. idemd refuses to start in it; use walctl restore
 
 With --renew-after, walctl makes a new full copy in DIR.new while DIR still follows the primary. The copy \
 shares the intact result files of DIR as hard links. walctl then renames DIR to \
-DIR.previous, and removes the older DIR.previous. It does the same when DIR has fallen behind the primary's kept log, \
+DIR.previous, and removes the older DIR.previous. It does the same when DIR has fallen behind the primary's retained log, \
 but then follows the primary again before it checks the shared files. Without that option, DIR only grows.
 
 After a restore, a forced failover or a promotion, DIR may be the only copy of some records. walctl then exits, and prints \

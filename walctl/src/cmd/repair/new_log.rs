@@ -66,7 +66,7 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
     let old = old_files(own, &prepared.plan.reused)?;
     let rebuilt_keys = site.change(old, |staged| fill(staged, &mut prepared))?;
     if let Err(error) = site.link_into_folder(&prepared.plan.reused) {
-        note!("the saved old log lacks the result files that the new log has kept: {error}");
+        note!("the saved old log lacks the result files that the new log has taken: {error}");
     }
     let summary = report::summary(&prepared, rebuilt_keys, false, out).and(object! {
         replaced: (!site.replaced.is_empty()).then_some(&site.replaced),

@@ -130,7 +130,7 @@ OVERFLOWS = (Problem.RESPONSE_TOO_LARGE, Problem.HEADER_BYTES, Problem.HEADER_VA
 def status_only_document(status: int) -> bytes:
     """Replaces the body of a response that exceeds a limit."""
     title = _TITLES.get(status) or responses.get(status, "Unknown Status")
-    return _document(status, title, "The response is too large to store, so only its status is kept.", None)
+    return _document(status, title, "The response is too large to store, so only its status is stored.", None)
 
 
 def _document(status: int, title: str, detail: str, problem_type: str | None) -> bytes:

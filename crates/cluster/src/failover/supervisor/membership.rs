@@ -107,7 +107,7 @@ impl Supervisor {
         } else {
             probe.removals.wait(self.timeouts.rejoin)
         };
-        wait.saturating_sub(probe.kept_up_for(self.now))
+        wait.saturating_sub(probe.in_step_for(self.now))
     }
 
     /// Whether the members `others` suffice without a node that acknowledges.

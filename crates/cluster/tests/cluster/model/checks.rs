@@ -50,8 +50,8 @@ fn check_logs(model: &Model, state: &State) -> Option<Violation> {
             return Some(Violation::MemberBehind);
         }
     }
-    let is_kept = state.nodes.iter().any(|node| node.log.starts_with(acknowledged));
-    (!is_kept).then_some(Violation::LostWrite)
+    let is_present = state.nodes.iter().any(|node| node.log.starts_with(acknowledged));
+    (!is_present).then_some(Violation::LostWrite)
 }
 
 /// Whether a new write succeeds when all messages arrive, except those between the two nodes in `cut`.

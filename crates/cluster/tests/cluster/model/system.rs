@@ -191,12 +191,12 @@ impl Model {
         let target = &mut state.nodes[replica];
         let shared = self.product.common_prefix(target.log, source);
         if shared < target.log.len() {
-            let kept = if self.has(Switch::DeleteLogBeforeCopy) {
+            let retained = if self.has(Switch::DeleteLogBeforeCopy) {
                 0
             } else {
                 shared
             };
-            (target.log, target.synced) = (target.log.prefix(kept), target.synced.min(kept));
+            (target.log, target.synced) = (target.log.prefix(retained), target.synced.min(retained));
         } else if was_following {
             if shared == source.len() {
                 return false;

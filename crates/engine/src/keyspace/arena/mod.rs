@@ -151,7 +151,7 @@ impl Page {
 struct Class {
     /// The numbers of the partly used pages.
     open: Vec<u32>,
-    /// An empty page that is kept for the next entry.
+    /// An empty page that is reserved for the next entry.
     spare: Option<u32>,
     /// Cells in use.
     live: usize,

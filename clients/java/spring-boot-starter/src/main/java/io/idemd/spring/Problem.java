@@ -87,7 +87,7 @@ enum Problem {
 
     /** Replaces a 3xx or 4xx that is too large. */
     static StoredResponse onlyStatus(int status) {
-        return document(status, null, "The response is too large to store, so only its status is kept.");
+        return document(status, null, "The response is too large to store, so only its status is stored.");
     }
 
     /** Returns the attribute of the span. */
