@@ -69,7 +69,7 @@ impl FileTransfer<'_> {
             let dead = own
                 .into_iter()
                 .filter(|id| id.seal < start && !listed.contains_key(id));
-            results::discard(&old, dead.inspect(|_| self.receiver.acknowledge()))?;
+            results::discard(&old, dead, &mut || self.receiver.acknowledge())?;
         }
         if !listed.is_empty() {
             // The second request shows whether the link or the primary's disk has caused a damage.

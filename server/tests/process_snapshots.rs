@@ -65,7 +65,7 @@ fn log_growth_triggers_snapshots_and_retention() {
     assert_eq!(
         names.iter().filter(|name| name.ends_with(".snap")).count(),
         2,
-        "the two newest snapshots are kept: {names:?}"
+        "the two newest snapshots remain: {names:?}"
     );
     assert!(
         !dir.path().join("wal").join(format!("{:020}.wal", 0)).exists(),

@@ -12,6 +12,7 @@ use idem_wal::storage::Dir;
 use crate::exit::Result;
 use crate::marker;
 use crate::output::note;
+use crate::presence::exists;
 use crate::source::Source;
 use crate::state::{self, Target};
 
@@ -24,7 +25,7 @@ pub(crate) const GENERATIONS: [&str; 2] = ["new", "previous"];
 /// Opens a data directory, a backup, or a folder with the backup `current`. Returns at least one source, the newest first.
 pub(crate) fn open_all(path: &Path) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
-    for generation in paths(path) {
+    for generation in paths(path)? {
         sources.push(Source::directory(&generation)?);
     }
     // An operator may have begun a backup of another log under the old name.
@@ -83,30 +84,40 @@ pub(crate) fn earlier_logs(source: &Source) -> Vec<String> {
     found.iter().map(sentence).collect()
 }
 
-fn paths(typed: &Path) -> Vec<PathBuf> {
-    let has_log = |dir: &Path| dir.join(CONTROL_NAME).exists() || dir.join(Dir::Wal.path()).exists();
-    if has_log(typed) && !marker::exists(typed) {
-        return vec![typed.to_owned()];
+fn paths(typed: &Path) -> Result<Vec<PathBuf>> {
+    let has_log = exists(&typed.join(CONTROL_NAME))? || exists(&typed.join(Dir::Wal.path()))?;
+    if has_log && !marker::exists(typed)? {
+        return Ok(vec![typed.to_owned()]);
     }
-    let mut found = backups_named(typed);
+    let mut found = backups_named(typed)?;
     if found.is_empty() {
-        found = backups_named(&typed.join(CURRENT));
+        found = backups_named(&typed.join(CURRENT))?;
     }
     if found.is_empty() {
         found.push(typed.to_owned());
     }
-    found
+    Ok(found)
 }
 
-fn backups_named(current: &Path) -> Vec<PathBuf> {
+fn backups_named(current: &Path) -> Result<Vec<PathBuf>> {
     // This drops a trailing slash.
     let current = PathBuf::from_iter(current.components());
     let [new, previous] = GENERATIONS.map(|generation| current.with_added_extension(generation));
-    // A renewal that was killed between its two renames leaves the newest records in `DIR.new`.
-    let is_amid_renewal = !current.exists() && previous.exists() && new.join(CONTROL_NAME).exists();
-    let mut found = vec![if is_amid_renewal { new } else { current }, previous];
-    // A path such as `.` has no name to extend.
-    found.dedup();
-    found.retain(|dir| marker::exists(dir));
-    found
+    let newest = if is_amid_renewal(&current)? { new } else { current };
+    let mut found = Vec::new();
+    for dir in [newest, previous] {
+        // A path such as `.` has no name to extend, so both are the same.
+        if marker::exists(&dir)? && !found.contains(&dir) {
+            found.push(dir);
+        }
+    }
+    Ok(found)
+}
+
+/// Whether a renewal was killed between its two renames, which leaves the newest records in `DIR.new`.
+///
+/// `DIR.previous` is the evidence, because `--new-log` moves it away before `DIR`.
+pub(crate) fn is_amid_renewal(dir: &Path) -> Result<bool> {
+    let [new, previous] = GENERATIONS.map(|generation| dir.with_added_extension(generation));
+    Ok(!exists(dir)? && exists(&previous)? && marker::exists(&new)? && exists(&new.join(CONTROL_NAME))?)
 }

@@ -40,6 +40,7 @@ mod output;
 mod output_guard;
 mod parse;
 mod pinned;
+mod presence;
 mod progress;
 mod source;
 mod state;

@@ -13,6 +13,7 @@ use idem_protocol::UnixMs;
 use idem_replica::BACKUP_MARKER;
 
 use crate::exit::{Context, Result};
+use crate::presence;
 
 /// The time of a backup that is new, or whose last run has failed.
 pub(crate) const UNKNOWN: u64 = 0;
@@ -22,8 +23,8 @@ This directory is a backup of idemd. No server starts in it; `walctl restore` ma
 The modification time of this file is the last time at which the backup was up to date.
 ";
 
-pub(crate) fn exists(dir: &Path) -> bool {
-    dir.join(BACKUP_MARKER).exists()
+pub(crate) fn exists(dir: &Path) -> Result<bool> {
+    presence::exists(&dir.join(BACKUP_MARKER))
 }
 
 /// Durably creates the marker, unless it exists. The caller holds the directory's lock.

@@ -23,6 +23,7 @@ use idem_protocol::control::Control;
 use idem_protocol::results::{Checksum, ListedFile};
 use idem_protocol::wal::{HeaderError, SegmentHeader, segment_name, snapshot_name};
 use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs, clock};
+use idem_replica::BACKUP_MARKER;
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::is_locked;
 use idem_wal::reader::HeaderPage;
@@ -39,9 +40,8 @@ use crate::progress;
 
 const COPY_BYTES: usize = 1 << 20;
 
-/// Only the control file names the newest segment.
-pub(crate) const UNKNOWN_END: &str =
-    "without a valid control file, walctl cannot detect missing segments at the end of the log";
+/// Only the control file names the newest segment, and has the clock offset.
+pub(crate) const UNKNOWN_END: &str = "without a valid control file, walctl cannot detect missing segments at the end of the log, and assumes that the clock had no offset";
 
 /// A data directory, a backup, or a single segment file. Every write operation fails.
 #[derive(Clone, Debug)]
@@ -204,6 +204,10 @@ impl Source {
 
     pub(crate) fn is_single_file(&self) -> bool {
         self.single_file.is_some()
+    }
+
+    pub(crate) fn is_backup(&self) -> bool {
+        self.open(Dir::Root, BACKUP_MARKER).is_ok()
     }
 
     /// Whether a server holds the directory now, or held it when the command started.

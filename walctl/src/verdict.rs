@@ -73,13 +73,13 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
     }
     match report.verdict {
         Verdict::New => "Next: if you expected a log here, check the path and the mount.".to_owned(),
-        Verdict::Clean | Verdict::TornTail | Verdict::UnprovenTail if marker::exists(source.path()) => {
+        Verdict::Clean | Verdict::TornTail | Verdict::UnprovenTail if source.is_backup() => {
             format!(
                 "Next: this is a backup, so no server starts in it. To use it:\n  {}",
                 restore_command(source.path())
             )
         }
-        _ if marker::exists(source.path()) => format!(
+        _ if source.is_backup() => format!(
             "Next: this backup is damaged, so begin a new one. To get its readable records:\n  {}",
             restore_command(source.path())
         ),

@@ -290,17 +290,9 @@ impl<S: Storage> Housekeeper<S> {
                 Ok(_) => events(TaskEvent::SegmentsRemoved),
                 Err(error) => events(retention_failure(error)?),
             },
-            Task::RemoveResults(unused) => {
-                let removed = self.remove_results(&unused).or_else(|error| {
-                    let what = format!("removing result files: {}", into_retryable(error)?);
-                    events(TaskEvent::Failed { what });
-                    Ok::<_, String>(Vec::new())
-                })?;
-                events(TaskEvent::ResultsRemoved(removed));
-            }
+            Task::RemoveResults(unused) => report_removal(self.remove_results(&unused), events)?,
             Task::DiscardResults(dead) => {
-                let gone = results::discard(&self.storage, dead).map_err(|error| error.to_string())?;
-                events(TaskEvent::ResultsRemoved(gone));
+                report_removal(results::discard(&self.storage, dead, &mut || {}), events)?
             }
             // After a failed write, the old floor is still true.
             Task::StoreCommitted(lsn) => {
@@ -412,6 +404,23 @@ fn retention_failure(error: WriteError) -> Result<TaskEvent, String> {
         into_retryable(error)?
     );
     Ok(TaskEvent::Failed { what })
+}
+
+/// The store waits for `ResultsRemoved`, so a failure sends it too.
+fn report_removal(
+    removed: Result<Vec<FileId>, WriteError>,
+    events: &dyn Fn(TaskEvent),
+) -> Result<(), String> {
+    let gone = match removed {
+        Ok(gone) => gone,
+        Err(error) => {
+            let what = format!("removing result files: {}", into_retryable(error)?);
+            events(TaskEvent::Failed { what });
+            Vec::new()
+        }
+    };
+    events(TaskEvent::ResultsRemoved(gone));
+    Ok(())
 }
 
 /// Returns a retryable error as `Ok` and a fatal one as `Err`.

@@ -1,23 +1,29 @@
 //! The memory limit of this process's control group, in version 1 or 2.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
 use super::platform::read_proc;
 use super::procfs::total_memory;
 
 /// The smallest limit of the cgroup and its visible ancestors, if it is below the machine's memory.
-pub(crate) fn memory_limit_bytes() -> Option<u64> {
+pub(crate) fn memory_limit_bytes() -> Result<Option<u64>, String> {
     // Most tests set sizes of their own, and must also pass in a container with a limit.
     if cfg!(feature = "sabotage") && std::env::var_os("IDEM_TEST_NO_CGROUP").is_some() {
-        return None;
+        return Ok(None);
     }
-    let files = limit_files(&read_proc("self/cgroup"), &read_proc("self/mountinfo"))?;
-    // Without a limit, version 2 has the word `max`, and version 1 a huge number.
-    let limits = files
-        .iter()
-        .filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
-    limits.min().filter(|bytes| *bytes < total_memory())
+    let mut limits = Vec::new();
+    for file in limit_files(&read_proc("self/cgroup"), &read_proc("self/mountinfo")).unwrap_or_default() {
+        match fs::read_to_string(&file) {
+            // Without a limit, version 2 has the word `max`, and version 1 a huge number.
+            Ok(text) => limits.extend(text.trim().parse::<u64>().ok()),
+            // The root of version 2 has no such file.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(format!("cannot read {}: {error}", file.display())),
+        }
+    }
+    Ok(limits.into_iter().min().filter(|bytes| *bytes < total_memory()))
 }
 
 /// The files with the limits, from the process's own cgroup upwards.

@@ -49,7 +49,9 @@ pub fn main(mut settings: Settings) -> Exit {
         settings.on_ready = Some(dev::greet);
     }
     let defaults = dev.as_ref().map_or_else(Options::default, DevServer::defaults);
-    let options = match config::load_over(defaults.within_cgroup(cgroup::memory_limit_bytes()), &flags) {
+    let cgroup_limit = cgroup::memory_limit_bytes();
+    let defaults = defaults.within_cgroup(cgroup_limit.clone().unwrap_or(None));
+    let options = match config::load_over(defaults, &flags) {
         Ok(options) => options,
         Err(error) => return fail(Exit::Usage, &error.to_string()),
     };
@@ -60,6 +62,9 @@ pub fn main(mut settings: Settings) -> Exit {
             maxmemory = options.maxmemory,
             "the cgroup limits the memory"
         );
+    }
+    if let Err(reason) = cgroup_limit {
+        tracing::warn!("the cgroup's memory limit is unknown: {reason}; set maxmemory");
     }
     for warning in config::warnings(&options) {
         tracing::warn!("{warning}");

@@ -36,7 +36,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let dir = args.dir.display();
-    if marker::exists(&args.dir) {
+    if marker::exists(&args.dir)? {
         return Err(Error::usage(format!(
             "{dir} is a backup, and has nothing to prune"
         )));

@@ -7,7 +7,7 @@ use super::error::OpenError;
 use super::prepare;
 use super::report::LogReport;
 use crate::results;
-use crate::storage::Storage;
+use crate::storage::{Dir, Storage};
 
 /// Removes the result files whose death is committed, although a snapshot lists them. Returns their number.
 ///
@@ -18,7 +18,8 @@ pub fn remove_dead_files<S: Storage>(storage: &S, report: &LogReport) -> Result<
     };
     let (committed, time) = report.committed;
     let listed = BTreeSet::from_iter(base.files.iter().map(|file| file.id));
-    let mut dead = results::list(storage).unwrap_or_default();
+    let mut dead = results::list(storage)
+        .map_err(|error| OpenError::io(format!("listing {}", storage.describe(Dir::Results, "")), error))?;
     // A file that only an older snapshot lists has died before the end of the base.
     dead.retain(|id| {
         listed.contains(id) || (id.seal < base.header.start_lsn && base.trailer.end_lsn <= committed)
@@ -35,5 +36,5 @@ pub fn remove_dead_files<S: Storage>(storage: &S, report: &LogReport) -> Result<
         prepare::rewrite_tail(storage, end, tail, end.offset)?;
     }
     prepare::sync_accepted(storage, report)?;
-    Ok(results::remove_each(storage, dead).len())
+    Ok(results::remove_each(storage, dead, &mut || {}).len())
 }

@@ -85,7 +85,10 @@ fn scan_with_files<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut 
     if newest.row.refuses() || missing.is_empty() {
         return newest;
     }
-    let [starts, segments] = [Dir::Snap, Dir::Wal].map(|dir| list_lsns(storage, dir).unwrap_or_default());
+    // Without another start, the caller finds the files missing, and reports them.
+    let (Ok(starts), Ok(segments)) = (list_lsns(storage, Dir::Snap), list_lsns(storage, Dir::Wal)) else {
+        return newest;
+    };
     let rewritten = |start: Lsn| missing.iter().filter(|file| file.first >= start.get()).count();
     let mut candidates = [&starts[..], &[Lsn::ZERO]].concat();
     candidates.retain(|start| rewritten(*start) > 0 && segments.first() <= Some(start));

@@ -19,7 +19,7 @@ use idem_protocol::results::{Checksum, FileId, ListedFile};
 use idem_protocol::wal::snapshot_name;
 use rustix::io::Errno;
 
-use crate::error::{FatalError, WriteError};
+use crate::error::WriteError;
 use crate::platform::DAMAGE_ERRORS;
 use crate::reader::{SnapshotProblem, snapshot};
 use crate::storage::durable::{list_lsns, read_exact_or_end, sync_directory};
@@ -118,29 +118,33 @@ pub fn remove<S: Storage>(storage: &S, id: FileId) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes files although snapshots list them, and returns those that are gone.
+/// Removes files although snapshots list them, and returns those that are gone. Calls `progress` after each.
 pub fn discard<S: Storage>(
     storage: &S,
     dead: impl IntoIterator<Item = FileId>,
-) -> Result<Vec<FileId>, FatalError> {
+    progress: &mut dyn FnMut(),
+) -> Result<Vec<FileId>, WriteError> {
     // A replica's log may not end these files yet. Its start then needs their index.
-    let Ok(indexes) = storage.list(Dir::Index) else {
-        return Ok(Vec::new());
-    };
-    if !indexes.is_empty() {
+    if !storage.list(Dir::Index).map_err(WriteError::Retry)?.is_empty() {
         sync_directory(storage, Dir::Index)?;
         sync_directory(storage, Dir::Root)?;
     }
-    Ok(remove_each(storage, dead))
+    Ok(remove_each(storage, dead, progress))
 }
 
-/// Returns the files that are gone. A file that cannot be removed does not stop the others.
-pub(crate) fn remove_each<S: Storage>(storage: &S, files: impl IntoIterator<Item = FileId>) -> Vec<FileId> {
+/// Returns the files that are gone. A file that cannot be removed does not stop the others. It fails again once no
+/// snapshot lists it, and that removal reports the error.
+pub(crate) fn remove_each<S: Storage>(
+    storage: &S,
+    files: impl IntoIterator<Item = FileId>,
+    progress: &mut dyn FnMut(),
+) -> Vec<FileId> {
     let mut gone = Vec::new();
     for id in files {
         if remove(storage, id).is_ok() {
             gone.push(id);
         }
+        progress();
     }
     gone
 }

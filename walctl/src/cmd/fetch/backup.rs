@@ -152,8 +152,9 @@ impl Backup {
 
 /// The ids of the backup in `dir`, if `error` says that it is too damaged to open. The hello has no history.
 pub(super) fn damaged_log(dir: &Path, error: &Error) -> Option<Hello> {
-    let is_damaged = matches!(error.exit(), Exit::Rot | Exit::Hole) && marker::exists(dir);
-    let control = Source::directory(dir).ok()?.control().filter(|_| is_damaged)?;
+    let source = Source::directory(dir).ok()?;
+    let is_damaged = matches!(error.exit(), Exit::Rot | Exit::Hole) && source.is_backup();
+    let control = source.control().filter(|_| is_damaged)?;
     Some(Hello {
         cluster: control.cluster,
         ..hello(control.node, LinkKind::Observer, String::new(), None)

@@ -124,11 +124,12 @@ pub(super) fn put_backup_aside(dir: &Path, log: &Hello) -> Result<PathBuf> {
         )));
     }
     // A renewal would remove them, and `DIR.previous` may be the only state from before a flush.
-    let generations = Vec::from_iter(
-        GENERATIONS
-            .into_iter()
-            .filter(|generation| marker::exists(&dir.with_added_extension(generation))),
-    );
+    let mut generations = Vec::new();
+    for generation in GENERATIONS {
+        if marker::exists(&dir.with_added_extension(generation))? {
+            generations.push(generation);
+        }
+    }
     let aside = unused_name(dir, &generations)?;
     for generation in generations {
         let target = aside.with_added_extension(generation);

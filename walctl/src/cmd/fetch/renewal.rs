@@ -38,10 +38,11 @@ use super::backup::{Backup, copy_into, copy_params};
 use super::late_check::LateCheck;
 use super::nodes::{Link, Nodes};
 use crate::exit::{Context, Error, Result};
-use crate::generations::GENERATIONS;
+use crate::generations::{GENERATIONS, is_amid_renewal};
 use crate::marker;
 use crate::output::note;
 use crate::output_guard::{file_id, publish};
+use crate::presence::exists;
 use crate::source::Source;
 
 const RETRY_AFTER_MS: u64 = 600_000;
@@ -70,8 +71,7 @@ impl Renewal {
     pub(super) fn new(dir: &Path, interval_ms: u64) -> Result<Renewal> {
         let [new, previous] = GENERATIONS.map(|generation| dir.with_added_extension(generation));
         check_renamable(dir, "--renew-after")?;
-        // `DIR.previous` is the evidence: `--new-log` moves it away before DIR.
-        if !dir.exists() && previous.exists() && marker::exists(&new) && new.join(CONTROL_NAME).exists() {
+        if is_amid_renewal(dir)? {
             publish(&new, dir).context(dir.display())?;
         }
         Ok(Renewal {
@@ -245,14 +245,14 @@ fn link_results(old: &Path, new: &Path, is_urgent: &AtomicBool) -> Result<()> {
 
 /// Removes a backup, but no other directory that has its name.
 fn remove_backup(dir: &Path) -> Result<()> {
-    if !dir.exists() {
+    if !exists(dir)? {
         return Ok(());
     }
     let removed_as_empty = fs::remove_dir(dir);
     if removed_as_empty.is_ok() {
         return Ok(());
     }
-    if !marker::exists(dir) {
+    if !marker::exists(dir)? {
         return Err(Error::usage(format!(
             "{} is not a backup, but --renew-after needs its name; move it away",
             dir.display()

@@ -162,7 +162,7 @@ impl Audit {
             .hash_one((entry.db, &entry.key, &entry.source.owner, server))
     }
 
-    /// Visits the entries up to the first incomplete one, and returns their length in bytes.
+    /// Visits the entries, and returns their length in bytes. Only the last line may be incomplete.
     fn each_entry(&self, mut visit: impl FnMut(&Entry) -> Result<()>) -> Result<u64> {
         let mut reader = BufReader::new(self.file.get_ref());
         reader.rewind().context(self.path.display())?;
@@ -171,10 +171,16 @@ impl Audit {
         loop {
             line.clear();
             reader.read_until(b'\n', &mut line).context(self.path.display())?;
-            match serde_json::from_slice(&line) {
-                Ok(entry) if line.ends_with(b"\n") => visit(&entry)?,
-                _ => return Ok(valid_bytes),
+            if !line.ends_with(b"\n") {
+                return Ok(valid_bytes);
             }
+            let entry = serde_json::from_slice(&line).map_err(|error| {
+                Error::usage(format!(
+                    "{} has a damaged line at byte {valid_bytes}: {error}; delete that line, and repeat the command",
+                    self.path.display()
+                ))
+            })?;
+            visit(&entry)?;
             valid_bytes += line.len() as u64;
         }
     }
@@ -218,6 +224,22 @@ impl Display for Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_torn_last_line_is_dropped() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("list");
+        let line =
+            r#"{"db":0,"key":"k","source":{"state":"s","fingerprint":"f","owner":"o"},"replaced":true}"#;
+        fs::write(&path, format!("{line}\n{line}")).unwrap();
+        assert_eq!(Audit::open(path.clone()).unwrap().len(), 1);
+        assert_eq!(fs::read_to_string(&path).unwrap(), format!("{line}\n"));
+
+        let damaged = format!("x\n{line}\n");
+        fs::write(&path, &damaged).unwrap();
+        assert!(Audit::open(path.clone()).is_err());
+        assert_eq!(fs::read_to_string(&path).unwrap(), damaged);
+    }
 
     #[test]
     fn an_attempt_that_completes_before_its_replacement_gets_a_second_entry() {

@@ -23,6 +23,7 @@ pub(super) struct RemainingRemovals {
     deleted_operations: u64,
     /// The times of the first and the last such DEL.
     deletions: Option<(UnixMs, UnixMs)>,
+    has_gaps: bool,
 }
 
 impl RemainingRemovals {
@@ -38,8 +39,11 @@ impl RemainingRemovals {
         for generation in history.generations.iter().rev() {
             let mut log = Log::open(&generation.source, Lsn::ZERO..generation.end)?.salvage(true);
             while let Some(next) = log.next_record()? {
-                // The replay reports the damage that matters.
-                let Ok(entry) = next else { continue };
+                // The replay reports only the damage after its snapshot.
+                let Ok(entry) = next else {
+                    found.has_gaps = true;
+                    continue;
+                };
                 if undelete_since.is_some_and(|since| entry.raw.time >= since) {
                     return Ok(found);
                 }
@@ -121,11 +125,13 @@ impl RemainingRemovals {
             );
             (what, first)
         });
-        flush.into_iter().chain(deletions).map(|(what, since)| {
+        let removals = flush.into_iter().chain(deletions).map(|(what, since)| {
             format!(
                 "{what}, which this merge leaves out; --undelete-since {} brings them back",
                 Time::from(since)
             )
-        })
+        });
+        let gaps = "a part of the source's log is unreadable, so a flush or a DEL in it would go unnoticed";
+        removals.chain(self.has_gaps.then(|| gaps.to_owned()))
     }
 }

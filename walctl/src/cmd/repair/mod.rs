@@ -89,12 +89,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 /// Refuses the directories that another program must mend.
 fn check_kind(args: &Args) -> Result<()> {
     let dir = args.dir.display();
-    if marker::exists(&args.dir) {
+    if marker::exists(&args.dir)? {
         return Err(Error::usage(format!(
             "{dir} is a backup; walctl restore makes a data directory from it, and walctl fetch a new backup"
         )));
     }
-    if args.dir.join(NEXT_NAME).join(CONTROL_NAME).exists() {
+    if crate::presence::exists(&args.dir.join(NEXT_NAME).join(CONTROL_NAME))? {
         return Err(Error::usage(format!(
             "{dir} has a complete copy in next/; start the server once, so that it installs the copy"
         )));

@@ -76,7 +76,7 @@ pub(super) fn print_summary(
     out: &mut Output,
 ) -> Result<()> {
     let has_damaged_results = has_lost_keys(report) || (results.has_damage() && !report.row.refuses());
-    let next = if has_damaged_results && marker::exists(source.path()) {
+    let next = if has_damaged_results && source.is_backup() {
         "Next: this backup has damaged result files. Check its disk, and begin a new backup.".to_owned()
     } else if has_damaged_results && !report.row.refuses() {
         format!(
@@ -301,7 +301,7 @@ fn has_lost_keys(report: &LogReport) -> bool {
 
 /// The command that makes a usable directory from a refused one.
 fn next_command(source: &Source, report: &LogReport) -> String {
-    if marker::exists(source.path()) {
+    if source.is_backup() {
         restore_command(source.path())
     } else {
         repair_command(report, source.path())

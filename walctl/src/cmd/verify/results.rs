@@ -47,7 +47,7 @@ pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
 /// The live files. A backup also needs its dead files, because a restore to an earlier point reads them.
 fn needed_files(source: &Source, log: &LogReport) -> BTreeSet<ListedFile> {
     let mut files = verdict::live_files(source, log);
-    if marker::exists(source.path()) {
+    if source.is_backup() {
         match listed_files(source) {
             Ok(listed) => files.extend(listed),
             Err(error) => note!(
