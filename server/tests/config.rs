@@ -98,14 +98,9 @@ fn flags() {
     check(None, &["--slowlog-log-slower-than", "-1"], |o| {
         o.slowlog_usec = None
     });
-    check(
-        None,
-        &["--slowlog-log-slower-than=0", "--slowlog-max-len", "0"],
-        |o| {
-            o.slowlog_usec = Some(0);
-            o.slowlog_max_len = 0;
-        },
-    );
+    check(None, &["--slowlog-log-slower-than=0"], |o| {
+        o.slowlog_usec = Some(0)
+    });
     check(Some("slowlog-log-slower-than = -1"), &[], |o| {
         o.slowlog_usec = None
     });
@@ -221,11 +216,6 @@ fn refused_flags() {
         None,
         &["--slowlog-log-slower-than", "-2"],
         &["--slowlog-log-slower-than", ", or -1"],
-    );
-    check_refused(
-        None,
-        &["--slowlog-max-len", "100001"],
-        &["--slowlog-max-len", "0 to 100000"],
     );
     check_refused(None, &["--log-format", "xml"], &["--log-format"]);
     check_refused(
@@ -425,17 +415,11 @@ fn memory_options_and_their_warnings() {
             o.maxmemory_policy = policy
         });
     }
-    check(None, &["--maxmemory-samples", "10"], |o| o.maxmemory_samples = 10);
     check_refused(None, &["--maxmemory", "-1"], &["maxmemory", "is not a size"]);
     check_refused(
         None,
         &["--maxmemory-policy", "allkeys-lfu"],
         &["maxmemory-policy", "noeviction, volatile-ttl, allkeys-random"],
-    );
-    check_refused(
-        None,
-        &["--maxmemory-samples", "0"],
-        &["maxmemory-samples", "from 1 to 64"],
     );
 
     let flags = [
@@ -451,7 +435,6 @@ fn memory_options_and_their_warnings() {
         MemoryLimit {
             bytes: 1 << 20,
             policy: EvictionPolicy::VolatileTtl,
-            samples: 5,
             idem_evictable: true,
         }
     );

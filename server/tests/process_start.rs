@@ -197,6 +197,11 @@ fn help_version_and_generated_files() {
         "{}",
         help.stdout
     );
+    let short = run(&["-h"]).stdout;
+    assert!(
+        short.contains("--dir") && short.matches("\n      --").count() == 12,
+        "{short}"
+    );
     let version = run(&["--version"]);
     assert_eq!(
         version.stdout.trim(),

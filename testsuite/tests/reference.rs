@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use idem_protocol::command;
 use idem_server::config::table::{Kind, OPTIONS};
-use idem_testsuite::docs::{check_chart_options, check_table};
+use idem_testsuite::docs::{check_chart_options, check_options, check_table};
 
 #[test]
 fn the_manual_and_the_chart_list_the_options() {
@@ -13,18 +13,14 @@ fn the_manual_and_the_chart_list_the_options() {
         let choices = Some((row.choices)())
             .filter(|words| row.kind != Kind::Switch && !words.iter().all(|word| row.help.contains(word)));
         let choices = choices.map(|words| format!(". One of {}", words.join(", ")));
-        [
+        let cells = [
             format!("`{}`{}", row.name, if row.at_run_time { "" } else { "\\*" }),
             row.default.to_owned(),
             row.help.trim().to_owned() + &choices.unwrap_or_default(),
-        ]
+        ];
+        (row.group, cells)
     });
-    check_table(
-        "reference/options.md",
-        "idemd",
-        ["option", "default", "meaning"],
-        rows,
-    );
+    check_options("idemd", rows);
 }
 
 #[test]

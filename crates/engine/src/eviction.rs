@@ -55,27 +55,14 @@ impl EvictionPolicy {
 }
 
 /// The memory limit of a node and its eviction settings.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryLimit {
     /// `maxmemory` in bytes; 0 = no limit.
     pub bytes: u64,
     /// `maxmemory-policy`.
     pub policy: EvictionPolicy,
-    /// `maxmemory-samples`: the number of keys compared per eviction; at least 1.
-    pub samples: usize,
     /// `idem-evictable`: allows evicting pending IDEM records.
     pub idem_evictable: bool,
-}
-
-impl Default for MemoryLimit {
-    fn default() -> Self {
-        MemoryLimit {
-            bytes: 0,
-            policy: EvictionPolicy::NoEviction,
-            samples: 5,
-            idem_evictable: false,
-        }
-    }
 }
 
 impl MemoryLimit {
@@ -87,7 +74,7 @@ impl MemoryLimit {
     /// The number of keys to sample per eviction. The node evicts the one with the earliest deadline.
     pub(crate) fn candidates(&self) -> usize {
         match self.policy {
-            EvictionPolicy::VolatileTtl => self.samples.max(1),
+            EvictionPolicy::VolatileTtl => 5,
             _ => 1,
         }
     }

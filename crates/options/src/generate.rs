@@ -1,4 +1,4 @@
-//! `--generate`: shell completions and man pages.
+//! The texts that describe a program's options: the short help, and the shell completions and man pages of `--generate`.
 
 use clap_complete::Shell;
 use clap_mangen::Man;
@@ -12,6 +12,14 @@ pub const GENERATE_WORDS: [&str; 6] = [
     "completions-zsh",
     "man",
 ];
+
+/// An argument for `Command::mut_args` that limits `-h` to the options with these long names. `--help` still shows all.
+pub fn short_help(names: &[&str]) -> impl Fn(clap::Arg) -> clap::Arg {
+    |arg| {
+        let is_shown = arg.get_long().is_some_and(|name| names.contains(&name));
+        arg.hide_short_help(!is_shown)
+    }
+}
 
 /// Renders `what`: `completions-SHELL`, `man` or `man-COMMAND[-SUBCOMMAND]`. Returns `None` for any other word.
 pub fn generate(mut command: clap::Command, what: &str) -> Option<String> {

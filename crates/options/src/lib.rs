@@ -8,5 +8,5 @@ mod secrets;
 pub mod toml;
 pub mod watch;
 
-pub use generate::{GENERATE_WORDS, generate};
+pub use generate::{GENERATE_WORDS, generate, short_help};
 pub use secrets::{shown, without_secrets};

@@ -13,12 +13,28 @@ use super::Options;
 use super::error::ConfigError;
 use super::table::{Kind, OPTIONS};
 
+/// The options that `-h` shows: those of the first deployment.
+const ESSENTIAL: &[&str] = &[
+    "dev",
+    "config",
+    "bind",
+    "port",
+    "dir",
+    "maxmemory",
+    "cluster-nodes",
+    "cluster-name",
+    "announce",
+    "cluster-secret-file",
+    "users-file",
+    "metrics-port",
+];
+
 /// The definition of the command line.
 pub fn command() -> Command {
     let mut command = Command::new("idemd")
         .version(env!("CARGO_PKG_VERSION"))
         .about("A durable idempotency server that speaks the Redis protocol")
-        .after_help(after_help())
+        .after_long_help(after_help())
         .arg(Arg::new("dev").long("dev").action(ArgAction::SetTrue).help(
             "Start a server for development: port 7379, small files, no horizon, and a temporary directory that is \
              deleted when the server stops. Excludes --dir, --config, replicas and clusters",
@@ -38,6 +54,7 @@ pub fn command() -> Command {
         };
         let mut arg = Arg::new(row.name)
             .long(row.name)
+            .help_heading(row.group)
             .value_name(row.value)
             .value_parser(SuggestChoices((row.choices)()))
             .allow_negative_numbers(true)
@@ -50,13 +67,14 @@ pub fn command() -> Command {
         }
         command = command.arg(arg);
     }
-    command.arg(
+    command = command.arg(
         Arg::new("generate")
             .long("generate")
             .value_name("WHAT")
             .value_parser(idem_options::GENERATE_WORDS)
             .help("Print shell completions or the man page to stdout and exit"),
-    )
+    );
+    command.mut_args(idem_options::short_help(ESSENTIAL))
 }
 
 /// A clap parser that suggests choices but accepts any string. The option's syntax does the validation.

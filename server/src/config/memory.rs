@@ -62,7 +62,6 @@ impl Options {
         MemoryLimit {
             bytes: self.maxmemory.min(self.cgroup_limit_bytes.map_or(u64::MAX, left)),
             policy: self.maxmemory_policy,
-            samples: self.maxmemory_samples,
             idem_evictable: self.idem_evictable,
         }
     }

@@ -12,6 +12,8 @@ pub(super) const IMMUTABLE: bool = false;
 pub struct Row<O> {
     /// Name on the command line (after `--`), in the file and for CONFIG.
     pub name: &'static str,
+    /// The heading in the help and in the manual.
+    pub group: &'static str,
     /// The placeholder for the value in the help.
     pub value: &'static str,
     /// The default in command-line form.
@@ -47,31 +49,32 @@ impl<O> Row<O> {
 macro_rules! options {
     (
         shared { $(#[$shared_doc:meta] $shared:ident: $shared_type:ty,)* }
-        $(
+        $(group $group:literal { $(
             $(#[doc = $help:literal])+
             $name:literal $value:literal, default $default:literal, $at_run_time:ident
                 => $field:ident $(.$part:ident)? $(: $type:ty)? as $syntax:expr;
-        )*
+        )* })*
     ) => {
         /// The settings of one server. Each value is valid on its own; [`check`](super::check) validates combinations.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub struct Options {
             $(#[$shared_doc] pub $shared: $shared_type,)*
-            $($(#[doc = concat!("The option `", $name, "`.")] pub $field: $type,)?)*
+            $($($(#[doc = concat!("The option `", $name, "`.")] pub $field: $type,)?)*)*
         }
 
         impl Default for Options {
             fn default() -> Self {
                 Options {
                     $($shared: <$shared_type>::default(),)*
-                    $($($field: Syntax::<$type>::parse(&$syntax, $default).expect("the default is valid"),)?)*
+                    $($($($field: Syntax::<$type>::parse(&$syntax, $default).expect("the default is valid"),)?)*)*
                 }
             }
         }
 
         /// All options, in the order of the help.
-        pub const OPTIONS: &[OptionRow] = &[$(OptionRow {
+        pub const OPTIONS: &[OptionRow] = &[$($(OptionRow {
             name: $name,
+            group: $group,
             value: $value,
             default: $default,
             help: concat!($($help),+).trim_ascii_start(),
@@ -80,7 +83,7 @@ macro_rules! options {
             choices: || choices(&$syntax, |options: &Options| &options.$field$(.$part)?),
             set: |options, text| $syntax.parse(text).map(|value| options.$field$(.$part)? = value),
             get: |options| $syntax.format(&options.$field$(.$part)?),
-        }),*];
+        },)*)*];
     };
 }
 pub(super) use options;

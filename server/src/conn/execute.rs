@@ -214,7 +214,6 @@ impl Connection {
                 core.state.clock.now().get() / 1000,
                 self.client.address.to_string(),
                 self.client.state.borrow().name.as_bytes(),
-                options.slowlog_max_len,
             );
         }
         lap.ended

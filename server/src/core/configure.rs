@@ -2,7 +2,7 @@
 //!
 //! | option | takes effect |
 //! |---|---|
-//! | `maxmemory`, `-policy`, `-samples`, `idem-evictable` | with the next write |
+//! | `maxmemory`, `-policy`, `idem-evictable` | with the next write |
 //! | `appendfsync` | for all unsent replies, and from the next commit group |
 //! | `proto-max-bulk-len`, `client-query-buffer-limit`, `idem-max-ttl-ms`, `key-prefixes` | with each client's next command |
 //! | `client-output-buffer-limit` | immediately |
@@ -13,7 +13,7 @@
 //! | `wal-segment-bytes` | for new spare segments; existing spares are still used |
 //! | `wal-keep-bytes` | within 100 ms; old segments are deleted |
 //! | `snapshot-wal-bytes`, `result-memory-bytes` | with the next core event |
-//! | `log-level`, `slowlog-*` | immediately |
+//! | `log-level`, `slowlog-log-slower-than` | immediately |
 //!
 //! Nothing here can fail, because [`Configuration::set`](crate::config::Configuration::set) has validated the
 //! values.
@@ -70,7 +70,6 @@ impl Serving<'_> {
         if new.link_login() != old.link_login() {
             self.drive(RoleEvent::LoginChanged);
         }
-        self.state.slowlog.limit(new.slowlog_max_len);
         self.state.levels.set(new.log_level);
         if client_limits(&new) != client_limits(old) {
             self.state.clients.wake_all();

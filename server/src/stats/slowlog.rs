@@ -1,6 +1,6 @@
 //! The in-memory slow log that `SLOWLOG GET` returns.
 //!
-//! Arguments are truncated as in Redis, and passwords are redacted. The log is bounded by entry count and by bytes.
+//! Arguments are truncated as in Redis, and passwords are redacted.
 //! Durations cover execution only, without waiting for the disk or the client.
 
 use std::collections::VecDeque;
@@ -14,8 +14,8 @@ use crate::config::table::{Kind, OPTIONS};
 const ARGS_MAX: usize = 32;
 /// Maximum bytes per argument.
 const ARG_BYTES_MAX: usize = 128;
-/// Maximum memory regardless of `slowlog-max-len`. It fits over ten thousand entries of the largest size.
-const BYTES_MAX: usize = 64 << 20;
+/// As in Redis by default. Each entry uses up to 5 kB.
+const ENTRIES_MAX: usize = 128;
 
 /// One slow command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,22 +34,10 @@ pub struct SlowCommand {
     pub name: Vec<u8>,
 }
 
-impl SlowCommand {
-    fn memory_bytes(&self) -> usize {
-        let args: usize = self
-            .args
-            .iter()
-            .map(|arg| arg.capacity() + size_of::<Vec<u8>>())
-            .sum();
-        size_of::<SlowCommand>() + args + self.address.capacity() + self.name.capacity()
-    }
-}
-
 /// The most recent slow commands.
 #[derive(Clone, Debug, Default)]
 pub struct SlowLog {
     entries: VecDeque<SlowCommand>,
-    bytes: usize,
     next_id: u64,
 }
 
@@ -69,16 +57,8 @@ impl SlowLog {
         self.entries.iter()
     }
 
-    /// Adds an entry and trims the log to `entries_max`.
-    pub fn push(
-        &mut self,
-        args: Args<'_>,
-        usec: u64,
-        seconds: u64,
-        address: String,
-        name: &[u8],
-        entries_max: usize,
-    ) {
+    /// Adds an entry and drops the oldest one from a full log.
+    pub fn push(&mut self, args: Args<'_>, usec: u64, seconds: u64, address: String, name: &[u8]) {
         let entry = SlowCommand {
             id: self.next_id,
             seconds,
@@ -88,26 +68,13 @@ impl SlowLog {
             name: name.to_vec(),
         };
         self.next_id += 1;
-        self.bytes += entry.memory_bytes();
         self.entries.push_front(entry);
-        self.limit(entries_max);
-    }
-
-    /// Drops the oldest entries until the log is within `entries_max` and the memory limit.
-    pub fn limit(&mut self, entries_max: usize) {
-        while self.entries.len() > entries_max || self.bytes > BYTES_MAX {
-            let oldest = self
-                .entries
-                .pop_back()
-                .expect("a log over its limit is not empty");
-            self.bytes -= oldest.memory_bytes();
-        }
+        self.entries.truncate(ENTRIES_MAX);
     }
 
     /// Removes all entries.
     pub fn clear(&mut self) {
         self.entries = VecDeque::new();
-        self.bytes = 0;
     }
 }
 
@@ -162,17 +129,10 @@ pub(crate) fn is_secret(args: Args<'_>, index: usize) -> bool {
 mod tests {
     use idem_protocol::resp::Args;
 
-    use super::{BYTES_MAX, SlowLog};
+    use super::SlowLog;
 
-    fn push(log: &mut SlowLog, args: &[&[u8]], entries_max: usize) {
-        log.push(
-            Args::from(args),
-            7,
-            1000,
-            "127.0.0.1:9".to_owned(),
-            b"me",
-            entries_max,
-        );
+    fn push(log: &mut SlowLog, args: &[&[u8]]) {
+        log.push(Args::from(args), 7, 1000, "127.0.0.1:9".to_owned(), b"me");
     }
 
     fn newest(log: &SlowLog) -> Vec<String> {
@@ -188,7 +148,7 @@ mod tests {
     fn arguments_are_truncated() {
         let mut log = SlowLog::default();
         let long = vec![b'x'; 129];
-        push(&mut log, &[b"SET", &long[..128], &long], 9);
+        push(&mut log, &[b"SET", &long[..128], &long]);
         let shown = newest(&log);
         assert_eq!(
             (shown[1].as_bytes(), shown[2].as_str()),
@@ -204,7 +164,7 @@ mod tests {
         ] {
             let mut args: Vec<&[u8]> = vec![b"k"; count];
             args[0] = b"DEL";
-            push(&mut log, &args, 9);
+            push(&mut log, &args);
             let found = newest(&log);
             assert_eq!((found.len(), found[shown - 1].as_str()), (shown, last), "{count}");
         }
@@ -246,34 +206,8 @@ mod tests {
             ("SET AUTH me", "SET AUTH me"),
         ] {
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            push(&mut log, &words, 9);
+            push(&mut log, &words);
             assert_eq!(newest(&log).join(" "), expected);
         }
-    }
-
-    #[test]
-    fn entries_and_bytes_are_bounded() {
-        let mut log = SlowLog::default();
-        for _ in 0..5 {
-            push(&mut log, &[b"GET", b"k"], 3);
-        }
-        let ids = |log: &SlowLog| log.iter().map(|entry| entry.id).collect::<Vec<_>>();
-        assert_eq!(ids(&log), [4, 3, 2]);
-        log.limit(1);
-        assert_eq!(ids(&log), [4]);
-        log.clear();
-        assert_eq!((log.len(), log.bytes), (0, 0));
-        push(&mut log, &[b"GET", b"k"], 0);
-        assert!(log.is_empty());
-        push(&mut log, &[b"GET", b"k"], 1);
-        assert_eq!(ids(&log), [6]);
-        let large = vec![b'x'; 1000];
-        let args: Vec<&[u8]> = vec![&large; 32];
-        for _ in 0..20_000 {
-            push(&mut log, &args, usize::MAX);
-        }
-        assert!(log.bytes <= BYTES_MAX && (8_000..20_000).contains(&log.len()));
-        let sum: usize = log.iter().map(super::SlowCommand::memory_bytes).sum();
-        assert_eq!(log.bytes, sum);
     }
 }

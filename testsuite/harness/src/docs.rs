@@ -49,6 +49,26 @@ pub fn check_table<const N: usize>(
     written.expect("the page is writable");
 }
 
+/// Like [`check_table`], for the options of `program`. Each has a group, a name, a default and a meaning.
+#[track_caller]
+pub fn check_options<'a>(program: &str, options: impl IntoIterator<Item = (&'a str, [String; 3])>) {
+    let mut rows = Vec::new();
+    let mut last_group = "";
+    for (group, row) in options {
+        if group != last_group {
+            rows.push([format!("**{group}**"), String::new(), String::new()]);
+            last_group = group;
+        }
+        rows.push(row);
+    }
+    check_table(
+        "reference/options.md",
+        program,
+        ["option", "default", "meaning"],
+        rows,
+    );
+}
+
 /// Asserts that the Helm chart knows exactly these options of `program`. With `IDEM_BLESS=1`, writes its list.
 #[track_caller]
 pub fn check_chart_options<'a>(program: &str, names: impl IntoIterator<Item = &'a str>) {

@@ -60,14 +60,11 @@ fn slow_commands_are_recorded() {
     operator.ask("SLOWLOG RESET");
     client.ask("DEBUG SLEEP 0.03");
     assert_eq!(operator.ask("SLOWLOG LEN"), Value::Int(0));
-    assert_eq!(
-        operator.ask("CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 3"),
-        ok()
-    );
-    for _ in 0..5 {
+    assert_eq!(operator.ask("CONFIG SET slowlog-log-slower-than 0"), ok());
+    for _ in 0..130 {
         client.ask("PING");
     }
-    assert_eq!(operator.ask("SLOWLOG LEN"), Value::Int(3));
+    assert_eq!(operator.ask("SLOWLOG LEN"), Value::Int(128));
 }
 
 #[test]

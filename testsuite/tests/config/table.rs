@@ -48,10 +48,7 @@ const TABLE: &[Row] = &[
         &["no", "", "ALWAYS", "yes", "1"],
     ),
     ("primaryuser", &[("replica", "replica")], &["a b", "a\n"]),
-    ("masteruser", &[("replica", "replica")], &["a b"]),
     ("primaryauth", &[("secret", "(redacted)")], &["(redacted)"]),
-    ("masterauth", &[("secret", "(redacted)")], &["(redacted)"]),
-    ("replica-priority", &[("0", "0"), ("100", "100")], BAD_NUMBERS),
     (
         "replica-announce-ip",
         &[("::1", "::1"), ("node-2.example", "node-2.example")],
@@ -115,11 +112,6 @@ const TABLE: &[Row] = &[
         &["", "allkeys-lfu", "allkeys-lru"],
     ),
     (
-        "maxmemory-samples",
-        &[("1", "1"), ("64", "64")],
-        &["0", "65", "x", ""],
-    ),
-    (
         "idem-evictable",
         &[("yes", "yes"), ("no", "no")],
         &["", "true", "1", "YES"],
@@ -175,11 +167,6 @@ const TABLE: &[Row] = &[
         &[("0", "0"), ("-1", "-1"), ("10000", "10000")],
         &["", "-2", "x", "9223372036854775808"],
     ),
-    (
-        "slowlog-max-len",
-        &[("0", "0"), ("1000", "1000"), ("128", "128")],
-        &["", "-1", "100001"],
-    ),
 ];
 
 #[test]
@@ -203,10 +190,10 @@ fn config_set_accepts_the_same_values_as_a_start() {
             // A valid pair before or after the invalid one must not take effect either.
             for pairs in [
                 vec![(*name, *value)],
-                vec![("maxmemory-samples", "7"), (*name, *value)],
-                vec![(*name, *value), ("maxmemory-samples", "7")],
+                vec![("timeout", "7"), (*name, *value)],
+                vec![(*name, *value), ("timeout", "7")],
             ] {
-                if pairs.len() > 1 && *name == "maxmemory-samples" {
+                if pairs.len() > 1 && *name == "timeout" {
                     continue;
                 }
                 let reply = set(&mut client, &pairs);

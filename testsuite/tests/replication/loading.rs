@@ -23,7 +23,7 @@ fn node_with_login() -> Node {
     node.options = node
         .options
         .clone()
-        .option("aclfile", users)
+        .option("users-file", users)
         .login("app", "secret");
     node
 }

@@ -276,7 +276,7 @@ proptest! {
         let mut world = World::new(Durability::Always);
         world.now = 1000;
         let bytes = kilobytes * 1024;
-        world.node.limit_memory(MemoryLimit { bytes, policy, idem_evictable, samples: 3 });
+        world.node.limit_memory(MemoryLimit { bytes, policy, idem_evictable });
         for step in steps {
             match step {
                 MemoryAction::Run(line) => run(&mut world, &line, bytes, policy, idem_evictable)?,

@@ -160,8 +160,7 @@ fn replica(page: &mut Page, state: &State, offset: u64) {
     let is_candidate = !role.is_cluster_node()
         && !state.phase.is_loading()
         && upstream.is_some_and(|link| !link.has_diverged() && !role.is_replica_unwritable());
-    let priority = state.config.options().replica_priority;
-    page.field("slave_priority", if is_candidate { priority } else { 0 });
+    page.field("slave_priority", if is_candidate { 100 } else { 0 });
     page.field("slave_read_only", 1);
 }
 

@@ -29,7 +29,7 @@ fn save_replaces_the_file_and_a_start_reads_the_same_users() {
     let (new, users) = (path.metadata().unwrap(), ask(&mut admin, "ACL LIST"));
     assert!(new.mode() == old.mode() && new.ino() != old.ino());
     assert!(!fs::read_to_string(&path).unwrap().contains("CHANGE"));
-    node.options = options().port(node.address.port()).option("aclfile", path);
+    node.options = options().port(node.address.port()).option("users-file", path);
     node.kill_and_start();
     assert_eq!(ask(&mut log_in(&node, "admin"), "ACL LIST"), users);
 }

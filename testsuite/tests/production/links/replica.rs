@@ -135,7 +135,7 @@ fn credentials_change_at_run_time_and_stay_secret() {
     replica.follow(primary.address);
     replica.wait_for_link_error("NOAUTH");
     for (settings, error) in [
-        ("masteruser replica primaryauth CHANGE-wrong", "WRONGPASS"),
+        ("primaryuser replica primaryauth CHANGE-wrong", "WRONGPASS"),
         (
             "primaryuser payments primaryauth CHANGE-payments",
             "needs a user with +idemrepl",
@@ -148,7 +148,7 @@ fn credentials_change_at_run_time_and_stay_secret() {
     assert!(primary.ask("ACL LOG").contains("username replica"));
     assert!(
         !replica
-            .ask("SLOWLOG GET 128; INFO; CONFIG GET *; CONFIG GET masterauth")
+            .ask("SLOWLOG GET 128; INFO; CONFIG GET *; CONFIG GET primaryauth")
             .contains("CHANGE-")
     );
 

@@ -358,7 +358,6 @@ fn no_policy_evicts_a_completed_record() {
         world.node.limit_memory(MemoryLimit {
             bytes: 1,
             policy,
-            samples: 5,
             idem_evictable: true,
         });
         assert!((0..3).any(|_| world.serve("SET new v").text().starts_with("-OOM")));
