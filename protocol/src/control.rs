@@ -19,13 +19,14 @@
 //! | 1, string | [`PendingChange`] (0 = none) and its details |
 //! | 8 | committed floor of a cluster node; format 3 omits it if it is 0 |
 //! | 1, 1 | cause of a horizon that is due (0 = none), and whether replies precede syncs; not in format 3 |
+//! | 8 | [`Control::expired_until`]; omitted if it is 0 |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
 
 use crate::cursor::{Cursor, put_epoch, put_string, u32_at};
 use crate::horizon::HorizonCause;
 use crate::snapshot::{put_history, read_history};
 use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, OLDEST_FORMAT};
-use crate::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
+use crate::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
 /// The first eight bytes of each copy.
 pub const MAGIC: [u8; 8] = *b"IDEMCTL2";
@@ -124,6 +125,9 @@ pub struct Control {
     pub horizon_due: Option<HorizonCause>,
     /// The present run uses or has used `appendfsync everysec`. Without a clean mark, it may have lost replied writes.
     pub replies_before_sync: bool,
+    /// A full replica has removed result files that had expired by this time of its primary. Its log can end earlier, and a
+    /// start would otherwise take those files for lost ones.
+    pub expired_until: UnixMs,
 }
 
 /// One of the two copies in the file.
@@ -190,6 +194,9 @@ impl ControlCopy {
         body.extend_from_slice(&control.committed.get().to_le_bytes());
         body.push(HorizonCause::encode(control.horizon_due));
         body.push(control.replies_before_sync.into());
+        if control.expired_until.get() > 0 {
+            body.extend_from_slice(&control.expired_until.get().to_le_bytes());
+        }
 
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
@@ -244,7 +251,7 @@ impl ControlCopy {
             ..Control::default()
         };
         if format == OLDEST_FORMAT {
-            control.committed = read_optional_floor(&mut cursor)?;
+            control.committed = Lsn::new(read_unless_zero(&mut cursor)?);
         } else {
             control.committed = cursor.lsn()?;
             control.horizon_due = HorizonCause::decode(cursor.u8()?)?;
@@ -252,6 +259,7 @@ impl ControlCopy {
                 flag @ (0 | 1) => flag == 1,
                 other => return Err(BodyError::Reason(other)),
             };
+            control.expired_until = UnixMs::new(read_unless_zero(&mut cursor)?);
         }
         if cursor.is_at_end() {
             Ok(ControlCopy { sequence, control })
@@ -270,12 +278,13 @@ fn read_lsn(cursor: &mut Cursor<'_>) -> Result<Option<Lsn>, BodyError> {
     Ok((lsn != Lsn::MAX).then_some(lsn))
 }
 
-fn read_optional_floor(cursor: &mut Cursor<'_>) -> Result<Lsn, BodyError> {
+/// Reads a last field that is omitted if it is 0.
+fn read_unless_zero(cursor: &mut Cursor<'_>) -> Result<u64, BodyError> {
     if cursor.is_at_end() {
-        return Ok(Lsn::ZERO);
+        return Ok(0);
     }
-    Some(cursor.lsn()?)
-        .filter(|lsn| *lsn > Lsn::ZERO)
+    Some(cursor.u64()?)
+        .filter(|number| *number > 0)
         .ok_or(BodyError::TrailingBytes)
 }
 

@@ -96,9 +96,9 @@ fn the_full_disk_of_a_replica_frees_itself() {
 }
 
 #[test]
-fn a_restarted_full_replica_reports_its_removed_files_only_until_it_has_a_primary() {
+fn a_restarted_full_replica_does_not_report_the_files_that_it_has_removed() {
     let options = settings(2000, 1);
-    let mut reports = 0;
+    let mut lasting_removals = 0;
     for seed in 0..6 {
         run(seed, &[(options, LARGE), (options, 150_000)], |single| {
             for key in 0..100 {
@@ -108,15 +108,14 @@ fn a_restarted_full_replica_reports_its_removed_files_only_until_it_has_a_primar
             single.has_link = false;
             single.lose_power(1);
             single.idle(1000);
-            reports += single.store(1).damaged_files();
-            single.has_link = true;
-            single.idle(200);
+            lasting_removals += u32::from(single.lacks_live_file(1));
             assert_eq!(single.store(1).damaged_files(), 0);
+            single.has_link = true;
             single.idle(25_000);
             single.settle();
         });
     }
-    assert!(reports > 0, "each power loss has undone the removal");
+    assert!(lasting_removals > 0, "each power loss has undone the removal");
 }
 
 #[test]

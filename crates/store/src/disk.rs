@@ -99,6 +99,11 @@ pub fn check<S: Storage>(
         highest_snapshot: list_lsns(storage, Dir::Snap).unwrap_or_default().pop(),
         end: report.end_lsn,
         dead: BTreeMap::new(),
+        expired_until: report
+            .control
+            .as_ref()
+            .map(|control| control.expired_until)
+            .unwrap_or_default(),
         faults: std::mem::take(&mut inspection.faults),
     };
     Ok(Checked {

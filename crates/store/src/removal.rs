@@ -124,6 +124,9 @@ impl Removal {
             return;
         }
         let mut ids = self.expired_on_primary(space, turn);
+        if !ids.is_empty() {
+            turn.emit(Effect::Housekeep(Task::StoreExpiredUntil(turn.primary_time())));
+        }
         self.discarded.extend(&ids);
         ids.extend(self.dead_for_good(turn));
         if !ids.is_empty() {
@@ -139,7 +142,8 @@ impl Removal {
     }
 
     /// A full replica cannot append the record that ends a file, so it follows its primary's time. The file stays in the
-    /// index until that record arrives. Its keys thus give `IOERR` meanwhile, and never a miss.
+    /// index until that record arrives. Its keys thus give `IOERR` meanwhile, and never a miss. The control file
+    /// gets the time first, so that a restarted replica without a primary does not report the file as lost.
     fn expired_on_primary<L: AsMut<StoreLog>>(
         &self,
         space: Space,

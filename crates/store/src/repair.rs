@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use idem_protocol::UnixMs;
 use idem_protocol::results::FileId;
 use idem_wal::results::BadCopies;
 
@@ -64,6 +65,8 @@ impl Damage {
 pub(crate) struct FileRepairs {
     damaged: BTreeMap<FileId, Damage>,
     is_running: bool,
+    /// A replica may lack the files that had expired by this time, because an earlier run has removed them.
+    pub(crate) expired_until: UnixMs,
 }
 
 impl FileRepairs {
@@ -85,7 +88,7 @@ impl FileRepairs {
 
     /// Returns whether the damage is news. No read keeps its file, so a file that has died meanwhile does not count.
     pub(crate) fn found<L>(&mut self, id: FileId, turn: &Turn<'_, L>) -> bool {
-        let is_news = is_needed(id, turn) && !self.is_damaged(id);
+        let is_news = is_needed(id, self.expired_until, turn) && !self.is_damaged(id);
         if is_news {
             self.damaged.insert(id, Damage::default());
         }
@@ -93,7 +96,8 @@ impl FileRepairs {
     }
 
     pub(crate) fn advance<L>(&mut self, turn: &mut Turn<'_, L>) {
-        self.damaged.retain(|id, _| is_needed(*id, turn));
+        self.damaged
+            .retain(|id, _| is_needed(*id, self.expired_until, turn));
         if self.is_running || turn.inputs.is_stopping {
             return;
         }
@@ -122,9 +126,13 @@ impl FileRepairs {
     }
 }
 
-fn is_needed<L>(id: FileId, turn: &Turn<'_, L>) -> bool {
+fn is_needed<L>(id: FileId, expired_until: UnixMs, turn: &Turn<'_, L>) -> bool {
+    let time = match turn.node.is_replica() {
+        true => turn.inputs.time.max(expired_until),
+        false => turn.inputs.time,
+    };
     let file = turn.node.catalog().file(id);
-    file.is_some_and(|file| !file.listed.last_deadline.has_expired(turn.inputs.time))
+    file.is_some_and(|file| !file.listed.last_deadline.has_expired(time))
 }
 
 #[cfg(test)]

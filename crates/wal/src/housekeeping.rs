@@ -25,9 +25,9 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
 use idem_protocol::wal::snapshot_name;
+use idem_protocol::{Lsn, UnixMs};
 
 use crate::batch::Spare;
 use crate::control::ControlFile;
@@ -72,6 +72,8 @@ pub enum Task {
     NoteDamage(DataFile),
     /// Raise the committed floor in the control file.
     StoreCommitted(Lsn),
+    /// Set `expired_until` in the control file.
+    StoreExpiredUntil(UnixMs),
     /// Change `wal-keep-bytes`.
     SetKeepBytes {
         /// The amount of log to keep, counted back from its end.
@@ -297,6 +299,11 @@ impl<S: Storage> Housekeeper<S> {
             // After a failed write, the old floor is still true.
             Task::StoreCommitted(lsn) => {
                 let stored = self.control.try_update(|control| control.committed = lsn);
+                stored.err().map(into_retryable).transpose()?;
+            }
+            // A failed write must not stop the removal that frees space. It only risks a false report of damage.
+            Task::StoreExpiredUntil(time) => {
+                let stored = self.control.try_update(|control| control.expired_until = time);
                 stored.err().map(into_retryable).transpose()?;
             }
             Task::NoteDamage(file) => _ = self.damaged.insert(file),

@@ -132,8 +132,6 @@ pub(super) struct Env<'a> {
     pub(super) has_damage: bool,
     /// The contents that flipped bits have made.
     pub(super) damaged_bytes: BTreeSet<Vec<u8>>,
-    /// For each machine, the files that it has removed by its primary's time, while its own log had them live.
-    pub(super) removed_early: [BTreeSet<FileId>; MACHINES],
     /// The first sign of damage in the present step.
     pub(super) doubt: Option<String>,
     /// The requests that a node has executed in the present step: their ids, commands and times of sending.
@@ -189,7 +187,6 @@ impl<'a> Env<'a> {
             originals: SimDisk::new(),
             has_damage: false,
             damaged_bytes: BTreeSet::new(),
-            removed_early: Default::default(),
             doubt: None,
             executed: Vec::new(),
             served_disks: Default::default(),

@@ -107,8 +107,11 @@ impl<'a> Single<'a> {
     /// Whether a node has removed a file that is still live in its own log.
     pub fn lacks_live_file(&self, machine: usize) -> bool {
         let Server { node, disk, .. } = &self.servers[machine];
-        let mut removed = self.env.removed_early[machine].iter();
-        removed.any(|id| node.catalog().file(*id).is_some() && disk.bytes(Dir::Results, &id.name()).is_none())
+        let mut written = node
+            .catalog()
+            .listed()
+            .filter(|file| file.id.seal <= node.catalog().indexed());
+        written.any(|file| disk.bytes(Dir::Results, &file.id.name()).is_none())
     }
 
     /// Runs a command on the primary, and returns its RESP reply once that may leave.

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::wait::wait_until;
@@ -57,25 +57,19 @@ impl Region {
 
 /// Retries operations that were created at `created`, with their true age. Returns how many are lost; none may run again.
 fn count_lost(node: &Node, numbers: Range<u32>, created: Instant) -> usize {
-    let horizon_age_ms = node
-        .client()
-        .ask("HORIZON")
-        .as_int()
-        .expect("a restore sets the horizon");
-    let outage = created.elapsed() - Duration::from_millis(horizon_age_ms.unsigned_abs());
-    let is_lost = |number: &u32| {
-        let sent = Instant::now();
-        let age_ms = (sent - created).as_millis();
+    let mut client = node.client();
+    let mut is_lost = |number: &u32| {
+        let age_ms = created.elapsed().as_millis();
         let command = format!("IDEM op:{number} BEGIN f retry {HOUR_MS} HOLD 1 KEEP AGE {age_ms}");
-        let reply = text(&node.client().ask(&command));
-        // The server subtracts the age from the command's arrival. The promise thus needs a delay below the outage.
-        let is_beyond_promise = sent.elapsed() >= outage;
-        let is_in_doubt = reply.starts_with("[abandoned") || reply == "[pending]";
+        let reply = text(&client.ask(&command));
         let is_completed = reply.starts_with("[completed");
-        assert!(is_completed || is_in_doubt || is_beyond_promise, "{reply}");
+        assert!(
+            is_completed || reply.starts_with("[abandoned") || reply == "[pending]",
+            "{reply}"
+        );
         !is_completed
     };
-    numbers.filter(is_lost).count()
+    numbers.filter(|number| is_lost(number)).count()
 }
 
 #[test]

@@ -8,9 +8,9 @@ use std::mem::take;
 use std::time::Duration;
 
 use idem_engine::{Log, Node, Space};
-use idem_protocol::Lsn;
 use idem_protocol::clock;
 use idem_protocol::results::{FileBuilder, FileId};
+use idem_protocol::{Lsn, UnixMs};
 use idem_results::Fault;
 use idem_wal::housekeeping::Task;
 use idem_wal::scrub::LogRepair;
@@ -51,6 +51,8 @@ pub struct Inventory {
     /// The dead files, with their lengths.
     pub(crate) dead: BTreeMap<FileId, u64>,
     pub(crate) faults: Vec<Fault>,
+    /// From the control file.
+    pub(crate) expired_until: UnixMs,
 }
 
 /// The decisions about one open log and its files.
@@ -94,6 +96,7 @@ impl Store {
             events: found.faults.into_iter().map(Event::Fault).collect(),
             ..Store::default()
         };
+        store.repairs.expired_until = found.expired_until;
         store.snapshots.newest = found.snapshot;
         store.snapshots.counts_from = found.highest_snapshot;
         for (id, bytes) in found.dead {

@@ -187,7 +187,7 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
         epochs,
         (position(), position(), position()),
         (any::<u8>(), "\\PC{0,20}", position()),
-        (cause(), any::<bool>()),
+        (cause(), any::<bool>(), 0..3_u64),
     )
         .prop_map(|(names, epochs, positions, pending, losses)| Control {
             node: names.0,
@@ -205,6 +205,7 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
             committed: pending.2.unwrap_or_default(),
             horizon_due: losses.0,
             replies_before_sync: losses.1,
+            expired_until: UnixMs::new(losses.2),
         })
 }
 

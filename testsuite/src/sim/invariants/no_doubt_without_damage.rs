@@ -1,7 +1,6 @@
 //! Before the first injected damage, no command gets `IOERR`, no node reports a damaged file, and no start or copy lacks one.
 //!
 //! The other checks accept an error as a safe answer. A repair would also hide a file that the store has removed too early.
-//! `is_expected` in `node/workers.rs` has the only exception.
 
 use crate::sim::env::Env;
 

@@ -3,7 +3,7 @@
 //! Each thread takes its steps after random delays. Its report is a step of its own, so commands and faults fall in between.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use idem_engine::snapshot::SnapshotCursor;
@@ -111,10 +111,6 @@ impl Workers {
             match effect {
                 Effect::Work(job) => self.schedule(env, WorkerStep::Work(job)),
                 Effect::Housekeep(task) => {
-                    if let Task::DiscardResults(ids) = &task {
-                        let live = ids.iter().filter(|id| node.catalog().file(**id).is_some());
-                        env.removed_early[machine].extend(live);
-                    }
                     self.tasks.push_back(task);
                     self.schedule(env, WorkerStep::Housekeep);
                 }
@@ -130,9 +126,6 @@ impl Workers {
                     env.note(format_args!("store {machine} ends a snapshot: {result:?}"))
                 }
                 Effect::Info(text) | Effect::Failure(text) => {
-                    env.note(format_args!("store {machine} logs: {text}"))
-                }
-                Effect::Damage(text) if is_expected(&text, &env.removed_early[machine], node, inputs) => {
                     env.note(format_args!("store {machine} logs: {text}"))
                 }
                 Effect::Damage(text) => {
@@ -294,16 +287,6 @@ impl Workers {
     pub(super) fn report_damage(&mut self, id: FileId, reason: String) {
         self.store.handle(Event::Damaged(DataFile::Results(id), reason));
     }
-}
-
-/// A full replica removes files by its primary's time, and a restart forgets that time. Until the replica has a primary again,
-/// it cannot tell these files from lost ones, and must report them.
-fn is_expected(report: &str, removed_early: &BTreeSet<FileId>, node: &Node, inputs: &Inputs) -> bool {
-    let lacks_time = node.is_replica() && !inputs.has_primary;
-    lacks_time
-        && removed_early
-            .iter()
-            .any(|id| report.starts_with(&format!("results/{id} ")))
 }
 
 /// Reads, and tells the store about the faults.

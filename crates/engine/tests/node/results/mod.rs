@@ -95,8 +95,7 @@ fn lines(random: &mut SplitMix, key: &str) -> Vec<String> {
         kind => pick(random, if kind < 9 { READERS } else { OTHERS }).replace(" a", &format!(" {key}")),
     };
     // DBSIZE may include expired items, so `Member::check_counts` checks it instead.
-    // A flush counts the same items, so it may set a horizon where the oracle has only expired records.
-    // No history therefore reads the horizon. It begins a record instead, which a later ABORT can release.
+    // `Model` reads HORIZON itself. The history begins a record instead, which a later ABORT can release.
     vec![
         line.replace("DBSIZE", "FLUSHDB")
             .replace("HORIZON", &format!("IDEM {key} BEGIN f o {ttl} {options}")),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use idem_engine::{Durability, Retry, Session};
 use idem_protocol::Lsn;
+use idem_protocol::horizon::{Horizon, HorizonCause};
 use idem_protocol::resp::value::Value;
 use idem_protocol::results::{Answer, Budget, Read};
 use idem_results::Reader;
@@ -87,6 +88,8 @@ impl Model {
         while wanted.is_none()
             && let Some(line) = client.lines.front()
         {
+            let horizon_before = world.node.keyspace().horizon();
+            let flushes_operation = flushes_operation(&self.oracle, &client.oracle_session, line);
             let actual = run_as(world, &mut client.session, line);
             if actual.outcome == Err(Retry::LoadFirst) {
                 wanted = Some(
@@ -100,6 +103,19 @@ impl Model {
             }
             let expected = run_as(&mut self.oracle, &mut client.oracle_session, line);
             assert_eq!(actual.text(), expected.text(), "wrong reply to {line}");
+            // A flush also counts the expired records that are not removed yet, so only then may the two nodes differ.
+            let horizon = world.node.keyspace().horizon();
+            if expected.written.concat().contains("flush") {
+                let is_set = horizon == Some(Horizon::fixed(world.now(), HorizonCause::Flush));
+                assert!(
+                    is_set || (!flushes_operation && horizon == horizon_before),
+                    "wrong horizon after {line}"
+                );
+                match world.serve("HORIZON").text().as_str() {
+                    "nil" => self.oracle.line("HORIZON CLEAR"),
+                    age_ms => self.oracle.line(&format!("HORIZON SET {age_ms}")),
+                };
+            }
             self.ends
                 .push((world.node.appended(), self.oracle.node.appended()));
             if let Some((_, due)) = &mut self.scan {
@@ -192,6 +208,11 @@ impl Model {
     pub(super) fn check(&mut self) {
         self.check_dependencies();
         self.primary.check_counts();
+        assert_eq!(
+            self.primary.world.serve("HORIZON").text(),
+            self.oracle.line("HORIZON").text(),
+            "wrong horizon"
+        );
         for db in [1, 0] {
             self.primary.world.session.db = db;
             let live = Vec::from_iter(self.live_keys());
@@ -227,6 +248,16 @@ impl Model {
         self.primary.check_copies(&mut self.replica, self.keys);
         self.primary.check_expiry(&mut self.replica);
     }
+}
+
+/// Whether `line` is a flush outside a transaction, and removes a live IDEM record.
+fn flushes_operation(oracle: &World, session: &Session, line: &str) -> bool {
+    let is_flushed = |db| line == "FLUSHALL" || (line == "FLUSHDB" && db == session.db);
+    let mut entries = oracle.node.keyspace().iter();
+    session.queued().is_none()
+        && entries.any(|(db, entry)| {
+            is_flushed(db) && entry.is_idem() && !entry.deadline().has_expired(oracle.now())
+        })
 }
 
 fn run_as(world: &mut World, session: &mut Session, line: &str) -> Executed {
