@@ -82,7 +82,7 @@ fn no_seed_breaks_an_invariant_of_two_shards() {
     let coverage = run_seeds(seeds_from(rng::seed(0), seeds), true);
     assert!(coverage.moves > seeds && coverage.cancelled_moves > seeds && coverage.paused_requests > seeds);
     assert!(coverage.inherited_moves > seeds / 20 && coverage.move_reads > seeds);
-    assert!(coverage.tokens.min(coverage.extensions).min(coverage.abandoned) > seeds);
+    assert!(coverage.repeats.min(coverage.extensions).min(coverage.abandoned) > seeds);
 }
 
 #[test]
@@ -117,8 +117,8 @@ fn no_seed_breaks_an_invariant() {
         coverage.removed_result_files,
     ];
     assert!(coverage.replies > 100 * seeds && coverage.epochs > 2 * seeds);
-    assert!(coverage.tokens.min(coverage.extensions).min(coverage.abandoned) > seeds);
-    assert!(coverage.kept_completions > 10 * seeds && coverage.merges > 5 * seeds);
+    assert!(coverage.repeats.min(coverage.extensions).min(coverage.abandoned) > seeds);
+    assert!(coverage.completions > 10 * seeds && coverage.merges > 5 * seeds);
     assert!(coverage.direct_sends > 50 * seeds);
     assert!(rare.iter().all(|count| *count > seeds / 20));
     assert!(coverage.copies_after_refusal > 0);
@@ -187,7 +187,7 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
         Rule::VoteOnTime => (0x4_0000_001a, "reply_reveals_only_durable"),
         Rule::PauseSlots => (0x3_0000_0000, "linearizable"),
         Rule::ShiftDeadlines => (0x3a_0000_0001, "linearizable"),
-        Rule::IndexBeforeRelease => (0xe_0000_0001, "reply_reveals_only_durable"),
+        Rule::IndexBeforeRelease => (0xe_0000_0001, "linearizable"),
         Rule::LogTombstone => (0x1_0000_0000, "state_equals_replay"),
         Rule::KeepLiveFiles => (0x15_0000_0000, "state_equals_replay"),
         Rule::CompleteWithDeadline => (0, "completed_has_deadline"),

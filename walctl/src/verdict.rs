@@ -11,7 +11,6 @@ use idem_wal::recovery::{LogReport, NullSink, Verdict, VerifyOptions, verify_log
 
 use crate::exit::{Error, Exit, Result};
 use crate::log::{Cause, Event, Gap, Log, Part};
-use crate::marker;
 use crate::output::note;
 use crate::source::Source;
 

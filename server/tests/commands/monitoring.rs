@@ -10,7 +10,7 @@ fn slow(world: &mut World, words: &[&[u8]], usec: u64) {
     world
         .state
         .slowlog
-        .push(args, usec, world.now / 1000, address, b"me", 128);
+        .push(args, usec, world.now / 1000, address, b"me");
 }
 
 #[test]

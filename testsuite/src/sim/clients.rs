@@ -1,121 +1,26 @@
-//! Clients that compete for a few recent keys. Each request has a connection of its own.
+//! The clients. Each request has a connection of its own.
 //!
-//! Two of three keys are begun with KEEP and the other options of the libraries. For some keys, a merge competes with them.
+//! The [`Workload`] of all fault tests makes the features meet, but writes little, because its clients compete for few keys.
+//! The result store needs a steady flow of completed operations, and the checks of liveness need writes that must succeed.
+//! [`Clients::next_write`] supplies those. The model judges the replies to both.
 
 use idem_engine::Session;
 use idem_protocol::Lsn;
 use idem_protocol::resp::value::Value;
 
-use crate::model::{self, Attempt, Begin, Payload};
+use super::mix::Mix;
+use crate::model::{Action, Attempt, Begin, Call, Command, Keys, Payload, Workload};
 use crate::rng::Rng;
 
+const KEY_PREFIX: &str = "key-";
 /// The lifetime of every fourth key. The other keys outlive the run, but not a jump to another machine's wall clock.
 const SHORT_TTL_MS: u64 = 3000;
 const LONG_TTL_MS: u64 = 600_000;
 /// The lifetime after a deadline edit. It belongs to another class of files.
-pub(super) const EDITED_TTL_MS: u64 = 2_000_000;
+const EDITED_TTL_MS: u64 = 2_000_000;
 /// The length of a result that should fill a small disk.
 const LARGE_RESULT_BYTES: usize = 2000;
-/// The hold and the lifetime of a job. EXTEND asks for the same times again.
-pub(super) const HOLD_MS: u64 = 1500;
-const JOB_TTL_MS: u64 = 5000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
-    Begin,
-    /// The owner that received `acquired` stores its own name as the result.
-    Complete,
-    /// The same, with padding after the name.
-    CompleteLarge,
-    Inspect,
-    /// IDEMMERGE of a result from another history. It is the same each time, and supersedes nothing.
-    Merge,
-    /// DEL of a completed record.
-    Delete,
-    /// PEXPIRE of a completed record.
-    Prolong,
-    /// The remaining actions are those of jobs. This is a BEGIN with HOLD, RETRYABLE and FENCE.
-    Claim,
-    /// The same BEGIN again, as after a lost reply.
-    ClaimAgain,
-    /// EXTEND with HOLD.
-    Renew,
-    /// EXTEND with TTL.
-    Keep,
-    /// The worker's own ABORT.
-    Release,
-    /// The ABORT after `abandoned`.
-    Resolve,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Command {
-    pub(super) action: Action,
-    pub(super) key: String,
-    pub(super) owner: String,
-    pub(super) expires: bool,
-    /// Every BEGIN of the key has KEEP.
-    pub(super) is_kept: bool,
-}
-
-impl Command {
-    /// The TTL in every BEGIN of the key.
-    pub(super) fn ttl_ms(&self) -> u64 {
-        match self.action {
-            Action::Claim
-            | Action::ClaimAgain
-            | Action::Renew
-            | Action::Keep
-            | Action::Release
-            | Action::Resolve => JOB_TTL_MS,
-            _ if self.expires => SHORT_TTL_MS,
-            _ => LONG_TTL_MS,
-        }
-    }
-
-    pub(super) fn for_model(&self) -> model::Command {
-        let attempt = Attempt {
-            fingerprint: "fingerprint".to_owned(),
-            owner: self.owner.clone(),
-        };
-        let result = |padding: usize| Payload::new(&self.owner, self.owner.len() + padding);
-        let ttl_ms = self.ttl_ms();
-        let action = match self.action {
-            // An operation of age 0 is never in doubt. The simulation in `forgetting` has the other ages.
-            Action::Begin if self.is_kept => {
-                let begin = Begin {
-                    age_ms: Some(0),
-                    ..Begin::of_library(ttl_ms, ttl_ms)
-                };
-                model::Action::Begin(attempt, begin)
-            }
-            Action::Begin => model::Action::Begin(attempt, Begin::plain(ttl_ms)),
-            Action::Complete => model::Action::Complete(attempt, result(0)),
-            Action::CompleteLarge => model::Action::Complete(attempt, result(LARGE_RESULT_BYTES)),
-            Action::Merge => model::Action::Merge {
-                attempt,
-                result: Some(result(0)),
-                supersede: None,
-            },
-            Action::Delete => model::Action::Delete,
-            Action::Prolong => model::Action::Prolong(EDITED_TTL_MS),
-            Action::Inspect => model::Action::Inspect,
-            Action::Claim | Action::ClaimAgain => {
-                let begin = Begin {
-                    has_keep: self.is_kept,
-                    ..Begin::of_library(ttl_ms, HOLD_MS)
-                };
-                model::Action::Begin(attempt, begin)
-            }
-            Action::Renew => model::Action::ExtendHold(attempt, HOLD_MS),
-            Action::Keep => model::Action::ExtendTtl(attempt, JOB_TTL_MS),
-            Action::Release | Action::Resolve => model::Action::Abort(attempt),
-        };
-        action.on(&self.key)
-    }
-}
-
-/// A command, and the clients' knowledge of its key when it was sent.
 #[derive(Debug)]
 pub(super) struct Request {
     /// Unique in the run.
@@ -123,87 +28,8 @@ pub(super) struct Request {
     pub(super) command: Command,
     pub(super) session: Session,
     pub(super) sent_at: u64,
-    pub(super) known_versions: usize,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Answer {
-    Acquired,
-    Pending,
-    Completed {
-        owner: String,
-    },
-    /// `acquired` with a fencing token.
-    Granted {
-        token: u64,
-    },
-    Abandoned {
-        owner: String,
-    },
-    Extended,
-    Aborted,
-    Deleted,
-    Prolonged,
-    /// An action answered 0, or INSPECT found no key.
-    Absent,
-    Found {
-        owner: String,
-        is_completed: bool,
-        deadline_ms: u64,
-    },
-}
-
-impl Answer {
-    /// Returns `None` for an error reply.
-    pub(super) fn parse(command: &Command, value: &Value) -> Option<Answer> {
-        let text = |value: &Value| {
-            Some(
-                String::from_utf8_lossy(value.as_bytes()?)
-                    .split('.')
-                    .next()?
-                    .to_owned(),
-            )
-        };
-        Some(match (command.action, value) {
-            (Action::Delete, Value::Int(1)) => Answer::Deleted,
-            (Action::Prolong, Value::Int(1)) => Answer::Prolonged,
-            (_, Value::Null | Value::Int(0)) => Answer::Absent,
-            (Action::Renew | Action::Keep, Value::Int(1)) => Answer::Extended,
-            (Action::Release | Action::Resolve, Value::Int(1)) => Answer::Aborted,
-            (_, Value::Int(1)) => Answer::Completed {
-                owner: command.owner.clone(),
-            },
-            (Action::Merge, Value::Array(words)) => match words.first()?.as_bytes()? {
-                b"stored" | b"unchanged" => Answer::Completed {
-                    owner: command.owner.clone(),
-                },
-                b"contested" => Answer::Pending,
-                _ => Answer::Completed {
-                    owner: text(words.get(3)?)?,
-                },
-            },
-            (Action::Begin | Action::Claim | Action::ClaimAgain, Value::Array(words)) => {
-                match words.first()?.as_bytes()? {
-                    b"acquired" if command.action != Action::Begin => Answer::Granted {
-                        token: text(words.get(1)?)?.parse().ok()?,
-                    },
-                    b"abandoned" => Answer::Abandoned {
-                        owner: text(words.get(1)?)?,
-                    },
-                    b"acquired" => Answer::Acquired,
-                    b"pending" => Answer::Pending,
-                    _ => Answer::Completed {
-                        owner: text(words.get(1)?)?,
-                    },
-                }
-            }
-            _ => Answer::Found {
-                owner: text(value.entry(b"owner")?)?,
-                is_completed: text(value.entry(b"state")?)? == "completed",
-                deadline_ms: value.entry(b"deadline_ms")?.as_int()?.unsigned_abs(),
-            },
-        })
-    }
+    /// The newest epoch from which any client had a reply at that time.
+    pub(super) known_epoch: u64,
 }
 
 /// A primary's reply, and the lsn and read index that it waits for.
@@ -211,19 +37,20 @@ impl Answer {
 pub(super) struct Reply {
     pub(super) request: Request,
     pub(super) value: Value,
-    pub(super) answer: Answer,
     pub(super) epoch: u64,
+    /// The end of the log after the command.
+    pub(super) appended: Lsn,
     pub(super) depends_on: Lsn,
     pub(super) read_index: u64,
 }
 
-#[derive(Default)]
 pub(super) struct Clients {
+    workload: Workload,
     keys: u64,
     owners: u64,
-    completions: Vec<Command>,
+    acquired: Vec<(String, Attempt)>,
     /// Each completed key that outlives the run gets at most one edit.
-    editable: Vec<Command>,
+    editable: Vec<String>,
     /// Every key expires.
     pub(super) has_short_keys: bool,
     /// Results are large and prompt.
@@ -238,73 +65,130 @@ pub(super) struct Clients {
     pub(super) only_writes: bool,
 }
 
+impl Default for Clients {
+    fn default() -> Clients {
+        Clients {
+            workload: Workload::new(&[Keys::Jobs, Keys::Brief, Keys::Merged]),
+            keys: 0,
+            owners: 0,
+            acquired: Vec::new(),
+            editable: Vec::new(),
+            has_short_keys: false,
+            fills_disks: false,
+            is_idle: false,
+            acquired_sent_at: 0,
+            slowest_reply_ms: 0,
+            only_writes: false,
+        }
+    }
+}
+
 impl Clients {
-    pub(super) fn next_command(&mut self, rng: &mut Rng) -> Command {
+    pub(super) fn next_command(&mut self, mix: &Mix, rng: &mut Rng) -> Command {
+        if mix.has_jobs && !self.only_writes && rng.chance(50) {
+            self.workload.next(rng)
+        } else {
+            self.next_write(rng)
+        }
+    }
+
+    fn next_write(&mut self, rng: &mut Rng) -> Command {
         if self.fills_disks
-            && let Some(completion) = self.completions.pop()
+            && let Some((key, attempt)) = self.acquired.pop()
         {
-            return Command {
-                action: Action::CompleteLarge,
-                ..completion
-            };
+            return complete(attempt, LARGE_RESULT_BYTES).on(&key);
         }
         if !self.only_writes && !self.editable.is_empty() && rng.chance(5) {
-            let action = rng.pick(&[Action::Delete, Action::Prolong]);
-            return Command {
-                action,
-                ..self.editable.swap_remove(rng.index(self.editable.len()))
-            };
+            let action = [Action::Delete, Action::Prolong(EDITED_TTL_MS)][rng.index(2)].clone();
+            return action.on(&self.editable.swap_remove(rng.index(self.editable.len())));
         }
-        if !self.only_writes && !self.completions.is_empty() && rng.chance(25) {
-            return self.completions.swap_remove(rng.index(self.completions.len()));
+        if !self.only_writes && !self.acquired.is_empty() && rng.chance(25) {
+            let (key, attempt) = self.acquired.swap_remove(rng.index(self.acquired.len()));
+            return complete(attempt, 0).on(&key);
         }
-        let (action, key) = if self.only_writes || rng.chance(40) {
+        let mut is_read = false;
+        let key = if self.only_writes || rng.chance(40) {
             self.keys += 1;
-            (Action::Begin, self.keys)
+            self.keys
         } else {
             let range = rng.pick(&[3, 3, 30, self.keys + 1]);
-            (
-                rng.pick(&[Action::Begin, Action::Inspect]),
-                self.keys.saturating_sub(rng.below(range)),
-            )
+            is_read = rng.pick(&[false, true]);
+            self.keys.saturating_sub(rng.below(range))
         };
-        let command = self.command(action, key);
-        if key.is_multiple_of(5) && !command.expires && !self.only_writes && rng.chance(60) {
-            return Command {
-                action: Action::Merge,
-                owner: format!("merged-{key}"),
-                ..command
-            };
-        }
-        command
-    }
-
-    /// An INSPECT for each key so far.
-    pub(super) fn inspections(&mut self) -> Vec<Command> {
-        Vec::from_iter((0..=self.keys).map(|key| self.command(Action::Inspect, key)))
-    }
-
-    fn command(&mut self, action: Action, key: u64) -> Command {
         self.owners += 1;
-        Command {
-            action,
-            key: format!("key-{key}"),
-            owner: format!("owner-{}", self.owners),
-            expires: self.has_short_keys || key.is_multiple_of(4),
-            is_kept: !key.is_multiple_of(3),
+        let action = if key.is_multiple_of(5) && !self.expires(key) && !self.only_writes && rng.chance(60) {
+            merge(key)
+        } else if is_read {
+            Action::Inspect
+        } else {
+            Action::Begin(attempt(format!("owner-{}", self.owners)), self.begin(key))
+        };
+        action.on(&format!("{KEY_PREFIX}{key}"))
+    }
+
+    fn expires(&self, key: u64) -> bool {
+        self.has_short_keys || key.is_multiple_of(4)
+    }
+
+    /// Two of three keys have the options of the libraries. An operation of age 0 is never in doubt.
+    fn begin(&self, key: u64) -> Begin {
+        let ttl_ms = if self.expires(key) {
+            SHORT_TTL_MS
+        } else {
+            LONG_TTL_MS
+        };
+        if key.is_multiple_of(3) {
+            return Begin::plain(ttl_ms);
+        }
+        Begin {
+            age_ms: Some(0),
+            ..Begin::of_library(ttl_ms, ttl_ms)
         }
     }
 
-    pub(super) fn receive(&mut self, reply: Reply, now: u64) {
-        self.slowest_reply_ms = self.slowest_reply_ms.max(now - reply.request.sent_at);
-        if reply.answer == Answer::Acquired {
-            self.acquired_sent_at = self.acquired_sent_at.max(reply.request.sent_at);
-            self.completions.push(Command {
-                action: Action::Complete,
-                ..reply.request.command
-            });
-        } else if reply.request.command.action == Action::Complete && !reply.request.command.expires {
-            self.editable.push(reply.request.command);
+    /// An INSPECT for each written key.
+    pub(super) fn inspections(&self) -> Vec<Command> {
+        Vec::from_iter((0..=self.keys).map(|key| Action::Inspect.on(&format!("{KEY_PREFIX}{key}"))))
+    }
+
+    pub(super) fn receive(&mut self, call: &Call, sent_at: u64, now: u64) {
+        self.slowest_reply_ms = self.slowest_reply_ms.max(now - sent_at);
+        let Command { key, action } = &call.command;
+        let Some(number) = key.strip_prefix(KEY_PREFIX) else {
+            return self.workload.learn(call);
+        };
+        match action {
+            Action::Begin(attempt, _) if call.has_written() => {
+                self.acquired_sent_at = self.acquired_sent_at.max(sent_at);
+                self.acquired.push((key.clone(), attempt.clone()));
+            }
+            Action::Complete(..) if !self.expires(number.parse().expect("the key ends with its number")) => {
+                self.editable.push(key.clone());
+            }
+            _ => {}
         }
+    }
+}
+
+fn attempt(owner: String) -> Attempt {
+    Attempt {
+        fingerprint: "fingerprint".to_owned(),
+        owner,
+    }
+}
+
+/// The result is the owner's name, and `padding` more bytes.
+fn complete(attempt: Attempt, padding: usize) -> Action {
+    let result = Payload::new(&attempt.owner, attempt.owner.len() + padding);
+    Action::Complete(attempt, result)
+}
+
+/// A result from another history. It is the same each time.
+fn merge(key: u64) -> Action {
+    let attempt = attempt(format!("merged-{key}"));
+    Action::Merge {
+        result: Some(Payload::new(&attempt.owner, 0)),
+        attempt,
+        supersede: None,
     }
 }

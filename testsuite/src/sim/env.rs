@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use idem_cluster::failover::Timeouts;
 use idem_cluster::register::Topology;
-use idem_protocol::results::FileId;
+use idem_protocol::resp::value::Value;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_wal::storage::sim::{SimDisk, SimStorage};
 
 use super::mix::{EAGER, MACHINES, Mix, Slowness, timeouts};
 use super::network::{Network, Packet, Plane};
 use super::rule::Rule;
-use crate::model::Command;
+use crate::model::{Action, Call, Command};
 use crate::rng::Rng;
 
 /// The events that runs have reached. A count near zero means that the runs prove little about that path.
@@ -24,12 +24,12 @@ pub struct Coverage {
     pub replies: u64,
     /// Requests that a primary ran after the register had replaced it.
     pub deposed_requests: u64,
-    /// COMPLETEs of a key that was begun with KEEP.
-    pub kept_completions: u64,
+    /// COMPLETEs that got `1`.
+    pub completions: u64,
     /// Replies to IDEMMERGE.
     pub merges: u64,
-    /// BEGINs of jobs that got a fencing token.
-    pub tokens: u64,
+    /// BEGINs with REPEAT that got `acquired`.
+    pub repeats: u64,
     /// EXTENDs that got `1`.
     pub extensions: u64,
     /// BEGINs that got `abandoned`.
@@ -100,6 +100,22 @@ pub struct Coverage {
     pub inherited_moves: u64,
     /// Requests that have waited for their slot.
     pub paused_requests: u64,
+}
+
+impl Coverage {
+    pub(super) fn count_reply(&mut self, call: &Call) {
+        self.replies += 1;
+        let has_changed = call.reply() == Some(&Value::Int(1));
+        match &call.command.action {
+            Action::Begin(..) if call.word(0) == Some("abandoned") => self.abandoned += 1,
+            Action::Begin(_, begin) if begin.repeat_ms.is_some() && call.has_written() => self.repeats += 1,
+            Action::Complete(..) if has_changed => self.completions += 1,
+            Action::ExtendHold(..) | Action::ExtendTtl(..) if has_changed => self.extensions += 1,
+            Action::Delete | Action::Prolong(_) if has_changed => self.edits += 1,
+            Action::Merge { .. } => self.merges += 1,
+            _ => {}
+        }
+    }
 }
 
 /// An actor checks its own deadlines, so an extra wake-up is harmless.

@@ -9,7 +9,7 @@ use idem_cluster::role::Change;
 use idem_protocol::ClusterId;
 use idem_wal::results::marks;
 
-use super::clients::{Action, Answer, Clients};
+use super::clients::Clients;
 use super::disks;
 use super::env::{Actor, Env};
 use super::faults::{Faults, inject_lasting};
@@ -17,19 +17,18 @@ use super::invariants::{
     Checker, History, Violation, files_settle, liveness, named, no_doubt_without_damage, same_files,
     state_equals_replay,
 };
-use super::jobs::Jobs;
 use super::machine::{Machine, restore_lost_files};
 use super::mix::{HEALED_AT, MACHINES, Noise, address, name};
 use super::node::start::Refused;
 use super::register::Raft;
 use crate::model::Clocks;
+use crate::nodes::text;
 
 /// The clients, and the history of their calls. Two shards have the same ones.
 #[derive(Default)]
 pub(super) struct Callers {
     pub(super) clients: Clients,
     pub(super) history: History,
-    jobs: Jobs,
     requests: u64,
 }
 
@@ -298,22 +297,15 @@ impl<'a> World<'a> {
                 process.note(
                     env,
                     format_args!(
-                        "answers {:?} {} of {}: {:?}, lsn {}",
-                        command.action, command.key, command.owner, reply.answer, reply.depends_on
+                        "answers {command:?}: {:.80}, lsn {}",
+                        text(&reply.value),
+                        reply.depends_on
                     ),
                 );
-                env.coverage.replies += 1;
-                env.coverage.edits += u64::from(matches!(reply.answer, Answer::Deleted | Answer::Prolonged));
-                env.coverage.kept_completions +=
-                    u64::from(command.is_kept && command.action == Action::Complete);
-                env.coverage.merges += u64::from(command.action == Action::Merge);
-                env.coverage.tokens += u64::from(matches!(reply.answer, Answer::Granted { .. }));
-                env.coverage.extensions += u64::from(reply.answer == Answer::Extended);
-                env.coverage.abandoned += u64::from(matches!(reply.answer, Answer::Abandoned { .. }));
                 self.checker.check_reply(&reply, &process.log)?;
-                callers.history.note_reply(&reply, env.now);
-                callers.jobs.receive(&reply);
-                callers.clients.receive(reply, env.now);
+                let call = callers.history.note_reply(&reply, env.now);
+                env.coverage.count_reply(call);
+                callers.clients.receive(call, reply.request.sent_at, env.now);
             }
             if let Some(lsn) = process
                 .sharding
@@ -402,11 +394,7 @@ impl<'a> World<'a> {
             if let Some(process) = machine.process.as_mut().filter(|process| {
                 !process.engine.is_replica() && !process.lacks_space && !callers.clients.is_idle
             }) {
-                let command = if env.mix.has_jobs && !callers.clients.only_writes && env.rng.chance(50) {
-                    callers.jobs.next_command(&mut env.rng)
-                } else {
-                    callers.clients.next_command(&mut env.rng)
-                };
+                let command = callers.clients.next_command(&env.mix, &mut env.rng);
                 let request = self.checker.request(callers.next_id(), command, env.now);
                 process.requests.push_back(request);
                 env.wake_in(Actor::Machine(index), 0, 0);

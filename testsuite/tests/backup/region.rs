@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::wait::wait_until;
@@ -44,6 +44,12 @@ impl Region {
         });
     }
 
+    /// The server subtracts an age from the command's arrival, so the promise needs an outage above any delay of a retry.
+    fn fail(&mut self) {
+        self.primary.kill();
+        std::thread::sleep(Duration::from_secs(5));
+    }
+
     /// Restores on a machine, after commands that set `BACKUP`, and starts a server there.
     fn restore(&mut self, machine: u8, preparation: &str) -> Node {
         let restore = block("restore").replace("systemctl start idemd", "");
@@ -77,7 +83,7 @@ fn a_distant_backup_is_restored() {
     let mut region = Region::new(0..100);
     let created = Instant::now();
     complete(&mut region.primary.client(), 100..200, HOUR_MS);
-    region.primary.kill();
+    region.fail();
 
     let restored = region.restore(BACKUP, &block("recovery-variables"));
     assert_replays(&restored, 0..100);
@@ -101,7 +107,7 @@ fn object_storage_is_restored() {
     });
     let created = Instant::now();
     complete(&mut region.primary.client(), 100..200, HOUR_MS);
-    region.primary.kill();
+    region.fail();
 
     let restored = region.restore(SPARE, &(variables + &block("upload-restore")));
     assert_replays(&restored, 0..100);

@@ -59,7 +59,7 @@ fn info_shows_the_announced_address() {
         let announcing = options()
             .option("replica-announce-ip", host)
             .option("replica-announce-port", "7000");
-        let replica = Node::replica(primary.address, announcing);
+        let _replica = Node::replica(primary.address, announcing);
         let expected = format!("ip={host},port=7000,state=online,");
         wait_until(&expected, || primary.info("slave0").starts_with(&expected));
     }

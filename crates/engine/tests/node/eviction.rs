@@ -30,7 +30,6 @@ fn idem_records_are_evicted_only_with_idem_evictable() {
             bytes,
             policy,
             idem_evictable: true,
-            ..MemoryLimit::default()
         });
         check_in(&mut world, "ONCE new 1000 => 1");
         assert_eq!(world.node.counters().evicted_keys, 1);

@@ -156,7 +156,6 @@ fn a_full_server_evicts_none_of_them_and_resumes_a_released_operation() {
         bytes: 1,
         policy: EvictionPolicy::AllkeysRandom,
         idem_evictable: true,
-        ..MemoryLimit::default()
     });
     check_in(
         &mut world,

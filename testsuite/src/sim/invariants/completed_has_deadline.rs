@@ -1,15 +1,13 @@
-//! A completion is never recovered, replicated or served without its deadline. The eternal deadline of its kept record
+//! A completion is never recovered or replicated without its deadline. The eternal deadline of its kept record
 //! does not count.
 //!
 //! A deadline in a second record would pass all comparisons of logs. A failover between the two records would still
 //! leave a key that never expires.
 
-use idem_protocol::Deadline;
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{RawRecord, Record};
 
 use crate::invariants::completed_has_deadline::is_valid;
-use crate::sim::clients::{Answer, Reply};
 
 pub(super) fn in_record(raw: &RawRecord<'_>, record: &Record<'_>) -> Result<(), String> {
     match record {
@@ -26,18 +24,5 @@ pub(super) fn in_record(raw: &RawRecord<'_>, record: &Record<'_>) -> Result<(), 
         // The clients edit only completed records.
         Record::DeadlinePut { deadline, .. } if is_valid(true, *deadline) => Ok(()),
         _ => Err(format!("lsn {} holds {record:?}", raw.lsn)),
-    }
-}
-
-pub(super) fn in_reply(reply: &Reply) -> Result<(), String> {
-    match reply.answer {
-        Answer::Found {
-            is_completed,
-            deadline_ms,
-            ..
-        } if !is_valid(is_completed, Deadline::at(deadline_ms)) => {
-            Err(format!("{} never expires", reply.request.command.key))
-        }
-        _ => Ok(()),
     }
 }

@@ -44,7 +44,7 @@ impl History {
         self.calls.insert(id, call);
     }
 
-    pub(in crate::sim) fn note_reply(&mut self, reply: &Reply, now: u64) {
+    pub(in crate::sim) fn note_reply(&mut self, reply: &Reply, now: u64) -> &Call {
         let ended = self.time(now);
         let call = self
             .calls
@@ -52,6 +52,7 @@ impl History {
             .expect("the request was executed");
         call.outcome = Outcome::Answered(reply.value.clone());
         call.ended = ended;
+        call
     }
 
     pub(in crate::sim) fn check(self, clocks: Clocks) -> Result<(), Violation> {

@@ -12,13 +12,11 @@ mod no_member_loop;
 mod no_stale_read;
 mod nothing_lost_on_failover;
 pub(super) mod one_owner;
-mod owner_and_deadline_preserved;
 mod replica_is_prefix;
 mod reply_reveals_only_durable;
 mod revealed;
 pub(super) mod same_files;
 pub(super) mod state_equals_replay;
-mod times_never_shrink;
 
 use idem_cluster::register::Register;
 use idem_engine::Session;
@@ -27,11 +25,12 @@ use idem_protocol::shard::Ownership;
 use idem_protocol::wal::scan;
 
 pub(super) use self::linearizable::History;
-use super::clients::{Command, Reply, Request};
+use super::clients::{Reply, Request};
 use super::machine::Machine;
 use super::mix::MACHINES;
 use super::node::Process;
 use super::node::log::SimLog;
+use crate::model::Command;
 
 /// A broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,7 +67,7 @@ impl Checker {
             id,
             session: Session::default(),
             sent_at: now,
-            known_versions: self.revealed.versions(&command.key).len(),
+            known_epoch: self.revealed.epoch(),
             command,
         }
     }
@@ -123,18 +122,11 @@ impl Checker {
     /// Checks a reply as it leaves the primary with `log`.
     pub(super) fn check_reply(&mut self, reply: &Reply, log: &SimLog) -> Result<(), Violation> {
         self.reveal(log.prefix(reply.depends_on), reply.epoch)?;
-        let versions = self.revealed.versions(&reply.request.command.key);
         named(
             "reply_reveals_only_durable",
-            reply_reveals_only_durable::check(reply, versions, log, self.revealed.time_ms),
+            reply_reveals_only_durable::check(reply, log, &self.revealed),
         )?;
-        named("times_never_shrink", times_never_shrink::check(versions))?;
-        named("no_stale_read", no_stale_read::check(reply, versions))?;
-        named("completed_has_deadline", completed_has_deadline::in_reply(reply))?;
-        named(
-            "owner_and_deadline_preserved",
-            owner_and_deadline_preserved::check(reply, versions),
-        )
+        named("no_stale_read", no_stale_read::check(reply))
     }
 
     /// Runs after every event. `register` is the true one.

@@ -1,16 +1,13 @@
-//! A primary's reply reflects every reply that any client received before the request.
+//! Once a client has a reply from a newer epoch, no older primary answers a later request.
 //!
-//! A replaced primary has a correct and durable log. It only lacks the newer records, which no other check minds.
+//! A replaced primary has a correct and durable log. It only lacks the newer records, and the model notices that only if
+//! the clients happen to ask for one of their keys.
 
-use super::revealed::Version;
 use crate::sim::clients::Reply;
 
-pub(super) fn check(reply: &Reply, versions: &[Version]) -> Result<(), String> {
-    match reply.request.known_versions.checked_sub(1) {
-        Some(known) if !versions[known..].iter().any(|version| version.explains(reply)) => Err(format!(
-            "epoch {} answered {:?} for {} after {:?}",
-            reply.epoch, reply.answer, reply.request.command.key, versions[known]
-        )),
-        _ => Ok(()),
+pub(super) fn check(reply: &Reply) -> Result<(), String> {
+    if reply.epoch < reply.request.known_epoch {
+        return Err(format!("a replaced primary has sent {reply:?}"));
     }
+    Ok(())
 }

@@ -6,7 +6,7 @@ use idem_protocol::resp::Args;
 use idem_protocol::resp::value::ReplyDecoder;
 
 use super::Process;
-use crate::sim::clients::{Answer, Reply};
+use crate::sim::clients::Reply;
 use crate::sim::env::Env;
 use crate::sim::rule::Rule;
 
@@ -18,7 +18,7 @@ impl Process {
             .front()
             .filter(|_| !self.is_paused && !self.workers.blocks_clients)
         {
-            let command = request.command.for_model();
+            let command = request.command.clone();
             let words = command.words();
             let words = Vec::from_iter(words.iter().map(Vec::as_slice));
             let appended = self.engine.appended();
@@ -89,11 +89,10 @@ impl Process {
             decoder.push(&out);
             let value = decoder.next().ok().flatten().expect("the engine has replied");
             self.waiting.push(Reply {
-                answer: Answer::parse(&request.command, &value)
-                    .expect("an open primary gives no other error"),
                 value,
                 request: self.requests.pop_front().expect("the loop has checked it"),
                 epoch,
+                appended: self.engine.appended(),
                 depends_on,
                 read_index: read_index.filter(|_| !env.lacks(Rule::ConfirmReads)).unwrap_or(0),
             });

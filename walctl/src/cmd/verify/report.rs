@@ -10,7 +10,6 @@ use idem_wal::storage::Dir;
 use super::deep::DeepReport;
 use super::results::ResultsReport;
 use crate::exit::Result;
-use crate::marker;
 use crate::output::{Object, Output, object};
 use crate::source::Source;
 use crate::verdict::next_step;

@@ -15,7 +15,7 @@ use idem_wal::storage::{Dir, Storage};
 use crate::exit::{Context, Result};
 use crate::output::{Output, note, object};
 use crate::source::Source;
-use crate::{marker, progress, verdict};
+use crate::{progress, verdict};
 
 /// Refuses the directory as a start does, if a live file has neither readable keys nor an index.
 pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
