@@ -1,5 +1,6 @@
 //! `cargo xtask ci`: the tiers of checks. CONTRIBUTING.md says when each one runs.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ pub(crate) enum Tier {
     Quick,
     /// Like quick, but the servers keep no result in memory and take snapshots all the time.
     Tiny,
-    /// For a release: every test at a larger size, with fixed seeds. Needs an idle machine.
+    /// For a release: every test at a larger size, with fixed seeds, and the counts of instructions. Needs valgrind and an idle machine.
     #[command(alias = "long")]
     Gate,
     /// Search for new bugs with random seeds, on all cores.
@@ -58,6 +59,8 @@ pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
                 .iter()
                 .copied()
                 .filter(|(name, _)| std::env::var_os(name).is_none());
+            let [costs] = build(&["--release"], &["idem-costs"], ["costs"])?;
+            run_script(costs, |command| command)?;
             run_script(".ci/run", |command| command.envs(unset))
         }
         Tier::Search { minutes } => search::run(Duration::from_mins(minutes.into())),
@@ -87,7 +90,7 @@ fn packaging() -> Result<(), Failure> {
     run_script("packaging/check/run", |command| command.args(artifacts))?;
     for language in ["python", "node", "go", "java"] {
         for versions in ["oldest", "newest"] {
-            run_script(&format!("clients/{language}/check"), |command| {
+            run_script(format!("clients/{language}/check"), |command| {
                 command.arg(versions)
             })?;
         }
@@ -98,8 +101,12 @@ fn packaging() -> Result<(), Failure> {
     conformance::run(&["http".into(), "--telemetry".into()])
 }
 
-fn run_script(script: &str, configure: impl FnOnce(&mut Command) -> &mut Command) -> Result<(), Failure> {
-    let status = configure(build_command(workspace().join(script)).current_dir(workspace())).status();
+fn run_script(
+    script: impl AsRef<Path>,
+    configure: impl FnOnce(&mut Command) -> &mut Command,
+) -> Result<(), Failure> {
+    let status = configure(build_command(workspace().join(&script)).current_dir(workspace())).status();
+    let script = script.as_ref().display();
     let status = status.map_err(Failure::io(format!("starting {script}")))?;
     if status.success() {
         Ok(())

@@ -31,7 +31,6 @@ mod disk;
 mod drive;
 mod failure;
 mod gateway;
-mod kept;
 mod latency;
 mod libraries;
 mod load;
@@ -41,15 +40,12 @@ mod million;
 mod only;
 mod open_loop;
 mod options;
-mod pair;
 mod parts;
 mod pin;
 mod postgres;
-mod prefixes;
 mod rates;
 mod replication;
 mod report;
-mod restart;
 mod results;
 mod scripts;
 mod selfcheck;
@@ -95,7 +91,7 @@ struct Flags {
     /// Number of rounds; the report shows medians.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Number of pending records for the parts insert, snapshot, replication, shards and kept, of log records for restart, and of results for merge.
+    /// Number of pending records for the parts insert, snapshot, replication and shards, and of results for merge.
     #[arg(long, default_value_t = 1_000_000)]
     records: u64,
     /// Number of completed operations for the parts capacity and abandoned.
@@ -107,7 +103,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, kept, prefixes, shared, arrivals, restart, merge, outages, slow; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, shared, arrivals, merge, outages, slow; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -126,9 +122,6 @@ struct Flags {
     /// The idemd executable [default: next to this program].
     #[arg(long, value_name = "FILE")]
     idemd: Option<PathBuf>,
-    /// Another build of idemd, which the parts kept and restart compare with this one.
-    #[arg(long, value_name = "FILE")]
-    baseline: Option<PathBuf>,
     /// The walctl executable [default: next to this program].
     #[arg(long, value_name = "FILE")]
     walctl: Option<PathBuf>,
@@ -175,11 +168,8 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         "capacity",
         "replicated",
         "abandoned",
-        "kept",
-        "prefixes",
         "shared",
         "arrivals",
-        "restart",
         "merge",
         "libraries",
     ]
@@ -229,7 +219,6 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         fault_repetitions: if flags.quick { 1 } else { 9 },
         outages: if flags.quick { 2 } else { usize::MAX },
         may_use_valgrind: !flags.quick,
-        baseline: flags.baseline.clone(),
         only: flags.only.clone(),
     };
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -299,17 +288,17 @@ fn require_redis(redis: &Path) -> Result<(), Failure> {
 
 /// Removes machine-specific paths, so that the command in the report works on any machine.
 fn without_paths(arguments: &[String]) -> Vec<&str> {
-    let mut kept = Vec::new();
+    let mut portable = Vec::new();
     let mut words = arguments.iter().map(String::as_str);
     while let Some(word) = words.next() {
         match word.split_once('=').map_or(word, |(name, _)| name) {
-            "--idemd" | "--baseline" | "--walctl" | "--gateway" | "--out" | "--dir" | "--redis" => {
+            "--idemd" | "--walctl" | "--gateway" | "--out" | "--dir" | "--redis" => {
                 if !word.contains('=') {
                     words.next();
                 }
             }
-            _ => kept.push(word),
+            _ => portable.push(word),
         }
     }
-    kept
+    portable
 }

@@ -9,7 +9,7 @@ use super::load::Shape;
 use super::wire::Phase;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 31] = [
+const WORDS: [(&str, Kind); 28] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
@@ -25,11 +25,8 @@ const WORDS: [(&str, Kind); 31] = [
     ("outages", Kind::Part),
     ("slow", Kind::Part),
     ("abandoned", Kind::Part),
-    ("kept", Kind::Part),
-    ("prefixes", Kind::Part),
     ("shared", Kind::Part),
     ("arrivals", Kind::Part),
-    ("restart", Kind::Part),
     ("merge", Kind::Part),
     ("always", Kind::Policy),
     ("everysec", Kind::Policy),
@@ -76,7 +73,7 @@ impl Filter {
         self.has(Kind::Part, word)
     }
 
-    /// Whether the filter has this word. Only then do `capacity`, `replicated`, `abandoned`, `kept`, `prefixes`, `shared`, `arrivals`, `restart`, `merge`, `outages`, `slow`, `clients` and `libraries` run. They need gigabytes of disk,
+    /// Whether the filter has this word. Only then do `capacity`, `replicated`, `abandoned`, `shared`, `arrivals`, `merge`, `outages`, `slow`, `clients` and `libraries` run. They need gigabytes of disk,
     /// mounts, and other languages.
     pub(crate) fn names(&self, word: &str) -> bool {
         self.0.contains(&word)

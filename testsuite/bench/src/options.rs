@@ -1,6 +1,5 @@
 //! The options of a benchmark run.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use super::only::Filter;
@@ -10,7 +9,7 @@ use super::only::Filter;
 pub(crate) struct Options {
     /// The number of rounds; at least one.
     pub rounds: usize,
-    /// Pending records for memory, pauses, recovery, snapshots, full copies, moves and the part `kept`. Results for the part `merge`.
+    /// Pending records for memory, pauses, recovery, snapshots, full copies and moves. Results for the part `merge`.
     pub records: u64,
     /// Completed operations for the parts `capacity` and `abandoned`.
     pub operations: u64,
@@ -30,8 +29,6 @@ pub(crate) struct Options {
     pub outages: usize,
     /// Whether the part `shards` counts instructions. A debug build under valgrind takes minutes.
     pub may_use_valgrind: bool,
-    /// Another build of idemd, which the parts `kept` and `restart` compare with this one.
-    pub baseline: Option<PathBuf>,
     /// The selected parts.
     pub only: Filter,
 }

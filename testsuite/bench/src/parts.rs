@@ -4,8 +4,8 @@ use idem_harness::require::is_installed;
 
 use crate::server::{System, Testbed};
 use crate::{
-    Failure, Options, Results, abandoned, capacity, cluster, gateway, kept, latency, libraries, merge,
-    million, pin, prefixes, rates, replication, restart, shards, shared,
+    Failure, Options, Results, abandoned, capacity, cluster, gateway, latency, libraries, merge, million,
+    pin, rates, replication, shards, shared,
 };
 
 /// Runs the benchmark. Calls `after_round` with the results so far, so that an interrupted run still has a report.
@@ -82,12 +82,6 @@ pub(crate) fn run(
         if options.only.names("capacity") {
             results.capacities.push(capacity::round(testbed, options, round)?);
         }
-        if options.only.names("prefixes") {
-            results.prefixes.push(prefixes::round(testbed, options, round)?);
-        }
-        if options.only.names("kept") {
-            results.kept.push(kept::round(testbed, options, round)?);
-        }
         if options.only.names("shared") {
             results.shared.push(shared::round(testbed, options, round)?);
         }
@@ -100,9 +94,6 @@ pub(crate) fn run(
             results
                 .arrivals
                 .push(cluster::arrivals::round(testbed, options, round)?);
-        }
-        if options.only.names("restart") {
-            results.restarts.push(restart::round(testbed, options, round)?);
         }
         if options.only.names("merge") {
             results.merges.push(merge::round(testbed, options, round)?);

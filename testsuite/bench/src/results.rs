@@ -9,15 +9,12 @@ use super::cluster::rates::Rate;
 use super::cluster::replicated::Cost;
 use super::cluster::slow::SlowCost;
 use super::gateway::Proxying;
-use super::kept::KeptRound;
 use super::latency::Latency;
 use super::libraries::LibraryRates;
 use super::merge::MergeRound;
 use super::million::{Insert, Snapshot};
-use super::pair::Comparison;
 use super::rates::Run;
 use super::replication::Replication;
-use super::restart::Restart;
 use super::shards::moves::Move;
 use super::shared::SharedRound;
 
@@ -54,14 +51,8 @@ pub(crate) struct Results {
     pub searches: Vec<Search>,
     /// Part `arrivals`.
     pub arrivals: Vec<Arrivals>,
-    /// Part `restart`.
-    pub restarts: Vec<Restart>,
     /// Part `merge`.
     pub merges: Vec<MergeRound>,
-    /// Part `kept`.
-    pub kept: Vec<KeptRound>,
-    /// Part `prefixes`.
-    pub prefixes: Vec<Vec<Comparison>>,
     /// Part `shared`.
     pub shared: Vec<SharedRound>,
     /// Part `shards`: moves.

@@ -56,11 +56,6 @@ impl Phase {
 pub(crate) enum Dialect {
     /// The command IDEM.
     Idem,
-    /// The command IDEM, with HOLD and KEEP as the libraries send them.
-    Kept {
-        /// The argument of HOLD.
-        hold_ms: &'static str,
-    },
     /// The two scripts, by their digests.
     Scripts(Scripts),
 }
@@ -77,24 +72,10 @@ impl Dialect {
         let ttl = TTL_MS.as_bytes();
         match (self, phase) {
             (_, Phase::Ping) => vec![b"PING"],
-            (Dialect::Idem | Dialect::Kept { .. }, Phase::Complete) => {
+            (Dialect::Idem, Phase::Complete) => {
                 vec![b"IDEM", key, b"COMPLETE", fingerprint, owner, result]
             }
             (Dialect::Idem, _) => vec![b"IDEM", key, b"BEGIN", fingerprint, owner, ttl],
-            (Dialect::Kept { hold_ms }, _) => {
-                let hold = hold_ms.as_bytes();
-                vec![
-                    b"IDEM",
-                    key,
-                    b"BEGIN",
-                    fingerprint,
-                    owner,
-                    ttl,
-                    b"HOLD",
-                    hold,
-                    b"KEEP",
-                ]
-            }
             (Dialect::Scripts(scripts), Phase::Complete) => {
                 vec![
                     b"EVALSHA",

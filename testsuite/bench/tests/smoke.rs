@@ -93,19 +93,9 @@ fn the_part_abandoned_runs() {
 }
 
 #[test]
-fn the_parts_kept_and_prefixes_run() {
-    let (report, _) = quick_run("kept,prefixes");
-    assert!(report.contains("64 prefixes ÷ none"), "{report}");
-    assert!(report.contains("### Kept records"), "{report}");
-}
-
-#[test]
-fn the_parts_arrivals_and_restart_run() {
-    let (report, progress) = quick_run("arrivals,restart");
-    assert!(
-        report.contains("| idemd ") && report.contains("### Replay at a start"),
-        "{report}"
-    );
+fn the_part_arrivals_runs() {
+    let (report, progress) = quick_run("arrivals");
+    assert!(report.contains("| idemd "), "{report}");
     assert!(report.contains("| PostgreSQL "), "{report}{progress}");
 }
 

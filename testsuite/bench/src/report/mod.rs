@@ -5,17 +5,13 @@ mod arrivals;
 mod capacity;
 mod cluster;
 mod gateway;
-mod kept;
 mod libraries;
 mod merge;
 mod numbers;
-mod pair;
 mod parts;
 pub(crate) mod phases;
-mod prefixes;
 mod replicated;
 mod replication;
-mod restart;
 mod shards;
 mod shared;
 mod table;
@@ -60,11 +56,8 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         capacity::render(&results.capacities),
         replicated::render(&results.costs),
         arrivals::render(&results.arrivals),
-        restart::render(&results.restarts),
         merge::render(&results.merges),
         abandoned::render(&results.searches),
-        kept::render(&results.kept),
-        prefixes::render(&results.prefixes),
         shared::render(&results.shared),
         shards::render(&results.moves, &results.instructions),
     ]

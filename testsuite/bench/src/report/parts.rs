@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::numbers::{digits, median};
 use super::table::table;
-use super::targets::read_rate;
 use crate::convert::to_f64;
 use crate::latency::Latency;
 use crate::million::{Insert, Snapshot};
@@ -145,4 +144,9 @@ pub(super) fn snapshots(all: &[Snapshot]) -> String {
          connections, depth 1; medians.\n\n{}",
         table(["metric", "idemd", "Redis"], &rows)
     )
+}
+
+/// The read rate of the log in MB/s.
+fn read_rate(insert: &Insert, took: std::time::Duration) -> f64 {
+    to_f64(insert.logged_bytes) / took.as_secs_f64() / 1e6
 }

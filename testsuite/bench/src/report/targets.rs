@@ -14,6 +14,7 @@ use super::target::line;
 use crate::cluster::gaps::milliseconds;
 use crate::cluster::rates::{Rate, SHAPES, Setup, ratios};
 use crate::convert::to_f64;
+use crate::load::Shape;
 use crate::million::Insert;
 use crate::replication::Replication;
 use crate::results::Results;
@@ -24,19 +25,10 @@ use crate::wire::{KEY_AND_RECORD_BYTES, Phase};
 pub(crate) fn all(results: &Results) -> Vec<Target> {
     let cells = Cell::all(&results.runs);
     let mut targets = Vec::new();
-    for (phase, depth, ratio_min) in [
-        (Phase::Begin, 1, 1.8),
-        (Phase::Complete, 1, 1.4),
-        (Phase::Replay, 1, 1.5),
-        (Phase::Begin, 16, 4.5),
-        (Phase::Complete, 16, 3.0),
-        (Phase::Replay, 16, 5.0),
-    ] {
-        targets.push(ratio(&cells, Policy::Always, phase, depth, ratio_min));
+    // With a pipeline, the server's own instructions decide the rate. `testsuite/costs` counts those without noise.
+    for (phase, ratio_min) in [(Phase::Begin, 1.8), (Phase::Complete, 1.4), (Phase::Replay, 1.5)] {
+        targets.push(ratio(&cells, phase, ratio_min));
     }
-    targets.push(ratio(&cells, Policy::Everysec, Phase::Begin, 16, 4.0));
-    targets.push(user_cpu(&cells, 1));
-    targets.push(user_cpu(&cells, 16));
     targets.extend(inserted(&results.inserts));
     targets.push(one_client(results));
     targets.extend(snapshot(results));
@@ -82,14 +74,6 @@ pub(crate) fn all(results: &Results) -> Vec<Target> {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::merge::targets(&results.merges));
     }
-    if !results.kept.is_empty() {
-        targets.retain(|target| target.ok.is_some());
-        targets.extend(super::kept::targets(&results.kept));
-    }
-    if !results.prefixes.is_empty() {
-        targets.retain(|target| target.ok.is_some());
-        targets.extend(super::prefixes::targets(&results.prefixes));
-    }
     if !results.arrivals.is_empty() {
         targets.retain(|target| target.ok.is_some());
         targets.push(super::arrivals::target(&results.arrivals));
@@ -128,40 +112,15 @@ pub(super) fn render(targets: &[Target]) -> String {
     table(["metric", "target", "measured", ""], &rows)
 }
 
-fn ratio(cells: &[Cell<'_>], policy: Policy, phase: Phase, depth: u64, ratio_min: f64) -> Target {
-    let cell = cells.iter().find(|cell| {
-        (cell.policy, cell.phase) == (policy, phase)
-            && (cell.shape.connections, cell.shape.depth) == (50, depth)
-    });
+fn ratio(cells: &[Cell<'_>], phase: Phase, ratio_min: f64) -> Target {
+    let cell = cells
+        .iter()
+        .find(|cell| (cell.policy, cell.phase, cell.shape) == (Policy::Always, phase, Shape::new(50, 1)));
     line(
-        format!(
-            "{}: {} per second, 50 connections, depth {depth}",
-            policy.word(),
-            phase.word()
-        ),
+        format!("always: {} per second, 50 connections, depth 1", phase.word()),
         format!("{ratio_min} × Redis"),
         cell.map(Cell::ratio)
             .map(|ratio| (format!("{ratio:.2} ×"), ratio >= ratio_min)),
-    )
-}
-
-/// Reports the phase with the worst ratio.
-fn user_cpu(cells: &[Cell<'_>], depth: u64) -> Target {
-    let chosen = cells.iter().filter(|cell| {
-        cell.policy == Policy::Always && (cell.shape.connections, cell.shape.depth) == (50, depth)
-    });
-    let shares = chosen.map(|cell| {
-        let [ours, redis] = System::BOTH.map(|system| cell.cpu_usec(system)[0]);
-        (ours / redis, cell.phase.word())
-    });
-    // In a short run, Redis may use less than one tick of CPU time, which gives no finite ratio.
-    let worst = shares
-        .filter(|(share, _)| share.is_finite())
-        .max_by(|one, two| one.0.total_cmp(&two.0));
-    line(
-        format!("always: user CPU per operation, 50 connections, depth {depth}"),
-        "at most 0.3 of Redis",
-        worst.map(|(share, phase)| (format!("{share:.2} ({phase})"), share <= 0.3)),
     )
 }
 
@@ -183,26 +142,8 @@ fn inserted(all: &[Insert]) -> Vec<Target> {
             median_of(|insert| to_f64(insert.logged_bytes) / to_f64(insert.records))
                 .map(|bytes| (format!("{bytes:.1} bytes"), bytes <= bytes_max)),
         ),
-        line(
-            "recovery",
-            "0.8 million transitions per second (aim 2)",
-            median_of(|insert| to_f64(insert.records) / insert.recovery.as_secs_f64() / 1e6)
-                .map(|rate| (format!("{rate:.2} million"), rate >= 0.8)),
-        ),
-        // Recovery uses the same reader but also applies the records, so its target counts transitions instead.
-        line(
-            "reading the log from cache (walctl verify; recovery uses the same reader)",
-            "500 MB/s",
-            median(idemd().filter_map(|insert| Some(read_rate(insert, insert.verify?))))
-                .map(|rate| (format!("{rate:.0} MB/s"), rate >= 500.0)),
-        ),
         pauses.line("longest pause while a million keys are inserted"),
     ]
-}
-
-/// The read rate of the log in MB/s.
-pub(super) fn read_rate(insert: &Insert, took: Duration) -> f64 {
-    to_f64(insert.logged_bytes) / took.as_secs_f64() / 1e6
 }
 
 fn one_client(results: &Results) -> Target {
@@ -346,7 +287,7 @@ mod tests {
     #[test]
     fn an_unmeasured_target_is_neither_met_nor_missed() {
         let targets = all(&Results::default());
-        assert!(targets.len() >= 16, "{}", targets.len());
+        assert!(targets.len() >= 10, "{}", targets.len());
         assert!(
             targets
                 .iter()
