@@ -1,7 +1,6 @@
 //! A decision describes a command's reply and effects without performing them. `node/command.rs` has the reason.
 
 use std::cell::OnceCell;
-use std::io::Write;
 
 use idem_protocol::command::errors::Text;
 use idem_protocol::idem::Kept;
@@ -168,8 +167,5 @@ impl<'a> Scratch<'a> {
 }
 
 fn decimal(number: i64) -> SmallVec<[u8; 24]> {
-    let mut digits = SmallVec::new();
-    // Writing to memory cannot fail.
-    let _ = write!(digits, "{number}");
-    digits
+    SmallVec::from_slice(itoa::Buffer::new().format(number).as_bytes())
 }

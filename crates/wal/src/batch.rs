@@ -17,7 +17,6 @@
 //!
 //! The writer executes the plan and fills in the synced mark. The core loop decides when to take a group.
 
-use crc32fast::Hasher;
 use idem_protocol::wal::{FRAME_HEADER_BYTES, Opcode, RawRecord, Record, SEGMENT_HEADER_BYTES, padded};
 use idem_protocol::{Epoch, HistoryEntry, Lsn, UnixMs};
 
@@ -62,7 +61,6 @@ pub struct Batch {
     buffer: Vec<u8>,
     first: Lsn,
     count: u32,
-    crc: Hasher,
     clock_only: bool,
     epochs: Vec<HistoryEntry>,
     /// Record bytes that may still be appended.
@@ -121,7 +119,6 @@ impl Batch {
             buffer: Vec::new(),
             first: position.lsn,
             count: 0,
-            crc: Hasher::new(),
             clock_only: true,
             reserved: 0,
             epochs: Vec::new(),
@@ -224,7 +221,6 @@ impl Batch {
 
     fn appended_from(&mut self, from: usize, time: UnixMs, clock: bool) -> Lsn {
         let bytes = widen(self.buffer.len() - from);
-        self.crc.update(&self.buffer[from..]);
         self.reserved -= bytes;
         self.end = self.end.plus(bytes);
         self.count += 1;
@@ -311,7 +307,7 @@ impl Batch {
             first: self.first,
             end: self.end,
             count: self.count,
-            crc: self.crc.clone().finalize(),
+            crc: crc32fast::hash(&self.buffer[FRAME_HEADER_BYTES..]),
             clock_only: self.clock_only,
             epochs: std::mem::take(&mut self.epochs),
             followed: false,
@@ -334,7 +330,6 @@ impl Batch {
         buffer.resize(FRAME_HEADER_BYTES, 0);
         self.first = self.end;
         self.count = 0;
-        self.crc = Hasher::new();
         self.clock_only = true;
         self.reserved = 0;
         std::mem::replace(&mut self.buffer, buffer)

@@ -298,6 +298,7 @@ impl CommandSpec {
     }
 
     /// Looks up a subcommand by name, ignoring case.
+    #[inline(always)]
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static SubcommandSpec> {
         // The container's length gives the offset, so that IDEM's path needs no search for the bar.
         let start = self.name.len() + 1;
@@ -315,6 +316,7 @@ impl CommandSpec {
     }
 
     /// The subcommand argument of `args`, if this is a container and the argument exists.
+    #[inline(always)]
     pub fn subcommand_word<'a>(&self, args: Args<'a>) -> Option<&'a [u8]> {
         if self.is_container() {
             // `IDEM HELP` has no key before its action.

@@ -90,6 +90,7 @@ impl<'a> IdemRecord<'a> {
         }
     }
 
+    #[inline(always)]
     fn header(&self) -> [u8; HEADER_BYTES] {
         let token = |bytes: &[u8]| {
             assert!(
@@ -162,7 +163,7 @@ impl<'a> IdemRecord<'a> {
     }
 
     /// Decodes a record in any state.
-    #[inline]
+    #[inline(always)]
     pub fn decode(bytes: &'a [u8]) -> Result<Self, IdemError> {
         match Self::decode_prefix(bytes)? {
             (record, []) => Ok(record),
@@ -174,6 +175,7 @@ impl<'a> IdemRecord<'a> {
     }
 
     /// Decodes the record with which `bytes` begin, and returns the bytes after it.
+    #[inline(always)]
     pub(crate) fn decode_prefix(bytes: &'a [u8]) -> Result<(Self, &'a [u8]), IdemError> {
         if bytes.len() < HEADER_BYTES || bytes[..3] != MAGIC {
             return Err(IdemError::NotARecord);
@@ -230,6 +232,7 @@ impl<'a> IdemRecord<'a> {
     }
 
     /// Decodes a key's value. Rejects the aborted state.
+    #[inline]
     pub fn decode_stored(bytes: &'a [u8]) -> Result<Self, IdemError> {
         let record = Self::decode(bytes)?;
         match record.state {

@@ -209,6 +209,7 @@ impl<'a> Record<'a> {
     }
 
     /// The size of the body in bytes, also for a record that is too large to be written.
+    #[inline(always)]
     pub fn body_len(&self) -> u64 {
         let string = |bytes: &[u8]| 4 + bytes.len() as u64;
         match self {
@@ -235,6 +236,7 @@ impl<'a> Record<'a> {
     }
 
     /// The size of the whole record in bytes. Above [`RECORD_BYTES_MAX`] it must not be written.
+    #[inline(always)]
     pub fn encoded_len(&self) -> u64 {
         RECORD_HEADER_BYTES as u64 + self.body_len()
     }
@@ -243,6 +245,7 @@ impl<'a> Record<'a> {
     ///
     /// # Panics
     /// If the record exceeds [`RECORD_BYTES_MAX`], or an IDEM transition has no deadline. The engine checks both first.
+    #[inline(always)]
     pub fn encode(&self, lsn: Lsn, time: UnixMs, db: u8, out: &mut Vec<u8>) -> u32 {
         let (start, bytes) = (out.len(), self.encoded_len());
         assert!(bytes <= RECORD_BYTES_MAX, "record exceeds the size limit");
@@ -257,6 +260,7 @@ impl<'a> Record<'a> {
         crc
     }
 
+    #[inline(always)]
     pub(crate) fn put_body(&self, out: &mut Vec<u8>) {
         match self {
             Record::StringPut { key, deadline, value } => {
@@ -416,7 +420,7 @@ impl<'a> Record<'a> {
 }
 
 /// Appends a header and the body that `put_body` writes. Returns the checksum.
-#[inline]
+#[inline(always)]
 pub(crate) fn encode_with(
     lsn: Lsn,
     time: UnixMs,
@@ -426,17 +430,21 @@ pub(crate) fn encode_with(
     put_body: impl FnOnce(&mut Vec<u8>),
 ) -> u32 {
     let start = out.len();
-    out.extend_from_slice(&[0; 8]);
-    out.extend_from_slice(&lsn.get().to_le_bytes());
-    out.extend_from_slice(&time.get().to_le_bytes()[..6]);
-    out.extend_from_slice(&[opcode, db]);
+    let mut header = [0; RECORD_HEADER_BYTES];
+    header[8..16].copy_from_slice(&lsn.get().to_le_bytes());
+    header[16..22].copy_from_slice(&time.get().to_le_bytes()[..6]);
+    header[22..].copy_from_slice(&[opcode, db]);
+    out.extend_from_slice(&header);
     put_body(out);
     let length = u32::try_from(out.len() - start - RECORD_HEADER_BYTES)
         .expect("512 MiB fit 32 bits")
         .to_le_bytes();
-    let crc = record_crc(&length, &out[start + 8..]);
-    out[start..start + 4].copy_from_slice(&length);
-    out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
+    // The checksum skips its own field. With the length in that place, one pass gives the same value as `record_crc`.
+    let record = &mut out[start..];
+    record[4..8].copy_from_slice(&length);
+    let crc = crc32fast::hash(&record[4..]);
+    record[..4].copy_from_slice(&length);
+    record[4..8].copy_from_slice(&crc.to_le_bytes());
     crc
 }
 
