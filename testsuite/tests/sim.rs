@@ -184,7 +184,7 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
         Rule::ConfirmReads => (0x60_0000_006f, "no_stale_read"),
         Rule::CompareFailovers => (0xbe3_0000_0433, LOSS),
         Rule::DiscardOldCopy => (0xd0_0000_0084, LOSS),
-        Rule::VoteOnTime => (0x4_0000_001a, "reply_reveals_only_durable"),
+        Rule::VoteOnTime => (0x1_0000_001a, "linearizable"),
         Rule::PauseSlots => (0x3_0000_0000, "linearizable"),
         Rule::ShiftDeadlines => (0x3a_0000_0001, "linearizable"),
         Rule::IndexBeforeRelease => (0xe_0000_0001, "linearizable"),

@@ -85,7 +85,7 @@ impl Default for Clients {
 
 impl Clients {
     pub(super) fn next_command(&mut self, mix: &Mix, rng: &mut Rng) -> Command {
-        if mix.has_jobs && !self.only_writes && rng.chance(50) {
+        if mix.has_jobs && !self.only_writes && rng.chance(75) {
             self.workload.next(rng)
         } else {
             self.next_write(rng)

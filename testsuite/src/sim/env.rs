@@ -150,8 +150,8 @@ pub(super) struct Env<'a> {
     pub(super) damaged_bytes: BTreeSet<Vec<u8>>,
     /// The first sign of damage in the present step.
     pub(super) doubt: Option<String>,
-    /// The requests that a node has executed in the present step: their ids, commands and times of sending.
-    pub(super) executed: Vec<(u64, Command, u64)>,
+    /// The requests that a node has executed in the present step: their ids and commands.
+    pub(super) executed: Vec<(u64, Command)>,
     /// The disks from which a repair can read.
     pub(super) served_disks: [Option<SimStorage>; MACHINES],
     /// The epoch and the end of the written log of the last primary that was killed before a write.
@@ -177,7 +177,7 @@ impl<'a> Env<'a> {
         let is_eager = seed & EAGER != 0;
         mix.has_slow_nodes = !is_eager && seed % (1 << 32) % 3 == 1;
         mix.has_jobs = seed % 4 == 2;
-        mix.request_gap_ms /= if mix.has_jobs { 2 } else { 1 };
+        mix.request_gap_ms /= if mix.has_jobs { 4 } else { 1 };
         if seed % 16 == 7 && shard.is_none() {
             // An almost empty node needs up to 220 KB for its spares and its reserve.
             mix.store.capacities = Some(std::array::from_fn(|_| rng.pick(&[240_000, 240_000, 280_000])));

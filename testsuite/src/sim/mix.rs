@@ -77,7 +77,7 @@ pub(super) fn machine_at(voter: &Address) -> usize {
 pub(super) struct Mix {
     /// The last machine holds no data.
     pub(super) has_witness: bool,
-    /// Half of the requests come from the workload. The seed decides, so that the other seeds keep their known failures.
+    /// Most requests come from the workload. The seed decides, so that the other seeds keep their known failures.
     pub(super) has_jobs: bool,
     /// The faults include slow disks, slow links and repeated pauses.
     pub(super) has_slow_nodes: bool,

@@ -12,7 +12,7 @@
 //! Finally one fault begins and stays, and the cluster must take writes again. Each seed also chooses its
 //! own kinds of faults and its own latencies, because a uniform mix hides the bugs that need one fault several times.
 //!
-//! In every fourth seed, half of the commands come from the [workload](crate::model::Workload) of all fault tests, and wall clocks step back at starts.
+//! In every fourth seed, most commands come from the [workload](crate::model::Workload) of all fault tests, and wall clocks step back at starts.
 //! In a quarter of those seeds, one wall clock jumps forward instead, and all nodes restart together.
 //!
 //! In every sixteenth seed, large results fill small disks. In a third of the seeds, faults damage result files and indexes.

@@ -261,8 +261,8 @@ impl<'a> World<'a> {
         }
         let (machine, seen) = (&mut self.machines[index], &mut self.seen_files[index]);
         let result = machine.step(env);
-        for (id, command, sent_at) in env.executed.drain(..) {
-            callers.history.note_execution(id, command, sent_at, env.now);
+        for (id, command) in env.executed.drain(..) {
+            callers.history.note_execution(id, command, env.now);
         }
         if was_down {
             seen.clear();
@@ -303,7 +303,7 @@ impl<'a> World<'a> {
                     ),
                 );
                 self.checker.check_reply(&reply, &process.log)?;
-                let call = callers.history.note_reply(&reply, env.now);
+                let call = callers.history.note_reply(&reply);
                 env.coverage.count_reply(call);
                 callers.clients.receive(call, reply.request.sent_at, env.now);
             }

@@ -2,6 +2,10 @@
 //!
 //! This check reads no log, and measures lifetimes in true time. It alone notices a new primary that keeps every record but
 //! expires it by its own wall clock, a fencing token from a time that a restart takes back, and a key that a move has lost.
+//!
+//! A real client knows only that its command ran between the send and the reply. During a fault, dozens of calls for one key
+//! overlap, and the search for their order would not end. The simulator knows the moment of each execution, and gives the
+//! model only that. This is stricter, and it holds because a primary answers only what it has executed before its replacement.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -27,31 +31,27 @@ impl Default for History {
 }
 
 impl History {
-    fn time(&self, ms: u64) -> Instant {
-        self.origin + Duration::from_millis(ms)
-    }
-
-    /// If no reply follows, the command has taken effect by now, or never does.
-    pub(in crate::sim) fn note_execution(&mut self, id: u64, command: Command, sent_at: u64, now: u64) {
+    /// If no reply follows, the command has taken effect now, or never does.
+    pub(in crate::sim) fn note_execution(&mut self, id: u64, command: Command, now: u64) {
+        // The nanoseconds keep the order within a millisecond.
+        let time = self.origin + Duration::from_millis(now) + Duration::from_nanos(self.calls.len() as u64);
         let call = Call {
             client: id,
             node: None,
             command,
             outcome: Outcome::Interrupted,
-            sent: self.time(sent_at),
-            ended: self.time(now),
+            sent: time,
+            ended: time,
         };
         self.calls.insert(id, call);
     }
 
-    pub(in crate::sim) fn note_reply(&mut self, reply: &Reply, now: u64) -> &Call {
-        let ended = self.time(now);
+    pub(in crate::sim) fn note_reply(&mut self, reply: &Reply) -> &Call {
         let call = self
             .calls
             .get_mut(&reply.request.id)
             .expect("the request was executed");
         call.outcome = Outcome::Answered(reply.value.clone());
-        call.ended = ended;
         call
     }
 

@@ -84,7 +84,7 @@ impl Process {
             );
             let epoch = self.engine.epoch().number;
             env.coverage.deposed_requests += u64::from(epoch < env.topology().register.epoch);
-            env.executed.push((request.id, command, request.sent_at));
+            env.executed.push((request.id, command));
             let mut decoder = ReplyDecoder::new();
             decoder.push(&out);
             let value = decoder.next().ok().flatten().expect("the engine has replied");
