@@ -190,10 +190,10 @@ fn config_set_accepts_the_same_values_as_a_start() {
             // A valid pair before or after the invalid one must not take effect either.
             for pairs in [
                 vec![(*name, *value)],
-                vec![("timeout", "7"), (*name, *value)],
-                vec![(*name, *value), ("timeout", "7")],
+                vec![("log-level", "warn"), (*name, *value)],
+                vec![(*name, *value), ("log-level", "warn")],
             ] {
-                if pairs.len() > 1 && *name == "timeout" {
+                if pairs.len() > 1 && *name == "log-level" {
                     continue;
                 }
                 let reply = set(&mut client, &pairs);
