@@ -28,7 +28,6 @@ mod capacity;
 mod cluster;
 mod convert;
 mod disk;
-mod drive;
 mod failure;
 mod gateway;
 mod latency;
@@ -55,15 +54,13 @@ mod shared;
 mod throttle;
 mod wire;
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::Parser;
 use idem_harness::require::is_installed;
 
-use drive::Drive;
 pub(crate) use failure::Failure;
 use only::Filter;
 pub(crate) use options::Options;
@@ -72,7 +69,6 @@ use pin::Cores;
 use report::targets;
 pub(crate) use results::Results;
 use server::Testbed;
-use wire::Phase;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -80,9 +76,7 @@ Examples:
   cargo xtask bench --only capacity                        results on disk, beside PostgreSQL
   cargo xtask bench --only replicated                      one node and three, beside PostgreSQL
   cargo xtask bench --only abandoned --operations 10000000 idemctl among ten million records
-  cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections
-  cargo xtask bench --load begin --conns 50 --depth 16 --seconds 10 --addr 127.0.0.1:6379
-                                                           one phase, for a profiler";
+  cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections";
 
 /// Runs the same workload on idemd and redis-server and compares the results.
 #[derive(Debug, Parser)]
@@ -131,30 +125,10 @@ struct Flags {
     /// The Redis executable.
     #[arg(long, value_name = "FILE", default_value = "redis-server")]
     redis: PathBuf,
-    /// Run only one phase (begin, probe, complete, replay, ping) against the server at --addr.
-    #[arg(long, value_name = "PHASE", value_parser = phase, requires = "addr")]
-    load: Option<Phase>,
-    /// With --load: the server's address.
-    #[arg(long, value_name = "HOST:PORT", requires = "load")]
-    addr: Option<SocketAddr>,
-    /// With --load: number of connections.
-    #[arg(long, default_value_t = 50, requires = "load")]
-    conns: usize,
-    /// With --load: pipeline depth.
-    #[arg(long, default_value_t = 1, requires = "load")]
-    depth: u64,
-    /// With --load: number of keys to prepare before the phase.
-    #[arg(long, default_value_t = 200_000, requires = "load")]
-    keys: u64,
 }
 
 fn main() -> ExitCode {
-    let flags = Flags::parse();
-    let done = match (flags.load, flags.addr) {
-        (Some(phase), Some(address)) => drive(&flags, phase, address),
-        _ => compare(&flags),
-    };
-    match done {
+    match compare(&Flags::parse()) {
         Ok(code) => code,
         Err(failure) => {
             eprintln!("bench: {failure}");
@@ -218,7 +192,6 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         wait_for_idle: !flags.quick,
         fault_repetitions: if flags.quick { 1 } else { 9 },
         outages: if flags.quick { 2 } else { usize::MAX },
-        may_use_valgrind: !flags.quick,
         only: flags.only.clone(),
     };
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -244,35 +217,12 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
     })
 }
 
-fn drive(flags: &Flags, phase: Phase, address: SocketAddr) -> Result<ExitCode, Failure> {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let measured = Drive {
-        address,
-        phase,
-        connections: flags.conns.max(1),
-        depth: flags.depth.max(1),
-        time: phase_time(flags)?,
-        keys: flags.keys.max(1),
-        // Operation numbers have 56 bits. Each start second gets its own range of 16 million.
-        first: since.as_secs() << 24,
-    }
-    .run()?;
-    println!("{}", drive::summary(&measured));
-    Ok(ExitCode::SUCCESS)
-}
-
 /// Long enough for a few hundred operations on any disk.
 const QUICK_PHASE_TIME: Duration = Duration::from_secs(5);
 
 fn phase_time(flags: &Flags) -> Result<Duration, Failure> {
     Duration::try_from_secs_f64(flags.seconds)
         .map_err(|_| Failure::new("--seconds must be a finite number that is not negative"))
-}
-
-fn phase(text: &str) -> Result<Phase, String> {
-    let mut all = Phase::WORKLOAD.into_iter().chain([Phase::Ping]);
-    all.find(|phase| phase.word() == text)
-        .ok_or_else(|| "expected begin, probe, complete, replay or ping".to_owned())
 }
 
 fn require_redis(redis: &Path) -> Result<(), Failure> {

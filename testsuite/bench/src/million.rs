@@ -53,8 +53,6 @@ pub(crate) struct Insert {
     pub logged_bytes: u64,
     /// The time from process start until the server is ready, with the whole log replayed.
     pub recovery: Duration,
-    /// The time of `walctl verify` on the same log, from the page cache.
-    pub verify: Option<Duration>,
 }
 
 /// Snapshots of one round.
@@ -95,9 +93,7 @@ pub(crate) fn round(
     let memory = server.resident_bytes()?.saturating_sub(empty);
     let slowest_sync = slowest_sync(&server)?;
     server.kill();
-    let verify_start = Instant::now();
     let logged = log_bytes(testbed, system, &dir)?.saturating_sub(log);
-    let verify = (system == System::Idemd).then(|| verify_start.elapsed());
     let server = Server::start(testbed, system, Policy::Always, &dir)?;
     let insert = insert.then(|| Insert {
         system,
@@ -108,7 +104,6 @@ pub(crate) fn round(
         slowest_sync,
         logged_bytes: logged,
         recovery: server.startup_time,
-        verify,
     });
     if let Some(insert) = &insert {
         eprintln!(

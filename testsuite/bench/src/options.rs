@@ -27,8 +27,6 @@ pub(crate) struct Options {
     pub fault_repetitions: usize,
     /// The part `outages` runs this many of the outages at most.
     pub outages: usize,
-    /// Whether the part `shards` counts instructions. A debug build under valgrind takes minutes.
-    pub may_use_valgrind: bool,
     /// The selected parts.
     pub only: Filter,
 }

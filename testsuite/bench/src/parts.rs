@@ -1,7 +1,5 @@
 //! Runs the selected parts.
 
-use idem_harness::require::is_installed;
-
 use crate::server::{System, Testbed};
 use crate::{
     Failure, Options, Results, abandoned, capacity, cluster, gateway, latency, libraries, merge, million,
@@ -27,11 +25,6 @@ pub(crate) fn run(
     let has_gateway = options.only.part("gateway") && gateway::has_nginx();
     if options.only.part("gateway") && !has_gateway {
         eprintln!("skipping the part gateway: nginx is missing; on Debian and Ubuntu: apt-get install nginx");
-    }
-    let counts_instructions =
-        options.only.part("shards") && options.may_use_valgrind && is_installed("valgrind");
-    if options.only.part("shards") && !counts_instructions {
-        eprintln!("skipping the instructions of the part shards: they need valgrind, and no --quick");
     }
     if let Some(cores) = testbed.cores {
         pin::pin_to(cores.generator)?;
@@ -70,11 +63,6 @@ pub(crate) fn run(
             results
                 .moves
                 .extend(shards::moves::round(testbed, options, round)?);
-        }
-        if counts_instructions {
-            results
-                .instructions
-                .push(shards::instructions::round(testbed, options, round)?);
         }
         if has_gateway {
             results.proxyings.push(gateway::round(testbed, options, round)?);

@@ -55,8 +55,6 @@ pub(crate) struct Results {
     pub merges: Vec<MergeRound>,
     /// Part `shared`.
     pub shared: Vec<SharedRound>,
-    /// Part `shards`: moves.
+    /// Part `shards`.
     pub moves: Vec<Move>,
-    /// Part `shards`: the instructions per operation of each round.
-    pub instructions: Vec<[f64; 3]>,
 }

@@ -59,7 +59,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         merge::render(&results.merges),
         abandoned::render(&results.searches),
         shared::render(&results.shared),
-        shards::render(&results.moves, &results.instructions),
+        shards::render(&results.moves),
     ]
     .concat()
 }

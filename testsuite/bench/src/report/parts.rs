@@ -87,15 +87,6 @@ pub(super) fn inserts(all: &[Insert]) -> String {
         row("start after SIGKILL, seconds", 2, &|insert| {
             Some(insert.recovery.as_secs_f64())
         }),
-        row("transitions recovered, million per second", 2, &|insert| {
-            Some(to_f64(insert.records) / insert.recovery.as_secs_f64() / 1e6)
-        }),
-        row("log recovered, MB/s", 0, &|insert| {
-            Some(read_rate(insert, insert.recovery))
-        }),
-        row("walctl verify, MB/s", 0, &|insert| {
-            Some(read_rate(insert, insert.verify?))
-        }),
     ];
     format!(
         "### {records} pending records\n\n`always`, 50 connections, depth 1. Each row is the median of the \
@@ -144,9 +135,4 @@ pub(super) fn snapshots(all: &[Snapshot]) -> String {
          connections, depth 1; medians.\n\n{}",
         table(["metric", "idemd", "Redis"], &rows)
     )
-}
-
-/// The read rate of the log in MB/s.
-fn read_rate(insert: &Insert, took: std::time::Duration) -> f64 {
-    to_f64(insert.logged_bytes) / took.as_secs_f64() / 1e6
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::numbers::{digits, median};
 use super::table::table;
 use super::target::{Target, line};
-use crate::shards::instructions::SHARDS;
 use crate::shards::moves::Move;
 
 fn sizes(moves: &[Move]) -> BTreeSet<u64> {
@@ -24,7 +23,7 @@ fn ratio(one: &Move) -> f64 {
     one.rates[1] / one.rates[0]
 }
 
-pub(super) fn render(moves: &[Move], instructions: &[[f64; 3]]) -> String {
+pub(super) fn render(moves: &[Move]) -> String {
     if moves.is_empty() {
         return String::new();
     }
@@ -49,31 +48,11 @@ pub(super) fn render(moves: &[Move], instructions: &[[f64; 3]]) -> String {
         "during the move",
         "ratio",
     ];
-    let mut text = "### Shards\n\n".to_owned() + &table(header, &rows);
-    let counts = Vec::from_iter(SHARDS.iter().enumerate().filter_map(|(index, shards)| {
-        let count = median(instructions.iter().map(|round| round[index]))?;
-        Some([
-            if *shards == 0 {
-                "none".to_owned()
-            } else {
-                shards.to_string()
-            },
-            digits(count, 0),
-        ])
-    }));
-    if !counts.is_empty() {
-        text += &table(["shards", "instructions per BEGIN and COMPLETE"], &counts);
-    }
-    text
+    "### Shards\n\n".to_owned() + &table(header, &rows)
 }
 
-pub(super) fn targets(moves: &[Move], instructions: &[[f64; 3]]) -> Vec<Target> {
-    let growth = median(instructions.iter().map(|[_, one, four]| four / one));
-    let mut targets = vec![line(
-        "instructions per operation, four shards ÷ one",
-        "at most 1.1",
-        growth.map(|growth| (digits(growth, 3), growth <= 1.1)),
-    )];
+pub(super) fn targets(moves: &[Move]) -> Vec<Target> {
+    let mut targets = Vec::new();
     for records in sizes(moves) {
         let [pause, ratio] = [pause_ms, ratio].map(|value| median(values(moves, records, value)));
         targets.extend([

@@ -87,7 +87,7 @@ pub(crate) fn all(results: &Results) -> Vec<Target> {
         targets.extend(results.libraries.iter().map(super::libraries::target));
     }
     if !results.moves.is_empty() {
-        targets.extend(super::shards::targets(&results.moves, &results.instructions));
+        targets.extend(super::shards::targets(&results.moves));
     }
     targets
 }

@@ -1,6 +1,5 @@
-//! The part `shards`: the cost of a move for clients, and the cost of more shards for each operation.
+//! The part `shards`: the cost of a move for clients.
 
-pub(crate) mod instructions;
 pub(crate) mod moves;
 
 use std::process::{Command, Stdio};
