@@ -49,16 +49,10 @@ fn assert_start_fails(node: &Node, options: &IdemdOptions, code: i32) -> String 
 #[track_caller]
 fn assert_exits(node: &Node, words: &str) {
     assert_eq!(node.server().wait_exit(TIMEOUT).code(), Some(2));
-    wait_for_log(node, words);
+    node.wait_for_log(words);
 }
 
 #[track_caller]
-fn wait_for_log(node: &Node, words: &str) {
-    wait_until(&format!("the node logs `{words}`"), || {
-        node.server().stderr().contains(words)
-    });
-}
-
 /// Leaves an empty mount point, and returns the volume.
 fn unmount(node: &Node) -> PathBuf {
     let volume = node.dir.path().join("volume");
@@ -207,7 +201,7 @@ fn three_nodes_form_no_cluster_without_their_volumes() {
     let start_and_wait = |cluster: &mut Cluster| {
         cluster.nodes.iter_mut().for_each(Node::start);
         for node in &cluster.nodes {
-            wait_for_log(node, "walctl init");
+            node.wait_for_log("walctl init");
             assert!(node.ask(RETRY).starts_with('-'));
         }
     };

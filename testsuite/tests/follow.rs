@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use idem_protocol::resp::value::Value;
 use idem_testsuite::files;
 use idem_testsuite::process::kill::Process;
+use idem_testsuite::process::kill::read_lines;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
 use idem_testsuite::testdir::TestDir;
 use rustix::process::Signal;
@@ -26,19 +27,6 @@ struct Follow {
     lsns: Vec<u64>,
 }
 
-fn lines_of(source: impl Read + Send + 'static) -> Receiver<String> {
-    let (sender, lines) = channel();
-    std::thread::spawn(move || {
-        for line in BufReader::new(source).lines() {
-            let line = line.expect("output is text");
-            if sender.send(line).is_err() {
-                return;
-            }
-        }
-    });
-    lines
-}
-
 impl Follow {
     fn start(dir: &Path, options: &[&str]) -> Follow {
         let mut child = Command::new(binaries::walctl())
@@ -50,8 +38,8 @@ impl Follow {
             .spawn()
             .expect("walctl starts");
         Follow {
-            lines: lines_of(child.stdout.take().expect("stdout is a pipe")),
-            notes: lines_of(child.stderr.take().expect("stderr is a pipe")),
+            lines: read_lines(child.stdout.take().expect("stdout is a pipe")),
+            notes: read_lines(child.stderr.take().expect("stderr is a pipe")),
             process: Process::new(child),
             lsns: Vec::new(),
         }

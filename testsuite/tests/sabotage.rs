@@ -96,7 +96,7 @@ fn a_missing_directory_sync_is_caught() {
 /// Kills the server at each of its first writes. `check` gets the directory, the ledger and the restarted server.
 fn after_each_kill(
     options: &IdemdOptions,
-    check: impl Fn(&Path, &Ledger, &Idemd) -> Vec<String>,
+    check: impl Fn(&Path, &mut Ledger, &Idemd) -> Vec<String>,
 ) -> Vec<String> {
     let mut violations = Vec::new();
     for when in 2..=5 {
@@ -111,7 +111,7 @@ fn after_each_kill(
         server.sigkill();
         strace.finish();
         let server = Idemd::start(&dir.data(), options);
-        violations.extend(check(&dir.data(), &ledger, &server));
+        violations.extend(check(&dir.data(), &mut ledger, &server));
     }
     violations
 }
@@ -129,7 +129,7 @@ fn check_late_deadline_caught(sabotage: &str) {
     });
     check_caught(sabotage, |options| {
         after_each_kill(options, |_, ledger, server| {
-            completed_has_deadline::in_server(&mut server.client(), &ledger.keys())
+            ledger.violations(&mut server.client())
         })
     });
 }

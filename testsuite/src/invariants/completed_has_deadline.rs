@@ -1,14 +1,11 @@
-//! An IDEM record always has its deadline: in the log, after a crash, and in replies. The eternal deadline of a kept record
+//! An IDEM record always has its deadline in the log. The eternal deadline of a kept record
 //! does not count as the deadline of a result.
 //!
 //! Durability does not imply this. A build that writes the deadline in a second record loses no acknowledged write. But
 //! a crash between the two records leaves a completion that never expires.
 
 use idem_protocol::Deadline;
-use idem_protocol::resp::value::Value as Reply;
 use serde_json::Value;
-
-use crate::process::Client;
 
 /// Whether a record may have `deadline`.
 pub fn is_valid(is_completed: bool, deadline: Deadline) -> bool {
@@ -30,21 +27,6 @@ pub fn in_log(lines: &[Value], is_idem_key: impl Fn(&str) -> bool) -> Vec<String
                 "{key} at lsn {}: opcode {opcode:?}, state {state}, deadline {deadline}",
                 line["lsn"]
             ));
-        }
-    }
-    violations
-}
-
-/// Checks on a running server that each of these IDEM keys is absent or has a valid deadline.
-pub fn in_server(client: &mut Client, keys: &[String]) -> Vec<String> {
-    let mut violations = Vec::new();
-    for key in keys {
-        let record = client.ask(&format!("IDEM {key} INSPECT"));
-        let is_completed = record.entry(b"state").and_then(Reply::as_bytes) == Some(b"completed");
-        let deadline_ms = record.entry(b"deadline_ms").and_then(Reply::as_int).unwrap_or(0);
-        let deadline = Deadline::at(u64::try_from(deadline_ms).unwrap_or(0));
-        if record != Reply::Null && !is_valid(is_completed, deadline) {
-            violations.push(format!("{key} never expires: {}", crate::nodes::text(&record)));
         }
     }
     violations

@@ -68,8 +68,6 @@ pub struct Coverage {
     pub repairs: u64,
     /// Indexes that a node has found damaged.
     pub damaged_indexes: u64,
-    /// Starts that lacked the keys of a live file.
-    pub refused_starts: u64,
     /// Those of them that have led to a copy.
     pub copies_after_refusal: u64,
     /// Starts from a snapshot.

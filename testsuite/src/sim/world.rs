@@ -358,7 +358,6 @@ impl<'a> World<'a> {
             return Ok(());
         };
         env.note_doubt(text);
-        env.coverage.refused_starts += 1;
         // The node gives up its log for a copy. If the cluster cannot spare that log, an operator must bring the files.
         let copies = self
             .faults

@@ -11,7 +11,7 @@ use idem_testsuite::site::Site;
 use idem_testsuite::wait::{wait_for_scrub, wait_until};
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{patient, wait_for_floor, wait_for_log};
+use crate::cluster::support::{patient, wait_for_floor};
 use crate::results::support::{assert_replays, fill, fill_file, save_twice, unreadable};
 
 const KINDS: [FileKind; 3] = [FileKind::Segment, FileKind::Snapshot, FileKind::Results];
@@ -167,7 +167,7 @@ fn a_result_that_all_nodes_have_lost_gets_ioerr() {
     let primary = cluster.primary();
     assert_eq!(unreadable(&mut cluster[primary].client(), 0..3), [0].into());
     for other in cluster.others(primary) {
-        wait_for_log(&cluster[primary], &format!("; {}: ", cluster[other].address));
+        cluster[primary].wait_for_log(&format!("; {}: ", cluster[other].address));
     }
 }
 
@@ -182,7 +182,7 @@ fn a_failed_repair_succeeds_when_the_node_with_the_intact_file_returns() {
     FileKind::Results.damage(&cluster[primary]);
     FileKind::Results.damage(&cluster[damaged]);
     assert!(cluster[damaged].ask("GET op:0").starts_with("-IOERR"));
-    wait_for_log(&cluster[damaged], "cannot repair");
+    cluster[damaged].wait_for_log("cannot repair");
     cluster[away].start();
     cluster[damaged].wait_for("results_repaired", "1");
 }
@@ -386,7 +386,7 @@ fn a_refused_node_without_a_primary_changes_nothing_and_proves_no_log() {
     Timeouts::PATIENT.set_on(&cluster[other]);
     assert_eq!(cluster[other].ask("FAILOVER FORCE"), "OK");
     cluster[other].wait_for("cluster_members", "2");
-    wait_for_log(&cluster[other], "makes a full copy");
+    cluster[other].wait_for_log("makes a full copy");
     assert!(cluster[other].ask("IDEM k BEGIN f p 1000").contains("pending"));
 }
 

@@ -7,7 +7,7 @@ use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{wait_for_floor, wait_for_log};
+use crate::cluster::support::wait_for_floor;
 
 const A: usize = 0;
 const B: usize = 1;
@@ -36,7 +36,7 @@ fn the_only_member_heals_when_its_volume_is_mounted_again() {
     cluster[B].wait_for("cluster_members", "1");
     cluster[A].start();
     // A node logs only a condition that has lasted for half a second, which is the time that a replacement takes.
-    wait_for_log(&cluster[A], "this directory is empty, but the node at");
+    cluster[A].wait_for_log("this directory is empty, but the node at");
     assert!(cluster.nodes.iter().all(|node| begin(node, "k").starts_with('-')));
     cluster[A].kill();
     cluster[A].wipe();

@@ -21,7 +21,7 @@ use idem_transport::{
 };
 use rustix::process::Signal;
 
-use crate::cluster::support::{patient, wait_for_log};
+use crate::cluster::support::patient;
 
 const FIRST: &str = "the first secret of the site";
 const SECOND: &str = "the second secret of the site";
@@ -104,7 +104,7 @@ fn a_user_with_all_rights_can_neither_vote_nor_acknowledge() {
         assert!(matches!(link.next_step(), Ok(FollowerStep::FullResync(_))));
         wait_until("the link ends", || link.next_step().is_err());
     }
-    wait_for_log(primary, "has the id of a cluster node");
+    primary.wait_for_log("has the id of a cluster node");
     assert!(!primary.server().stderr().contains("it has connected again"));
     assert!(
         !primary
@@ -285,7 +285,7 @@ fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
             writers.advance();
         }
     }
-    wait_for_log(&cluster[primary], "at least 16 characters");
+    cluster[primary].wait_for_log("at least 16 characters");
     // This link has proven the old secret before the rotation.
     let mut bytes = Vec::new();
     repl::encode(
@@ -323,11 +323,8 @@ fn a_node_with_another_cluster_name_is_rejected() {
     let [odd, _] = cluster.others(primary);
     cluster[odd].options = cluster[odd].options.clone().option("cluster-name", "typo");
     cluster[odd].kill_and_start();
-    wait_for_log(
-        &cluster[odd],
-        r#"its cluster-name is "idem", and this node's is "typo""#,
-    );
-    wait_for_log(&cluster[primary], r#"its cluster-name is "typo""#);
+    cluster[odd].wait_for_log(r#"its cluster-name is "idem", and this node's is "typo""#);
+    cluster[primary].wait_for_log(r#"its cluster-name is "typo""#);
     assert_ne!(cluster[odd].info("cluster_state"), "ok");
 }
 
@@ -370,7 +367,7 @@ fn the_peer_port_requires_a_certificate_even_if_clients_need_none() {
     for tls in [None, Some(Tls::load(files, ClientAuth::Off).unwrap())] {
         assert!(dial_peer_port(&cluster[0], tls, FIRST).is_err());
     }
-    wait_for_log(&cluster[0], "sent no certificate");
+    cluster[0].wait_for_log("sent no certificate");
     dial_peer_port(&cluster[0], Some(site.identity.tls()), FIRST).unwrap();
 }
 
@@ -390,8 +387,8 @@ fn strangers_garbage_and_other_versions_do_not_disturb_the_nodes() {
         stream.write_all(garbage).unwrap();
         read_until_closed(&mut stream);
     }
-    wait_for_log(&cluster[primary], "the peer port is not for clients");
-    wait_for_log(&cluster[primary], "its peer protocol has version 2");
+    cluster[primary].wait_for_log("the peer port is not for clients");
+    cluster[primary].wait_for_log("its peer protocol has version 2");
 
     let mut stream = dial_peer_port(&cluster[primary], None, "").unwrap();
     let newer = Hello {

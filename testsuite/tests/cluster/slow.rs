@@ -14,7 +14,7 @@ use idem_testsuite::process::{IdemdOptions, binaries, program};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::{TIMEOUT, wait_until, wait_up_to};
 
-use crate::cluster::support::{REMOVALS_ONLY, patient, proxied, wait_for_log};
+use crate::cluster::support::{REMOVALS_ONLY, patient, proxied};
 
 /// These tests assert that only the faulty node is removed, which the defaults promise only on an idle machine.
 fn watchful() -> IdemdOptions {
@@ -43,7 +43,7 @@ fn delay() -> Duration {
 fn wait_for_removal(primary: &Node, address: std::net::SocketAddr, reason: &str) {
     primary.wait_for("cluster_former_members", &format!("{address}={reason}"));
     // A slow disk can first be late, at the start of an epoch. The log keeps that first reason.
-    wait_for_log(primary, &format!("removed the member {address}: "));
+    primary.wait_for_log(&format!("removed the member {address}: "));
     let words = if reason == "slow" {
         primary.wait_for("cluster_slow_nodes", &address.to_string());
         "behind by member-lag-ms"

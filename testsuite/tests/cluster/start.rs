@@ -8,8 +8,6 @@ use idem_testsuite::process::{Idemd, IdemdOptions};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::wait_for_log;
-
 fn without_cluster_flags(node: &Node) -> IdemdOptions {
     options().port(node.address.port())
 }
@@ -91,8 +89,8 @@ fn the_stored_role_address_and_kind_win() {
         .option("databases", "1");
     let cluster = cluster.start();
     cluster.freeze_roles();
-    wait_for_log(&cluster[1], "the stored address wins");
-    wait_for_log(&cluster[1], "the stored kind wins: data node");
+    cluster[1].wait_for_log("the stored address wins");
+    cluster[1].wait_for_log("the stored kind wins: data node");
     assert_eq!(cluster[WITNESS].server().ready().role, "witness");
     assert_eq!(ids(&cluster), before);
     assert!(
@@ -183,7 +181,7 @@ fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
         );
         let saved = node.diverged().len();
         node.start();
-        wait_for_log(node, reason);
+        node.wait_for_log(reason);
         assert_ne!(node.info("cluster_node_id"), id);
         node.wait_for("cluster_state", "ok");
         cluster.wait_until_whole();
@@ -207,7 +205,7 @@ fn without_any_raft_file_only_a_restore_forms_a_cluster() {
         node.kill();
     }
     cluster.nodes.iter_mut().for_each(Node::start);
-    wait_for_log(&cluster[0], "belonged to a cluster");
+    cluster[0].wait_for_log("belonged to a cluster");
     cluster.nodes.iter().for_each(Node::stop);
 
     let node = &mut cluster[1];
@@ -235,7 +233,7 @@ fn an_announced_address_that_the_bind_address_cannot_serve_is_reported() {
         .option("peer-port", peer.port().to_string())
         .option("cluster-nodes", "192.0.2.1:1,127.0.0.1:1,127.0.0.1:2")
         .option("announce", "192.0.2.1:1");
-    wait_for_log(&Node::primary(flags), "add --bind");
+    Node::primary(flags).wait_for_log("add --bind");
 }
 
 #[test]

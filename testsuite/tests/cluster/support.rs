@@ -40,13 +40,6 @@ pub(crate) fn assert_closed(client: &mut Client) {
 }
 
 #[track_caller]
-pub(crate) fn wait_for_log(node: &Node, words: &str) {
-    wait_until(&format!("the log says `{words}`"), || {
-        node.server().stderr().contains(words)
-    });
-}
-
-#[track_caller]
 pub(crate) fn wait_for_floor(node: &Node, lsn: u64) {
     wait_until("the node has stored its committed floor", || {
         let control = std::fs::read(node.data.join("control")).unwrap();

@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
 use super::command;
+use idem_harness::process::kill::read_lines;
 
 /// Generous: a busy machine must not fail a test.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -17,18 +18,6 @@ pub struct Follow {
     pub notes: Receiver<String>,
 }
 
-fn lines_of(source: impl Read + Send + 'static) -> Receiver<String> {
-    let (sender, lines) = channel();
-    std::thread::spawn(move || {
-        for line in BufReader::new(source).lines() {
-            if sender.send(line.unwrap()).is_err() {
-                return;
-            }
-        }
-    });
-    lines
-}
-
 impl Follow {
     pub fn start(dir: &Path, options: &[&str]) -> Follow {
         let mut child = command(&[&["dump", dir.to_str().unwrap(), "--follow", "--json"], options].concat())
@@ -37,8 +26,8 @@ impl Follow {
             .spawn()
             .unwrap();
         Follow {
-            lines: lines_of(child.stdout.take().unwrap()),
-            notes: lines_of(child.stderr.take().unwrap()),
+            lines: read_lines(child.stdout.take().unwrap()),
+            notes: read_lines(child.stderr.take().unwrap()),
             child,
         }
     }

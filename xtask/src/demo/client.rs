@@ -1,11 +1,10 @@
-//! A minimal RESP client, and formatting in the style of `redis-cli`.
+//! Shows commands and replies in the style of `redis-cli`.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::time::Duration;
 
+use idem_harness::process::Client;
 use idem_protocol::escape::escape;
-use idem_protocol::resp::value::{ReplyDecoder, Value};
+use idem_protocol::resp::value::Value;
 
 use super::output::say;
 use crate::failure::Failure;
@@ -13,58 +12,12 @@ use crate::failure::Failure;
 /// The limit for every wait on the server.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A blocking connection with one command at a time.
-pub(super) struct Client {
-    stream: TcpStream,
-    decoder: ReplyDecoder,
-    address: String,
-}
-
-impl Client {
-    pub(super) fn connect(address: &str) -> Result<Client, Failure> {
-        let failed = || Failure::io(format!("connecting to {address}"));
-        let stream = TcpStream::connect(address).map_err(failed())?;
-        stream.set_nodelay(true).map_err(failed())?;
-        stream.set_read_timeout(Some(TIMEOUT)).map_err(failed())?;
-        Ok(Client {
-            stream,
-            decoder: ReplyDecoder::new(),
-            address: address.to_owned(),
-        })
-    }
-
-    pub(super) fn address(&self) -> &str {
-        &self.address
-    }
-
-    /// Sends a command and waits for its reply. After an error, the command may or may not have taken effect.
-    pub(super) fn call(&mut self, args: &[&str]) -> Result<Value, Failure> {
-        let lost = || Failure::io("talking to idemd");
-        self.stream.write_all(&encode_command(args)).map_err(lost())?;
-        let mut buffer = [0; 4096];
-        loop {
-            if let Some(reply) = self
-                .decoder
-                .next()
-                .map_err(|error| Failure::new(error.to_string()))?
-            {
-                return Ok(reply);
-            }
-            match self.stream.read(&mut buffer).map_err(lost())? {
-                0 => return Err(Failure::new("the connection was closed")),
-                read => self.decoder.push(&buffer[..read]),
-            }
-        }
-    }
-}
-
-/// Encodes a command as an array of bulk strings.
-fn encode_command(args: &[&str]) -> Vec<u8> {
-    let mut bytes = format!("*{}\r\n", args.len()).into_bytes();
-    for arg in args {
-        bytes.extend_from_slice(format!("${}\r\n{arg}\r\n", arg.len()).as_bytes());
-    }
-    bytes
+/// Sends a command and waits for its reply.
+pub(super) fn call(client: &mut Client, args: &[&str]) -> Result<Value, Failure> {
+    let words = Vec::from_iter(args.iter().map(|arg| arg.as_bytes()));
+    client
+        .call(&words)
+        .map_err(|error| Failure::new(format!("talking to idemd: {error}")))
 }
 
 /// An array of bulk strings, for comparing with replies.
@@ -112,8 +65,9 @@ pub(super) fn format_reply(reply: &Value) -> String {
 
 /// Prints a command and its reply. Fails unless the reply is `expected`.
 pub(super) fn expect(client: &mut Client, args: &[&str], expected: &Value) -> Result<(), Failure> {
-    say(&format!("{}> {}", client.address(), format_command(args)))?;
-    let reply = client.call(args)?;
+    let address = client.server_address().expect("the demo uses TCP");
+    say(&format!("{address}> {}", format_command(args)))?;
+    let reply = call(client, args)?;
     say(&format_reply(&reply))?;
     if reply == *expected {
         return Ok(());
@@ -131,10 +85,6 @@ mod tests {
 
     #[test]
     fn commands_and_replies_are_formatted_as_in_redis_cli() {
-        assert_eq!(
-            encode_command(&["GET", "ä"]),
-            "*2\r\n$3\r\nGET\r\n$2\r\nä\r\n".as_bytes()
-        );
         assert_eq!(
             format_command(&["SET", "k", r#"{"a": 1}"#]),
             r#"SET k '{"a": 1}'"#

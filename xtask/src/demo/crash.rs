@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use idem_harness::ledger::{Ledger, Recorder};
 use idem_harness::model::{Clocks, Keys};
-use idem_harness::process::Client;
 use idem_harness::rng::Rng;
 
 use super::output::say;
@@ -18,16 +17,11 @@ const PIPELINE_MAX: u64 = 4;
 const KILL_AFTER_CALLS: usize = 12_000;
 const KILL_AFTER_TIME: Duration = Duration::from_secs(4);
 
-fn connect(server: &Server) -> Result<Client, Failure> {
-    let address = server.address().parse().expect("the ready line has an address");
-    Client::connect(address).map_err(Failure::io(format!("connecting to {address}")))
-}
-
 /// Returns the calls of the clients.
 pub(super) fn write_and_kill(server: Server) -> Result<Ledger, Failure> {
     let recorder = &Recorder::new(&[Keys::Timeless, Keys::Jobs]);
     let connections = (0..CLIENTS)
-        .map(|_| connect(&server))
+        .map(|_| server.connect())
         .collect::<Result<Vec<_>, _>>()?;
     thread::scope(|scope| {
         for (id, mut connection) in (0..).zip(connections) {
@@ -63,7 +57,7 @@ pub(super) fn write_and_kill(server: Server) -> Result<Ledger, Failure> {
 
 /// Reads every key from the restarted `server`. Fails unless a server without a crash could have given all replies.
 pub(super) fn verify(server: &Server, ledger: &Ledger) -> Result<(), Failure> {
-    let mut client = connect(server)?;
+    let mut client = server.connect()?;
     let violations = ledger.violations_with(Clocks::Steady, |words| {
         client.call(words).expect("the server replies")
     });

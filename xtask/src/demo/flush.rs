@@ -2,9 +2,11 @@
 
 use std::path::Path;
 
+use idem_harness::process::Client;
+
 use idem_protocol::resp::value::Value;
 
-use super::client::{Client, bulks, expect};
+use super::client::{bulks, expect};
 use super::output::{say, title};
 use super::server::Server;
 use super::walctl;

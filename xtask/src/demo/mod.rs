@@ -22,12 +22,14 @@ mod walctl;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use idem_harness::process::Client;
+
 use idem_protocol::resp::value::Value;
 use tempfile::TempDir;
 
 use crate::binaries;
 use crate::failure::Failure;
-use client::{Client, bulks, expect};
+use client::{bulks, expect};
 use output::{say, title};
 use server::Server;
 

@@ -4,9 +4,11 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use idem_harness::process::Client;
+
 use idem_protocol::resp::value::Value;
 
-use super::client::{Client, TIMEOUT, bulks, expect, format_command, format_reply};
+use super::client::{TIMEOUT, bulks, call, expect, format_command, format_reply};
 use super::output::{say, title};
 use super::server::Server;
 use super::walctl;
@@ -100,7 +102,7 @@ fn begin(
             "AGE",
             &age_ms,
         ];
-        let reply = client.call(&command)?;
+        let reply = call(client, &command)?;
         if is_final(&reply) || began.elapsed() > TIMEOUT {
             say(&format!(
                 "{}> {}\n{}",

@@ -1,15 +1,15 @@
 //! A running `idemd`. Dropping it kills the process, so that no server outlives the demo.
 
 use std::fs::OpenOptions;
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::thread;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 
+use idem_harness::process::Client;
+use idem_harness::process::kill::read_lines;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::client::{Client, TIMEOUT};
+use super::client::TIMEOUT;
 use crate::failure::Failure;
 
 /// The file in the demo's directory that receives the server's stderr.
@@ -79,7 +79,8 @@ impl Server {
     }
 
     pub(super) fn connect(&self) -> Result<Client, Failure> {
-        Client::connect(&self.address)
+        let address = self.address.parse().expect("the ready line has an address");
+        Client::connect(address).map_err(Failure::io(format!("connecting to {address}")))
     }
 
     /// SIGKILL: no handler runs, nothing is flushed.
@@ -131,16 +132,4 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// Reads on a separate thread, because a pipe has no read timeout.
-fn read_lines(stdout: ChildStdout) -> Receiver<String> {
-    let (sender, receiver) = channel();
-    thread::spawn(move || {
-        for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-            // Keep reading after the receiver is dropped, so that the server never blocks on a full pipe.
-            let _ = sender.send(line);
-        }
-    });
-    receiver
 }

@@ -70,7 +70,7 @@ impl Client {
     }
 
     /// `None` for a Unix socket.
-    pub(crate) fn server_address(&self) -> Option<SocketAddr> {
+    pub fn server_address(&self) -> Option<SocketAddr> {
         self.server_address
     }
 
