@@ -12,6 +12,10 @@ use crate::failure::Failure;
 /// The limit for every wait on the server.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
+pub(super) fn address(client: &Client) -> String {
+    client.server_address().expect("the demo uses TCP").to_string()
+}
+
 /// Sends a command and waits for its reply.
 pub(super) fn call(client: &mut Client, args: &[&str]) -> Result<Value, Failure> {
     let words = Vec::from_iter(args.iter().map(|arg| arg.as_bytes()));
@@ -65,8 +69,7 @@ pub(super) fn format_reply(reply: &Value) -> String {
 
 /// Prints a command and its reply. Fails unless the reply is `expected`.
 pub(super) fn expect(client: &mut Client, args: &[&str], expected: &Value) -> Result<(), Failure> {
-    let address = client.server_address().expect("the demo uses TCP");
-    say(&format!("{address}> {}", format_command(args)))?;
+    say(&format!("{}> {}", address(client), format_command(args)))?;
     let reply = call(client, args)?;
     say(&format_reply(&reply))?;
     if reply == *expected {

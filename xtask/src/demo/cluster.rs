@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
 
-use super::client::{TIMEOUT, bulks, expect};
+use super::client::{TIMEOUT, address, bulks, expect};
 use super::output::{say, title};
 use super::payment;
 use super::server::Server;
@@ -108,7 +108,7 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> 
         &begin("order:2002", "attempt-1e55"),
         &bulks(&["completed", FOUND_RECEIPT]),
     )?;
-    payment::show(worker, client.address())
+    payment::show(worker, &address(&client))
 }
 
 impl<'a> Cluster<'a> {

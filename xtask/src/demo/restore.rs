@@ -8,7 +8,7 @@ use idem_harness::process::Client;
 
 use idem_protocol::resp::value::Value;
 
-use super::client::{TIMEOUT, bulks, call, expect, format_command, format_reply};
+use super::client::{TIMEOUT, address, bulks, call, expect, format_command, format_reply};
 use super::output::{say, title};
 use super::server::Server;
 use super::walctl;
@@ -106,7 +106,7 @@ fn begin(
         if is_final(&reply) || began.elapsed() > TIMEOUT {
             say(&format!(
                 "{}> {}\n{}",
-                client.address(),
+                address(client),
                 format_command(&command),
                 format_reply(&reply)
             ))?;
