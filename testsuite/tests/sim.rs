@@ -166,6 +166,7 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
     const LOSS: &str = "acked_is_durable";
     let (seed, invariant) = match rule {
         Rule::WaitBeforeRejoin => return (0x9a_0000_0006, "no_member_loop"),
+        Rule::ReplyAfterSync => (0, "reply_reveals_only_durable"),
         Rule::AckAfterSync => (0, LOSS),
         Rule::Fence => (0x2d5_0000_05cd, LOSS),
         Rule::StoreEpoch => (0x28_0000_17ad, "epochs_never_fork_silently"),

@@ -17,7 +17,7 @@ const KEY_PREFIX: &str = "key-";
 const SHORT_TTL_MS: u64 = 3000;
 const LONG_TTL_MS: u64 = 600_000;
 /// The lifetime after a deadline edit. It belongs to another class of files.
-const EDITED_TTL_MS: u64 = 2_000_000;
+pub(super) const EDITED_TTL_MS: u64 = 2_000_000;
 /// The length of a result that should fill a small disk.
 const LARGE_RESULT_BYTES: usize = 2000;
 

@@ -9,6 +9,8 @@ use idem_engine::Sabotage;
 /// A necessary part of the cluster protocol or of the result store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Rule {
+    /// A reply waits for the sync of the record that it reveals.
+    ReplyAfterSync,
     /// A replica acknowledges only synced records.
     AckAfterSync,
     /// A replica takes nothing from an older epoch.
@@ -72,6 +74,7 @@ impl Rule {
     /// The switch in the engine.
     pub(super) fn sabotage(self) -> Sabotage {
         match self {
+            Rule::ReplyAfterSync => Sabotage::ReplyBeforeSync,
             Rule::IndexBeforeRelease => Sabotage::ReleaseBeforeIndex,
             Rule::LogTombstone => Sabotage::LostTombstone,
             Rule::KeepLiveFiles => Sabotage::FileRemovedEarly,

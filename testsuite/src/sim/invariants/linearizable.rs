@@ -1,7 +1,7 @@
 //! The [model](crate::model) explains every reply.
 //!
 //! This check reads no log, and measures lifetimes in true time. It alone notices a new primary that keeps every record but
-//! expires it by its own wall clock, a fencing token from a time that a restart takes back, and a key that a move has lost.
+//! expires it by its own wall clock, and a key that a move has lost.
 //!
 //! A real client knows only that its command ran between the send and the reply. During a fault, dozens of calls for one key
 //! overlap, and the search for their order would not end. The simulator knows the moment of each execution, and gives the

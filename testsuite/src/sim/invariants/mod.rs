@@ -2,6 +2,7 @@
 
 mod acked_is_durable;
 mod completed_has_deadline;
+mod deadline_is_exact;
 mod epochs_never_fork_silently;
 pub(super) mod files_settle;
 mod linearizable;
@@ -107,8 +108,7 @@ impl Checker {
             "nothing_lost_on_failover",
             nothing_lost_on_failover::in_reply(&self.revealed, prefix),
         )?;
-        self.revealed.extend(prefix, epoch);
-        Ok(())
+        named("deadline_is_exact", self.revealed.extend(prefix, epoch))
     }
 
     /// A hint reveals its record to the other shard, as a reply does to a client.

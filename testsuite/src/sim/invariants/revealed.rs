@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use idem_protocol::shard::Ownership;
+use idem_protocol::shard::{MoveStep, Ownership};
 use idem_protocol::wal::{Record, scan};
+
+use super::deadline_is_exact::Deadlines;
 
 #[derive(Default)]
 pub(super) struct Revealed {
@@ -13,6 +15,7 @@ pub(super) struct Revealed {
     /// The length that the primary of each epoch has revealed.
     pub(super) lengths: BTreeMap<u64, usize>,
     pub(super) ownership: Option<Ownership>,
+    deadlines: Deadlines,
 }
 
 impl Revealed {
@@ -21,15 +24,27 @@ impl Revealed {
         self.lengths.keys().next_back().copied().unwrap_or(0)
     }
 
-    pub(super) fn extend(&mut self, prefix: &[u8], epoch: u64) {
+    pub(super) fn extend(&mut self, prefix: &[u8], epoch: u64) -> Result<(), String> {
         let length = self.lengths.entry(epoch).or_default();
         *length = prefix.len().max(*length);
         let new = prefix.get(self.log.len()..).unwrap_or_default();
         self.log.extend_from_slice(new);
         for (_, raw) in scan::records(new) {
             self.time_ms = raw.time.get();
-            self.add(raw.decode().expect("an engine has applied the record"));
+            let record = raw.decode().expect("an engine has applied the record");
+            self.add(record);
+            // An import converts the times of its keys, and can repeat them.
+            if self
+                .ownership
+                .as_ref()
+                .is_some_and(|own| own.move_at(&[MoveStep::Importing]).is_some())
+            {
+                self.deadlines = Deadlines::default();
+            } else {
+                self.deadlines.check(&raw, &record)?;
+            }
         }
+        Ok(())
     }
 
     fn add(&mut self, record: Record<'_>) {
