@@ -19,7 +19,7 @@
 //! | 1, string | [`PendingChange`] (0 = none) and its details |
 //! | 8 | committed floor of a cluster node; format 3 omits it if it is 0 |
 //! | 1, 1 | cause of a horizon that is due (0 = none), and whether replies precede syncs; not in format 3 |
-//! | 8 | [`Control::expired_until`]; omitted if it is 0 |
+//! | 8 | [`Control::expired_until`]; from format 5 on, and omitted if it is 0 |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
 
 use crate::cursor::{Cursor, put_epoch, put_string, u32_at};

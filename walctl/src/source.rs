@@ -206,8 +206,9 @@ impl Source {
         self.single_file.is_some()
     }
 
+    /// An unreadable marker counts too.
     pub(crate) fn is_backup(&self) -> bool {
-        self.open(Dir::Root, BACKUP_MARKER).is_ok()
+        !self.lacks(Dir::Root, BACKUP_MARKER)
     }
 
     /// Whether a server holds the directory now, or held it when the command started.

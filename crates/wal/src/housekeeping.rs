@@ -72,7 +72,7 @@ pub enum Task {
     NoteDamage(DataFile),
     /// Raise the committed floor in the control file.
     StoreCommitted(Lsn),
-    /// Set `expired_until` in the control file.
+    /// Raise `expired_until` in the control file.
     StoreExpiredUntil(UnixMs),
     /// Change `wal-keep-bytes`.
     SetKeepBytes {
@@ -303,7 +303,9 @@ impl<S: Storage> Housekeeper<S> {
             }
             // A failed write must not stop the removal that frees space. It only risks a false report of damage.
             Task::StoreExpiredUntil(time) => {
-                let stored = self.control.try_update(|control| control.expired_until = time);
+                let stored = self
+                    .control
+                    .try_update(|control| control.expired_until = control.expired_until.max(time));
                 stored.err().map(into_retryable).transpose()?;
             }
             Task::NoteDamage(file) => _ = self.damaged.insert(file),

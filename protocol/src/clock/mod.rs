@@ -4,7 +4,7 @@
 //! A clock that jumps ahead is dangerous in two ways. It expires results early, and it makes the horizon look older. A retry
 //! then finds no record, and its age raises no doubt. The log's time never goes back, so such a jump cannot be undone.
 //!
-//! # While a node runs, its clock cannot jump
+//! # While a node runs, only other nodes can move its clock
 //!
 //! The server's clock counts the time since boot, and ignores steps of the machine's *wall clock*. A replica takes the time
 //! from its primary's heartbeats, corrects its [`Lead`], and keeps that time after a promotion.

@@ -25,14 +25,14 @@
 //! * **A single primary** has none. If its clock is more than `max-downtime-seconds` past the log's time, and the log has a
 //!   live IDEM record, it refuses to start until the operator confirms the date (`lifecycle/clock.rs`, `core/downtime.rs`).
 //!   The check precedes the run's first record, which would make the jump permanent. An idle primary logs the time, so
-//!   that idleness does not look like downtime (`needs_idle_clock` in `crates/store`).
+//!   that idleness does not look like downtime (`needs_idle_clock` in `crates/store`). A restore confirms its own date.
 //! * **A replica or a cluster node** starts, but *doubts* its clock. Meanwhile it appends no record of its own, and removes
 //!   result files only by the log's time (`RoleMachine::trusted_time`). The primary's heartbeats set its clock and end
 //!   the doubt (`crates/cluster/src/role/upstream.rs`). It keeps that time as a primary, so a failover causes no jump.
 //!   A replica that is promoted while in doubt must pass the check of a single primary (`commands/replication.rs`).
 //! * **A cluster node that is elected while in doubt**, as after a restart of all nodes, first takes the lower median of the
-//!   voters' times (`crates/cluster/src/role/cluster_node/time_vote.rs`). One wrong clock of three is thus outvoted.
-//!   The role state machine passes the result, like a heartbeat's time, to [`Clock::set`].
+//!   voters' times (`crates/cluster/src/role/cluster_node/time_vote.rs`). Three votes outvote one wrong clock, and of two
+//!   the earlier wins. The role state machine passes the result, like a heartbeat's time, to [`Clock::set`].
 //!
 //! # The horizon
 //!
@@ -45,7 +45,8 @@
 //! # The cost
 //!
 //! A single server needs an operator after a long outage, and a jump below `max-downtime-seconds` passes as downtime.
-//! After a step, the server's clock stays apart from the wall clock, and INFO shows that as `clock_offset_ms`.
+//! After a step, the server's clock differs from the wall clock, and INFO shows that as `clock_offset_ms`. A restart ends
+//! that difference only if the server's clock was ahead.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

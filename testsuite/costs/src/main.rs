@@ -5,7 +5,7 @@
 //! therefore runs the server's components itself, in one thread, with fixed batches, a fixed time and a fixed hash seed.
 //!
 //! The counts cover the decoder, the engine, the log and the result file. They leave out the kernel, the sockets, the
-//! permissions and the replicas, which `cargo xtask bench` covers. They depend on the compiler and the instruction set.
+//! permissions and the replicas. They depend on the compiler and the instruction set.
 
 mod workload;
 
@@ -43,7 +43,13 @@ fn main() -> Result<ExitCode> {
         return workload::run().map(|()| ExitCode::SUCCESS);
     }
     let program = std::env::current_exe()?;
-    let profile = program.with_extension("callgrind");
+    // The dumps of an earlier run must not pass for new ones.
+    let profiles = program.with_extension("profiles");
+    if profiles.try_exists()? {
+        std::fs::remove_dir_all(&profiles)?;
+    }
+    std::fs::create_dir(&profiles)?;
+    let profile = profiles.join("callgrind.out");
     run_callgrind(&program, &profile)?;
 
     println!("| phase | instructions | recorded | allocations per 1000 | recorded |\n|---|--:|--:|--:|--:|");
@@ -53,6 +59,10 @@ fn main() -> Result<ExitCode> {
         let dump = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         let instructions = instructions(&dump).ok_or("callgrind has written no total")? / size;
         let allocations = (1000 * allocations(&dump)).div_ceil(size);
+        assert!(
+            allocations > 0,
+            "each phase allocates a buffer, so the allocator has another name"
+        );
         println!(
             "| {phase} | {instructions} | {recorded_instructions} | {allocations} | {recorded_allocations} |"
         );

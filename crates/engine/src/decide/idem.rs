@@ -8,6 +8,7 @@
 //! the result and the deadline were two log records, a crash between them would leave a result that never expires, or
 //! one without a deadline, which IDEM rejects. The sabotages `EternalResult` and `DeadlineInSecondRecord` are those bugs.
 //!
+//! A command such as PERSIST can remove a deadline on purpose, but a crash must not.
 //! Each action that writes therefore logs one [`Record::IdempotencyPut`]. It holds the whole IDEM record and its absolute
 //! deadline under one checksum, and `Keyspace::apply` stores both in one step. The record needs no earlier one and no
 //! clock, so a replay gives the same deadline. Inside MULTI, it is one part of a single Transaction record.
@@ -22,7 +23,8 @@
 //! | damaged, with evidence of its sync | refuses to start | no value, because the server does not serve |
 //!
 //! In the second case, the previous record is normally the pending one of BEGIN or EXTEND, which was logged whole in the
-//! same way. The operation is pending as if COMPLETE had never arrived, and its owner can repeat the command. A repeated
+//! same way. The operation is pending as if COMPLETE had never arrived, and its owner can repeat the command while
+//! that record is live. With `strict-recovery`, a tail that may have been synced refuses the start instead. A repeated
 //! COMPLETE in the first case finds its result and writes nothing, so it does not move the deadline.
 //!
 //! Under `appendfsync always`, no client has seen a torn completion, because every reply that reveals it waits for its

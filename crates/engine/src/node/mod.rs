@@ -9,7 +9,8 @@
 //! timer ─────── tick(now, log) ───────────────────▶ expired entries are removed
 //! ```
 //!
-//! The node's owner makes one call at a time and passes in the server's clock, which never runs backwards.
+//! The node's owner makes one call at a time and passes in the server's clock. Another node can set that clock back, so
+//! no command is decided before the log's time.
 //!
 //! The node appends each reply to the caller's buffer immediately and returns the lsn that the reply depends on. The
 //! caller must hold the reply, and all later ones on that connection, until [`Node::barrier`] reaches that lsn.

@@ -224,9 +224,10 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_refuses_never_truncates() {
+    fn the_rows_that_refuse_and_those_that_truncate() {
         for row in Row::ORDER {
-            assert!(!(row.refuses() && row.truncates()), "{row:?}");
+            assert_eq!(row.refuses(), "IHGJF".contains(row.letter()), "{row:?}");
+            assert_eq!(row.truncates(), "DCE".contains(row.letter()), "{row:?}");
         }
     }
 }

@@ -20,16 +20,16 @@
 //! 2. **Find the offers** ([`replay`], [`offers`]). These are each key's last record, if it is pending or completed, has a
 //!    deadline or KEEP, and has not expired. Forgotten and released records stay behind, as do all keys that are not IDEM
 //!    records. A DEL or a flush in the source's log hides a record too, so `--undelete-since` adds what those have removed.
-//!    Without that flag, the merge of a flushed log would succeed and look like a repair. walctl therefore refuses such a
-//!    log, unless it gets `--no-undelete`. A DEL can be intended, so it only causes a warning ([`removed`]).
+//!    Without that flag, the merge of a flushed log would succeed and look like a repair. walctl therefore refuses a log that
+//!    still has the flush, unless it gets `--no-undelete`. A DEL can be intended, so it only causes a warning ([`removed`]).
 //! 3. **Preview and ask** ([`preview`]). A source of another deployment needs `--source-deployment`, because its keys may
 //!    name other operations. Nothing is written before this point.
 //! 4. **Raise the horizon,** on each primary that will get offers. A merge can take hours, and a retry can arrive before its
-//!    record. Behind the horizon, a caller with `created_at` then finds its operation in doubt, and does not run it. The
+//!    record. Behind the horizon, a BEGIN with AGE then finds its operation in doubt, and does not run it. The
 //!    horizon rises to the last removal that the merge undoes. If none of those primaries has the source's log up to its end,
-//!    it rises at least to that end.
-//! 5. **Send the offers** ([`sender`], [`target`]). The removed records go first, because the servers certainly lack them, and
-//!    newer results precede older ones. The two clocks can differ, so [`Shift`](idem_protocol::idem::merge::Shift) moves each
+//!    it rises at least to that end. If neither applies, it stays.
+//! 5. **Send the offers** ([`sender`], [`target`]). The removed records go first, because the servers most likely lack them.
+//!    Within each replay, pending records precede the results, and newer results older ones. The two clocks can differ, so [`Shift`](idem_protocol::idem::merge::Shift) moves each
 //!    time only in its safe direction.
 //!
 //! # Two attempts under one key
@@ -41,11 +41,12 @@
 //! result outranks the pending record of another owner, and replacing that record destroys the evidence. The server
 //! therefore first replies `contested`, and changes nothing. walctl syncs the entry to the list, and only then repeats the
 //! offer with `SUPERSEDE owner`. If yet another attempt has the key by then, the owner does not match, and that attempt is
-//! listed too. The name of an unfinished list depends only on the source and the target, so the run after a kill continues it.
+//! listed too. The replaced worker may still run, and its COMPLETE then gets 0. An unfinished list is named after the source's
+//! cluster and the target's deployment, so the run after a kill continues it, if it has the same `--list-dir`.
 //!
 //! # What a merge cannot do
 //!
-//! * A caller without `created_at` can run a missing operation until its record arrives.
+//! * A caller that sends no AGE can run a missing operation until its record arrives.
 //! * The source does not know what happened after its end. A result that was erased since returns. So can a pending record
 //!   that was aborted since, and a resolver must then look at it again.
 //! * The replays continue past damage. A lost DEL then offers a deleted result, and a lost COMPLETE its pending record, and
