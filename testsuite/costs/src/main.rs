@@ -21,14 +21,14 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 ///
 /// They are those of Rust 1.95 on x86-64 with AVX2. Lower them after an improvement, and say why if you raise one.
 const RECORDED: [(&str, u64, u64, u64); 8] = [
-    ("plain BEGIN", OPERATIONS, 5084, 54),
-    ("plain COMPLETE", OPERATIONS, 8391, 172),
-    ("plain replay", OPERATIONS, 2732, 1),
-    ("plain log record", RECORDS, 3334, 44),
-    ("library BEGIN", OPERATIONS, 7802, 54),
-    ("library COMPLETE", OPERATIONS, 9242, 180),
-    ("library replay", OPERATIONS, 3612, 1),
-    ("library log record", RECORDS, 3907, 49),
+    ("plain BEGIN", OPERATIONS, 4789, 54),
+    ("plain COMPLETE", OPERATIONS, 7843, 172),
+    ("plain replay", OPERATIONS, 2628, 1),
+    ("plain log record", RECORDS, 3229, 44),
+    ("library BEGIN", OPERATIONS, 6959, 54),
+    ("library COMPLETE", OPERATIONS, 8668, 180),
+    ("library replay", OPERATIONS, 3508, 1),
+    ("library log record", RECORDS, 3792, 49),
 ];
 const TOLERANCE_PERCENT: u64 = 5;
 

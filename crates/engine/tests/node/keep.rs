@@ -98,6 +98,42 @@ fn a_doubt_ends_only_if_neither_the_stored_age_nor_the_new_one_raises_it() {
 }
 
 #[test]
+fn the_limits_of_doubt_and_of_repeat_are_exact() {
+    check(
+        r#"
+        @10000
+        IDEM young BEGIN f a 1000 HOLD 10 KEEP AGE 900 => ["acquired"]
+        IDEM old BEGIN f a 1000 HOLD 10 KEEP AGE 901 => ["abandoned" "a-forgotten" "10000"]
+        @10010
+        IDEM young BEGIN f b 1000 HOLD 10 KEEP REPEAT 910 => ["abandoned" "a" "10010"]
+        IDEM young BEGIN f b 1000 HOLD 10 KEEP REPEAT 911 => ["acquired"]
+        IDEM young ABORT f b => 1 ~ idem young 11010 released
+        "#,
+    );
+}
+
+#[test]
+fn only_a_release_of_the_same_request_since_the_horizon_lifts_a_doubt() {
+    check(
+        r#"
+        @9999
+        IDEM early BEGIN f a 1000 HOLD 1 KEEP => ["acquired"]
+        @10000
+        HORIZON SET 0 => OK
+        IDEM same BEGIN f a 1000 HOLD 1 KEEP => ["acquired"]
+        IDEM other BEGIN f a 1000 HOLD 1 KEEP => ["acquired"]
+        @10001
+        IDEM early ABORT f a => 1
+        IDEM same ABORT f a => 1
+        IDEM other ABORT f a => 1
+        IDEM early BEGIN f b 1000 HOLD 1 KEEP AGE 5 => ["abandoned" "b-forgotten" "10001"]
+        IDEM other BEGIN g b 1000 HOLD 1 KEEP AGE 5 => ["abandoned" "b-forgotten" "10001"]
+        IDEM same BEGIN f b 1000 HOLD 1 KEEP AGE 5 => ["acquired"]
+        "#,
+    );
+}
+
+#[test]
 fn a_repeated_raise_writes_nothing() {
     check(
         r#"
