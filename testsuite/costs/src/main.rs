@@ -9,13 +9,10 @@
 
 mod workload;
 
-use std::error::Error;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use workload::{OPERATIONS, RECORDS};
-
-type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
+use workload::{OPERATIONS, RECORDS, Result};
 
 /// For each phase of [`workload::run`]: its size, the instructions of one command or record, and the allocations of a thousand.
 ///

@@ -1,5 +1,6 @@
 //! The counted work. Keys have 20 bytes, fingerprints 64, owners 32 and results 256, as in the benchmark.
 
+use std::error::Error;
 use std::hint::black_box;
 
 use idem_engine::{Durability, NoHost, Node, NodeConfig, Request, Session};
@@ -16,7 +17,7 @@ use idem_wal::segment::make_spare;
 use idem_wal::storage::DiskStorage;
 use idem_wal::writer::LogWriter;
 
-use crate::Result;
+pub(crate) type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
 /// The commands of one phase.
 pub(crate) const OPERATIONS: u64 = 20_000;
