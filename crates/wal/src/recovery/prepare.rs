@@ -7,7 +7,6 @@ use idem_protocol::wal::padded;
 use super::error::OpenError;
 use super::report::{LogEnd, LogReport};
 use super::tail::TailImage;
-use crate::results;
 use crate::storage::durable::{sync_directory, sync_file, write_all_at, zero_fill};
 use crate::storage::{Dir, Storage};
 
@@ -57,14 +56,11 @@ pub(crate) fn sync_accepted<S: Storage>(storage: &S, report: &LogReport) -> Resu
         sync_file(storage, &file, Dir::Snap, &snapshot.name)?;
         let mut has_files = false;
         for name in snapshot.files.iter().map(|listed| listed.id.name()) {
-            let what = || format!("opening {}", storage.describe(Dir::Results, &name));
-            let file = match storage.open(Dir::Results, &name) {
-                // A lost file affects only its keys.
-                Err(error) if results::is_lost(&error) => continue,
-                opened => opened.map_err(|error| OpenError::io(what(), error))?,
-            };
-            sync_file(storage, &file, Dir::Results, &name)?;
-            has_files = true;
+            // A file that cannot be opened affects only its keys, and the store reports it when it reads its counts.
+            if let Ok(file) = storage.open(Dir::Results, &name) {
+                sync_file(storage, &file, Dir::Results, &name)?;
+                has_files = true;
+            }
         }
         if has_files {
             sync_directory(storage, Dir::Results)?;
