@@ -287,7 +287,7 @@ mod tests {
     #[test]
     fn an_unmeasured_target_is_neither_met_nor_missed() {
         let targets = all(&Results::default());
-        assert!(targets.len() >= 10, "{}", targets.len());
+        assert!(targets.len() >= 16, "{}", targets.len());
         assert!(
             targets
                 .iter()
