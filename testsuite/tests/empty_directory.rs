@@ -52,7 +52,6 @@ fn assert_exits(node: &Node, words: &str) {
     node.wait_for_log(words);
 }
 
-#[track_caller]
 /// Leaves an empty mount point, and returns the volume.
 fn unmount(node: &Node) -> PathBuf {
     let volume = node.dir.path().join("volume");

@@ -19,6 +19,9 @@
 
 use crate::keyspace::EntryRef;
 
+/// `volatile-ttl` compares this many keys per eviction, as Redis does by default.
+const TTL_CANDIDATES: usize = 5;
+
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EvictionPolicy {
@@ -74,7 +77,7 @@ impl MemoryLimit {
     /// The number of keys to sample per eviction. The node evicts the one with the earliest deadline.
     pub(crate) fn candidates(&self) -> usize {
         match self.policy {
-            EvictionPolicy::VolatileTtl => 5,
+            EvictionPolicy::VolatileTtl => TTL_CANDIDATES,
             _ => 1,
         }
     }

@@ -68,7 +68,7 @@ pub struct Coverage {
     pub repairs: u64,
     /// Indexes that a node has found damaged.
     pub damaged_indexes: u64,
-    /// Those of them that have led to a copy.
+    /// Refused starts that have led to a copy.
     pub copies_after_refusal: u64,
     /// Starts from a snapshot.
     pub snapshot_starts: u64,

@@ -132,7 +132,7 @@ pub(super) struct Noise {
     pub(super) proposal_delay_ms: u64,
     /// A start sees a topology that is up to this many changes older than the last one.
     pub(super) forgotten_topologies: usize,
-    /// The share of links and truncations that need a whole copy although retention has retained their log.
+    /// The share of links and truncations that need a whole copy although the primary still has their log.
     pub(super) copy_percent: u64,
     pub(super) copy_ms: u64,
     /// The share of register changes that a fault follows at once. Nodes are most vulnerable then.

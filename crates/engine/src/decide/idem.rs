@@ -8,7 +8,6 @@
 //! the result and the deadline were two log records, a crash between them would leave a result that never expires, or
 //! one without a deadline, which IDEM rejects. The sabotages `EternalResult` and `DeadlineInSecondRecord` are those bugs.
 //!
-//! A command such as PERSIST can remove a deadline on purpose, but a crash must not.
 //! Each action that writes therefore logs one [`Record::IdempotencyPut`]. It holds the whole IDEM record and its absolute
 //! deadline under one checksum, and `Keyspace::apply` stores both in one step. The record needs no earlier one and no
 //! clock, so a replay gives the same deadline. Inside MULTI, it is one part of a single Transaction record.
@@ -30,6 +29,8 @@
 //! Under `appendfsync always`, no client has seen a torn completion, because every reply that reveals it waits for its
 //! sync ([`barrier`](crate::barrier)). Under `everysec`, a power loss can undo an acknowledged one, so that start sets the
 //! horizon. `crates/wal/src/recovery/scan/evidence.rs` explains how recovery tells the last two cases apart, and when it cannot.
+//!
+//! This argument covers only crashes: a command such as PERSIST can still remove a deadline.
 //!
 //! The cost is that each log record repeats the fingerprint, the owner and the deadline, and that a torn frame also loses
 //! its intact records.

@@ -8,8 +8,8 @@
 //!
 //! A fault test asks one question: could a single server that never fails have given these replies? That covers a key
 //! that was granted twice, a lost result, a stale read and a deadline that has moved, so no test needs a verdict of its own.
-//! A feature that the model and the workload know thus meets the faults and the other features. Each test names the [`Keys`]
-//! that it can bear: only the kill loop has all, so a prefix's limit and the edits of strings meet no failover here.
+//! A feature that the model and the workload know thus meets the faults and the other features. Each test chooses its [`Keys`].
+//! Only the kill loop has all of them, so a prefix's limit and the edits of strings meet no failover here.
 //!
 //! The model is a second implementation of `docs/reference/protocol.md`, for one key. **It shares no rule with the product,**
 //! and imports only the decoder of replies, because a shared mistake would be invisible.

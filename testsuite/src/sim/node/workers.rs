@@ -37,7 +37,7 @@ enum WorkerStep {
     Work(Job),
     /// The oldest task, and the oldest of their events.
     Housekeep,
-    Housekeeping,
+    ReportHousekeeping,
     BeginSnapshot(Lsn, SnapshotCursor),
     Encode(Lsn, SnapshotCursor, Box<SnapshotWriter<SimStorage>>),
     Read(Index, Read),
@@ -201,7 +201,7 @@ impl Workers {
                 WorkerStep::Report(Event::Worked(disk::perform(&mut self.results, job)?))
             }
             WorkerStep::Housekeep => return self.housekeep(env).map(|()| None),
-            WorkerStep::Housekeeping => {
+            WorkerStep::ReportHousekeeping => {
                 let event = self.task_events.pop_front().expect("each event has one step");
                 self.store.handle(Event::Housekeeping(event));
                 return Ok(None);
@@ -258,7 +258,7 @@ impl Workers {
                 _ => {}
             }
             self.task_events.push_back(event);
-            self.schedule(env, WorkerStep::Housekeeping);
+            self.schedule(env, WorkerStep::ReportHousekeeping);
         }
         Ok(())
     }
