@@ -485,6 +485,8 @@ fn only_expired_copies_of_the_own_log_are_removed() {
         .find(|key| name(key).contains(".res."))
         .unwrap();
     site.primary.ask("FLUSHALL");
+    // The flush only hides the results. A snapshot lists their file until the primary has dropped it.
+    site.primary.wait_for("result_files", "0");
     fill_file(&site.primary, 100..150);
     site.primary.save();
     site.upload("second");
