@@ -191,7 +191,10 @@ fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> 
         }
         (ErrorKind::Protocol, _) => "unexpected reply from the server".to_owned(),
         (_, Some(reply)) => {
-            let detail = reply.details().map(redact).unwrap_or_default();
+            let detail = reply.details().unwrap_or_default();
+            // This reply quotes only the command that the user's rules must allow.
+            let names_command = reply.code() == "NOPERM" && detail.ends_with("' command");
+            let detail = if names_command { detail } else { redact(detail) };
             format!("the server replied {} {detail}", redact(reply.code()))
         }
         (ErrorKind::Timeout, None) => format!("the server did not reply in time: {error}"),

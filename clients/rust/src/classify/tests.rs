@@ -252,3 +252,9 @@ fn quoted_arguments_are_redacted() {
         }
     }
 }
+
+#[test]
+fn a_refused_command_is_named() {
+    let line = "NOPERM User shop has no permissions to run the 'sentinel' command";
+    assert!(Error::from_command(error_reply(line)).to_string().contains(line));
+}
