@@ -72,7 +72,7 @@ fn each_kind_of_record_is_shown_with_advice_that_fits() {
         check(
             &idemctl(&node, &format!("resolve ADDR {key} --postpone 8d")),
             0,
-            "nothing is needed",
+            "not-needed",
         );
     }
     check(&idemctl(&node, "inspect ADDR e-plain"), 0, "can then run again");

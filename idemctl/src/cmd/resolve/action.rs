@@ -121,10 +121,10 @@ pub(super) async fn prepare(
 ) -> Prepared {
     if !action.changes(operation) {
         let detail = match operation.is_forgotten() {
-            true => "nothing is needed: once this record expires, the next retry is forgotten again",
-            false => "nothing is needed: it was begun with KEEP, so it stays until it is resolved",
+            true => "once this record expires, the next retry is forgotten again",
+            false => "it was begun with KEEP, so it stays until it is resolved",
         };
-        return Prepared::Finished(Outcome::resolved("postponed", Some(detail)));
+        return Prepared::Finished(Outcome::resolved("not-needed", Some(detail)));
     }
     let (command, planned) = match action {
         Action::Complete(result) => match result::encrypt(operation.attempt(), result, encryption).await {

@@ -20,7 +20,7 @@ const HELP: &str = "\
 Ask the other system first whether the work took effect. A stored result is final. An abort does not stop the old \
 worker, so abort only if that worker can no longer act, or if the provider deduplicates by key.
 
-With --prefix, idemctl shows a preview and asks before it changes anything. It prints one line per operation.
+With --prefix, idemctl shows a preview and asks before it completes or aborts anything. It prints one line per operation.
 
 PROGRAM runs once per abandoned operation, eight at a time, and at most --rate times a second. IDEM_KEY has the whole key, and IDEM_DB its \
 database. stdin has the key without --prefix. For an HTTP request, IDEM_HASHED is 1, because its key contains a hash and tells a \
