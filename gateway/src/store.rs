@@ -191,10 +191,14 @@ pub(crate) async fn watch(store: &ReloadableStore, options: &Options) -> ! {
 
 /// Waits until the store accepts the layer's commands, and logs each new reason why it does not. Returns whether it had to wait.
 pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options) -> bool {
-    let login = match &options.store_password_file {
-        Some(path) => format!("; check the user's rules and the password in {}", path.display()),
-        None => "; check the user's rules and the password in --store".to_owned(),
+    let password_source = match &options.store_password_file {
+        Some(path) => path.display().to_string(),
+        None => "--store".to_owned(),
     };
+    let login = format!(
+        "; check the password in {password_source}, and that the user's rules allow --key-prefix {}",
+        options.key_prefix
+    );
     // Each probe may report another node.
     let mut logged = HashSet::new();
     while let Err(error) = probe(&store.current(), options).await {

@@ -35,7 +35,7 @@ const ESSENTIAL: &[&str] = &[
     "principal",
     "trusted-proxies",
     "scope",
-    "require-key",
+    "key-prefix",
 ];
 
 /// A reverse proxy that runs each request with an Idempotency-Key once, and replays its response to retries
@@ -248,6 +248,12 @@ fn profile() -> impl TypedValueParser<Value = Profile> {
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
+
+    #[test]
+    fn the_short_help_has_twelve_options() {
+        let short = super::Options::command().render_help().to_string();
+        assert_eq!(short.matches("\n      --").count(), 12, "{short}");
+    }
 
     #[test]
     fn the_manual_lists_the_options() {

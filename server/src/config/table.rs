@@ -150,8 +150,8 @@ options! {
     }
 
     group "Cluster" {
-        /// Form or join a cluster of these nodes, witness included. HOST:PORT@PEERPORT names another peer port. Once
-        /// the node belongs to a cluster, the stored addresses win
+        /// Form or join a cluster of these nodes. Each also listens on PORT + 10000, or on the PEERPORT of
+        /// HOST:PORT@PEERPORT. Once the node belongs to a cluster, the stored addresses win
         "cluster-nodes" "HOST:PORT,...", default "", IMMUTABLE
             => cluster_nodes: Vec<NodeAddress> as List(parse_nodes);
 
@@ -224,7 +224,7 @@ options! {
     }
 
     group "Access" {
-        /// Users, passwords and permissions, in the format of Redis's ACL file
+        /// Users, passwords and permissions, in the format of Redis's ACL file. Include the line: user default off
         "users-file" "FILE", default "", IMMUTABLE
             => users_file: Option<PathBuf> as Or("", Path(not_empty));
 
