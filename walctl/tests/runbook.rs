@@ -1,7 +1,7 @@
 //! Runs every `console` block of the README, the runbook and the recovery guide, and compares the output.
 //!
-//! * `$ walctl …` is a command. Its stdout and then its stderr follow. `? 4` is a nonzero exit code.
-//! * `[..]` matches any text in a line, and `...` matches any lines.
+//! * `$ walctl …` is a command. Its stdout and then its stderr follow. A last line such as `[exit code 4]` reports a failure.
+//! * `[…]` matches any text in a line, and `...` matches any lines.
 //! * Absolute paths are mapped into a temporary directory.
 //! * `<!-- log: torn, clean at /backup/idemd -->` installs fixtures for the next block. Without such a comment, a block
 //!   continues with the files of the previous one.
@@ -116,7 +116,8 @@ fn parse(text: &str) -> Result<Vec<Block>, String> {
         } else {
             let step = block.commands.last_mut();
             let step = step.ok_or(format!("line {number}: output without a command"))?;
-            match line.strip_prefix("? ") {
+            let code = line.strip_prefix("[exit code ");
+            match code.and_then(|code| code.strip_suffix(']')) {
                 Some(code) => step.code = code.parse().map_err(|_| format!("line {number}: no exit code"))?,
                 None => step.expected.push(line.to_owned()),
             }
@@ -224,7 +225,7 @@ fn matches(expected: &[String], found: &[String]) -> bool {
 }
 
 fn is_line(pattern: &str, line: &str) -> bool {
-    match pattern.split_once("[..]") {
+    match pattern.split_once("[…]") {
         None => pattern == line,
         Some((start, rest)) => line.strip_prefix(start).is_some_and(|line| {
             let ends = line.char_indices().map(|(at, _)| at).chain([line.len()]);
@@ -247,10 +248,10 @@ fn wildcards_match_text_and_lines() {
         ("a", "b", false),
         ("a", "a\nb", false),
         ("a\nb", "a", false),
-        ("lsn [..], [..] records", "lsn 7, 12 records", true),
-        ("lsn [..]", "lsn ", true),
-        ("[..]ä", "ää", true),
-        ("lsn [..] records", "lsn 7 record", false),
+        ("lsn […], […] records", "lsn 7, 12 records", true),
+        ("lsn […]", "lsn ", true),
+        ("[…]ä", "ää", true),
+        ("lsn […] records", "lsn 7 record", false),
         ("...", "", true),
         ("...\nb", "a\na\nb", true),
         ("...\nb", "a\nb\na", false),
@@ -270,7 +271,7 @@ fn an_incorrect_page_fails() {
         blocks.iter().try_for_each(|block| run(block, &mut root))
     };
     let verify = "<!-- log: killed -->\n```console\n$ walctl verify /var/lib/idemd\n";
-    let good = format!("{verify}CLEAN (row B)[..]\n...\n```\n");
+    let good = format!("{verify}CLEAN (row B)[…]\n...\n```\n");
     assert_eq!(check(&good), Ok(()));
     for (text, words) in [
         ("```console\n```\n".to_owned(), "without a command"),
@@ -278,9 +279,9 @@ fn an_incorrect_page_fails() {
         ("```\n$ walctl --version\n```\n".to_owned(), "nothing tests"),
         ("```console\n$ walctl --version\n".to_owned(), "not closed"),
         ("```console\n$ rm -r /\n```\n".to_owned(), "rm is not run here"),
-        (format!("{verify}CLEAN (row A)[..]\n...\n```\n"), "CLEAN (row B)"),
+        (format!("{verify}CLEAN (row A)[…]\n...\n```\n"), "CLEAN (row B)"),
         (
-            format!("{verify}CLEAN (row B)[..]\n...\n? 4\n```\n"),
+            format!("{verify}CLEAN (row B)[…]\n...\n[exit code 4]\n```\n"),
             "exit code 0 instead of 4",
         ),
     ] {
