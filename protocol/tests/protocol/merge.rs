@@ -3,7 +3,7 @@
 //! Method: offer every record to every state of a key, over two fingerprints and three owners. The properties share no
 //! rule with the table; `contract/idemmerge.case` has an example for each row.
 
-use idem_protocol::idem::merge::{Existing, Merge, Timed, decide, is_offered, stored};
+use idem_protocol::idem::merge::{Existing, Merge, Shift, Timed, decide, is_offered, stored};
 use idem_protocol::idem::{IdemRecord, IdemState, Kept, Origin};
 use idem_protocol::{Deadline, UnixMs};
 
@@ -164,6 +164,12 @@ fn no_operation_gets_younger_and_no_deadline_earlier() {
             assert!(origin.created_ms <= offered.created_ms.min(NOW.get()));
             let earlier = replaced.and_then(|replaced| replaced.record.state.origin());
             assert!(earlier.is_none_or(|earlier| origin.created_ms <= earlier.created_ms));
+            let kept = written.record.state.kept().unwrap();
+            assert_eq!(
+                kept.replaces_released,
+                earlier.is_some(),
+                "an ABORT keeps that age"
+            );
         }
         if let Some(pending) =
             replaced.filter(|replaced| replaced.record.state.is_pending() && rank(after) == 2)
@@ -196,4 +202,29 @@ fn two_offers_of_one_request_complete_the_key_in_either_order() {
             );
         }
     });
+}
+
+#[test]
+fn a_shift_moves_each_time_only_in_its_safe_direction() {
+    for (ahead_ms, later_ms, earlier_ms) in [(7, 7, 0), (-7, 0, 7)] {
+        let shift = Shift { ahead_ms };
+        assert_eq!(shift.event(NOW).get(), NOW.get() + later_ms - earlier_ms);
+        for copied in offers() {
+            let shifted = shift.offer(copied);
+            let (before, after) = (copied.record.state, shifted.record.state);
+            assert_eq!(shifted.deadline.get(), copied.deadline.get() + later_ms);
+            assert_eq!(
+                after.hold_until_ms(),
+                before.hold_until_ms().map(|ms| ms + later_ms)
+            );
+            let origin = before.origin().map(|origin| Origin {
+                begun_ms: origin.begun_ms - earlier_ms,
+                created_ms: origin.created_ms - earlier_ms,
+            });
+            assert_eq!(after.origin(), origin);
+
+            let deadline = Deadline::KEPT;
+            assert_eq!(shift.offer(Timed { deadline, ..copied }).deadline, deadline);
+        }
+    }
 }

@@ -105,10 +105,20 @@ fn rejects_a_completion_without_deadline_or_with_a_malformed_record() {
         );
     }
     assert_eq!(transition(|bytes| bytes.truncate(bytes.len() - 1)), size(114));
+    assert_eq!(transition(|bytes| bytes.truncate(record + 11)), size(11));
     assert_eq!(
         transition(|bytes| bytes.truncate(record)),
         Err(BodyError::Idem(IdemError::NotARecord))
     );
+}
+
+#[test]
+fn rejects_a_kept_record_without_a_ttl() {
+    let decodes = |ttl_ms: u64| {
+        let header = b"IDM\x01\x04\x01\x01\x21\0\0\0fo";
+        IdemRecord::decode(&[&header[..], &[0; 8], &ttl_ms.to_le_bytes(), &[0; 17]].concat()).is_ok()
+    };
+    assert!(decodes(1) && !decodes(0));
 }
 
 #[test]

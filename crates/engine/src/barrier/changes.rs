@@ -244,4 +244,21 @@ mod tests {
         changes.note_key(0, 1, Lsn::new(40));
         assert_eq!(changes.of_key(0, 2), Lsn::new(30), "tracking by key has resumed");
     }
+
+    #[test]
+    fn a_backlog_spreads_over_all_partitions_and_then_releases_its_memory() {
+        let mut changes = RecentChanges::new(Lsn::ZERO);
+        for number in 1..=5000 {
+            changes.note_key(0, number << 48, Lsn::new(number));
+        }
+        assert!(!changes.partitions.iter().any(HashTable::is_empty));
+        changes.advance(Lsn::new(5000));
+        assert!(changes.queue.capacity() < 5000);
+        assert!(
+            changes
+                .partitions
+                .iter()
+                .all(|partition| partition.capacity() == 0)
+        );
+    }
 }

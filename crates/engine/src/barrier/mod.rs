@@ -217,6 +217,18 @@ mod tests {
     }
 
     #[test]
+    fn memory_counts_each_unstable_change_and_millisecond() {
+        let mut barrier = Barrier::new(Durability::Always, lsn(0), ms(900));
+        for (end, time) in [(100, 1000), (200, 1000), (300, 1400)] {
+            barrier.append(lsn(end), ms(time));
+            barrier.changes_mut().note_key(0, end, lsn(end));
+        }
+        assert_eq!(barrier.memory_bytes(), 3 * 40 + 2 * 24);
+        barrier.progress(lsn(300), lsn(300));
+        assert_eq!(barrier.memory_bytes(), 0);
+    }
+
+    #[test]
     fn position_by_policy() {
         use Durability::{Always, Everysec};
         check(Always, 0, 0, 1400, 0, 900);

@@ -240,3 +240,18 @@ fn outcomes_are_counted() {
     assert_eq!((counters.commands, counters.errors.total()), (11, 1));
     assert_eq!(world.node.keyspace().idem_records(), 1);
 }
+
+/// GET must be able to return the whole record: 11 bytes of header, the fingerprint, the owner and the result.
+#[test]
+fn a_completed_record_fits_the_limit_of_a_bulk_string() {
+    let mut world = World::new(Durability::Always);
+    world.node.set_bulk_bytes_max(100);
+    world.line("IDEM k BEGIN fff oo 1000");
+    let mut complete = |bytes| {
+        world
+            .line(&format!("IDEM k COMPLETE fff oo {}", "r".repeat(bytes)))
+            .text()
+    };
+    assert!(complete(85).contains("at most 84 bytes"));
+    assert_eq!(complete(84), "1");
+}

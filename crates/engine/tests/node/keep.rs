@@ -34,6 +34,19 @@ fn the_ttl_counts_from_the_end_of_the_attempt() {
 }
 
 #[test]
+fn the_abort_of_a_takeover_releases_the_key_although_the_first_attempt_had_no_keep() {
+    check(
+        r#"
+        @1000
+        IDEM k BEGIN f a 500 HOLD 10 => ["acquired"]
+        @1010
+        IDEM k BEGIN f b 500 HOLD 10 KEEP REPEAT 500 => ["acquired"]
+        IDEM k ABORT f b => 1 ~ idem k 1510 released
+        "#,
+    );
+}
+
+#[test]
 fn a_forgotten_record_is_held_until_one_hold_after_the_horizon() {
     let world = check(
         r#"

@@ -57,6 +57,16 @@ pub(crate) fn scan(world: &mut World, options: &str, mut between: impl FnMut(&mu
 }
 
 #[test]
+fn count_bounds_a_step_that_finds_nothing() {
+    let world = &mut world();
+    for number in 0..2000 {
+        world.line(&format!("IDEM k{number} BEGIN f o 5000"));
+    }
+    let (cursor, found) = scan_step(world, "0", "MATCH other COUNT 10");
+    assert!(cursor != "0" && found.is_empty());
+}
+
+#[test]
 fn the_worst_pattern_ends_a_step_early_or_fails_it() {
     let world = &mut world();
     let pattern = format!("MATCH *{}b COUNT 10000", "a".repeat(1000));
