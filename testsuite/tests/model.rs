@@ -261,6 +261,48 @@ fn no_hold_and_no_record_ends_early_or_returns() {
 }
 
 #[test]
+fn one_server_ends_nothing_a_second_early_and_its_tokens_show_its_time() {
+    let is_steady = |lines: &[Line]| is_legal(Clocks::Steady, lines);
+    let granted = (0, 0, plain("a"), "[acquired]");
+    assert!(is_steady(&[
+        granted.clone(),
+        (100, 100, plain("b"), "[acquired]")
+    ]));
+    assert!(!is_steady(&[granted, (99, 99, plain("b"), "[acquired]")]));
+
+    let repeat = |owner| {
+        let args = Begin {
+            repeat_ms: Some(90_000),
+            ..Begin::of_library(100_000, 50)
+        };
+        Action::Begin(of(owner), args)
+    };
+    let granted = (0, 0, repeat("a"), "[acquired 5000 0]");
+    assert!(is_steady(&[
+        granted.clone(),
+        (1, 1, repeat("b"), "[acquired 5050 1000]")
+    ]));
+    assert!(!is_steady(&[
+        granted,
+        (1, 1, repeat("b"), "[acquired 5049 1000]")
+    ]));
+}
+
+#[test]
+fn a_grant_after_an_ended_hold_has_a_higher_token() {
+    let lines = [
+        (0, 0, kept("a"), "[acquired 5 0]"),
+        (20, 20, Action::Abort(of("a")), ":1"),
+    ];
+    check(
+        &lines,
+        (21, 21, kept("b")),
+        &["[acquired 6 21000]"],
+        &["[acquired 5 21000]"],
+    );
+}
+
+#[test]
 fn no_lag_of_the_clock_makes_an_operation_younger() {
     let begin = |owner, age_ms, repeat_ms| {
         let args = Begin {

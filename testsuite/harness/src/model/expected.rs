@@ -71,6 +71,14 @@ fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
     str::from_utf8(word).ok()?.parse().ok()
 }
 
+/// The fencing token of a grant. Without shards, it is a time that the server has reached.
+pub(super) fn fencing_token(reply: &Value) -> Option<i64> {
+    match reply.as_items()? {
+        [word, token, ..] if word.as_bytes()? == b"acquired" => number(token.as_bytes()?),
+        _ => None,
+    }
+}
+
 fn accept_grant(args: Begin, words: &[&[u8]], key: &mut Key, now: &Now<'_>) -> bool {
     let origin = match &key.stored {
         Stored::Record(record) if args.has_keep => record.origin(),

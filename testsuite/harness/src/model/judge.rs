@@ -13,7 +13,7 @@ use std::fmt::Write;
 use std::time::Instant;
 
 use super::command::Action;
-use super::expected::Expected;
+use super::expected::{Expected, fencing_token};
 use super::history::{Call, Outcome};
 use super::record::Key;
 use super::rules;
@@ -175,6 +175,10 @@ impl Search<'_> {
             max: span.max.min(self.calls[before.next].span.max),
         };
         let horizon = self.horizon(span);
+        let token_ms = call
+            .reply()
+            .and_then(fencing_token)
+            .filter(|_| self.clocks == Clocks::Steady);
         let mut executions = Vec::new();
         let mut choices = Choices::default();
         loop {
@@ -182,7 +186,7 @@ impl Search<'_> {
             let mut now = Now {
                 span,
                 horizon,
-                server_ms: before.server_ms,
+                server_ms: before.server_ms.max(token_ms.unwrap_or(i64::MIN)),
                 clocks: self.clocks,
                 choices: &mut choices,
             };
@@ -194,9 +198,12 @@ impl Search<'_> {
                 // Leaving the call out has the same effect.
                 None => after.key.stored != found,
             };
+            // A new grant has the time of its token, so it cannot depend on a later one. A retry shows only the log's time.
+            let is_timely =
+                after.key.stored == found || token_ms.is_none_or(|unix_ms| now.server_ms == unix_ms);
             after.server_ms = now.server_ms;
             after.early.insert(index);
-            executions.push((expected, is_possible.then_some(after)));
+            executions.push((expected, (is_possible && is_timely).then_some(after)));
             if !choices.advance() {
                 return executions;
             }

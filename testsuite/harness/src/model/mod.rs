@@ -26,6 +26,7 @@
 //!
 //! * Relations between keys. The model knows which BEGIN a prefix's limit may refuse, but does not count the prefix.
 //! * A needless doubt, and a grant from before the horizon, unless the history has HORIZON and steady clocks.
+//! * With shards, a deadline that has moved later, because a slot move may have converted it.
 //! * A lowered horizon, and a loss of acknowledged records. `testsuite/src/sim/forgetting` covers them.
 
 mod command;

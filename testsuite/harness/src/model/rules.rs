@@ -43,8 +43,8 @@ pub(super) fn execute(key: &mut Key, command: &Command, now: &mut Now<'_>) -> Ex
             begin_again(key, attempt, *args, record, now)
         }
         (Action::Complete(attempt, result), stored) => Expected::flag(complete(stored, attempt, result, now)),
-        (Action::Abort(attempt), stored) => Expected::flag(abort(stored, attempt, now)),
-        (Action::ExtendHold(attempt, ms), stored) => Expected::flag(extend_hold(stored, attempt, *ms, now)),
+        (Action::Abort(attempt), _) => Expected::flag(abort(key, attempt, now)),
+        (Action::ExtendHold(attempt, ms), _) => Expected::flag(extend_hold(key, attempt, *ms, now)),
         (Action::ExtendTtl(attempt, ms), stored) => Expected::flag(extend_ttl(stored, attempt, *ms, now)),
         (
             Action::Merge {
@@ -249,13 +249,14 @@ fn complete(stored: &mut Stored, attempt: &Attempt, result: &Payload, now: &Now<
     true
 }
 
-fn abort(stored: &mut Stored, attempt: &Attempt, now: &mut Now<'_>) -> bool {
-    let Some((pending, _)) = pending_of(stored, attempt) else {
+fn abort(key: &mut Key, attempt: &Attempt, now: &mut Now<'_>) -> bool {
+    let Some((pending, _)) = pending_of(&mut key.stored, attempt) else {
         return false;
     };
-    let is_released = pending.kept.is_some_and(|kept| kept.is_successor) || has_hold_ended(pending, now);
-    *stored = match pending.kept {
-        Some(kept) if is_released => Stored::Record(Record {
+    let has_ended = has_hold_ended(pending, now);
+    key.has_grant_ended |= has_ended && pending.source == Source::Grant;
+    key.stored = match pending.kept {
+        Some(kept) if kept.is_successor || has_ended => Stored::Record(Record {
             attempt: attempt.clone(),
             phase: Phase::Released(kept.origin),
             deadline: Some(now.after(kept.ttl_ms)),
@@ -265,11 +266,12 @@ fn abort(stored: &mut Stored, attempt: &Attempt, now: &mut Now<'_>) -> bool {
     true
 }
 
-fn extend_hold(stored: &mut Stored, attempt: &Attempt, hold_ms: u64, now: &mut Now<'_>) -> bool {
-    let Some((pending, deadline)) = pending_of(stored, attempt) else {
+fn extend_hold(key: &mut Key, attempt: &Attempt, hold_ms: u64, now: &mut Now<'_>) -> bool {
+    let Some((pending, deadline)) = pending_of(&mut key.stored, attempt) else {
         return false;
     };
     if has_hold_ended(pending, now) {
+        key.has_grant_ended |= pending.source == Source::Grant;
         return false;
     }
     if deadline.is_some_and(|deadline| now.has_reached(now.span.plus(hold_ms - 1), deadline.span)) {

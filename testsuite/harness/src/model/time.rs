@@ -6,11 +6,13 @@
 //!
 //! The test's time is the judge of *early*: a hold or a record that ends too soon grants an operation twice, whatever the
 //! server's clock showed. Replies also reveal times on that clock, and outside shards those are checked exactly: a revealed
-//! deadline never changes, and never lies further ahead than its command has asked for. A lifetime below [`CLOCK_ERROR_MS`]
-//! has only that second check.
+//! deadline never changes, and never lies further ahead than its command has asked for. With steady clocks, each fencing
+//! token reveals the time too. A lifetime below the possible gain of the clock has only that second check.
 
 /// A server's clock may gain this much on the test's, because a replica stores its clock offset in steps of a second.
 const CLOCK_ERROR_MS: i64 = 1000;
+/// A single server gains time only if its process stalls between the two readings of the clocks at a start.
+const STEADY_GAIN_MS: i64 = 100;
 /// Later than any time, with room for sums.
 const FOREVER_MS: i64 = i64::MAX / 4;
 /// No test lasts this long.
@@ -192,6 +194,13 @@ impl Now<'_> {
         after_horizon.later(self.after(0))
     }
 
+    fn gain_ms_max(&self) -> i64 {
+        match self.clocks {
+            Clocks::Steady => STEADY_GAIN_MS,
+            Clocks::Lagging | Clocks::Sharded => CLOCK_ERROR_MS,
+        }
+    }
+
     fn lag_ms_max(&self) -> i64 {
         match self.clocks {
             Clocks::Steady => CLOCK_ERROR_MS,
@@ -201,7 +210,7 @@ impl Now<'_> {
 
     /// Whether the server finds `time` at or after `mark`, which it has noted earlier.
     pub(super) fn has_reached(&mut self, time: Span, mark: Span) -> bool {
-        if time.max + CLOCK_ERROR_MS < mark.min {
+        if time.max + self.gain_ms_max() < mark.min {
             false
         } else if time.min - self.lag_ms_max() >= mark.max {
             true
@@ -263,7 +272,7 @@ impl Now<'_> {
             moment.ahead_ms
         };
         ms <= ahead_ms_max + self.conversion_error_ms()
-            && shown.max + CLOCK_ERROR_MS >= moment.span.min
+            && shown.max + self.gain_ms_max() >= moment.span.min
             && shown.min - self.lag_ms_max() <= moment.span.max
     }
 }
