@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
+use idem_protocol::control::Role;
 use idem_protocol::results::ListedFile;
 use idem_protocol::wal::Record;
 use idem_wal::recovery::advice::{refusal_advice, restore_command};
@@ -43,6 +44,14 @@ pub(crate) fn live_files(source: &Source, log: &LogReport) -> BTreeSet<ListedFil
     files.extend(
         newest.filter(|file| Some(file.id.seal) >= base && !file.last_deadline.has_expired(log.log_time)),
     );
+    // A full replica removes files by its primary's time, which its own log has not reached.
+    if let Some(control) = log
+        .control
+        .as_ref()
+        .filter(|control| control.role != Role::Primary)
+    {
+        files.retain(|file| !file.last_deadline.has_expired(control.expired_until));
+    }
     files
 }
 

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use idem_protocol::UnixMs;
+use idem_protocol::control::{Control, Role};
 use idem_testsuite::nodes::{Node, options, outrun_the_log, receive, send};
 use idem_testsuite::{files, walctl};
 
@@ -129,4 +131,32 @@ fn a_replica_copies_a_primary_that_was_restored_into_the_same_cluster() {
     assert_eq!(primary.ask("DEL op:0"), ":1");
     replica.catch_up(&primary);
     assert_eq!(replica.ask("EXISTS op:0; DBSIZE"), ":0; :9");
+}
+
+#[test]
+fn a_file_that_a_full_replica_has_removed_is_not_damage() {
+    let node = Node::primary(options());
+    let file = node.data.join(fill_file(&node, 0..10));
+    save_twice(&node);
+    let deadline_ms: u64 = node
+        .client()
+        .ask("PEXPIRETIME op:9")
+        .as_int()
+        .unwrap()
+        .cast_unsigned();
+    node.stop();
+    fs::remove_file(file).unwrap();
+    let path = node.data.join("control");
+    let mut control = Control::decode(&fs::read(&path).unwrap()).unwrap();
+    for (role, expired_until_ms, code) in [
+        (Role::Replica, deadline_ms, 0),
+        (Role::Replica, deadline_ms - 1, 4),
+        (Role::Primary, deadline_ms, 4),
+    ] {
+        control.role = role;
+        control.expired_until = UnixMs::new(expired_until_ms);
+        fs::write(&path, control.encode()).unwrap();
+        let report = walctl::run("verify", &node.data, &[]);
+        assert_eq!(report.code, code, "{role:?}: {report:?}");
+    }
 }
