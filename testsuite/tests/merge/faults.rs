@@ -4,15 +4,19 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::{Node, options, outrun_the_log, receive, send};
-use idem_testsuite::process::Daemon;
+use idem_testsuite::process::{Daemon, binaries};
 use idem_testsuite::shards::Shards;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_testsuite::{files, walctl};
 use rustix::process::Signal;
 
-use super::support::{LISTED, assert_valid_log, consent, listed, merge, start_merge, undelete_from_now};
+use super::support::{
+    LISTED, arguments, assert_valid_log, consent, listed, merge, start_merge, undelete_from_now,
+};
 use crate::results::support::{
     HOUR_MS, all_on_disk, assert_replays, complete, complete_large, fill, result, result_files, save_twice,
     shrink_disk,
@@ -207,4 +211,40 @@ fn the_run_after_a_kill_still_lists_every_second_attempt() {
     assert_eq!(report.last()["listed"], keys.len());
     assert_replays(&target, 0..OPERATIONS);
     assert_valid_log(&target);
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn no_failed_read_leaves_records_out_of_a_successful_merge() {
+    let source = Node::primary(options());
+    complete(&mut source.client(), 0..10, HOUR_MS);
+    let consent = consent(&source);
+    source.stop();
+    let target = Node::primary(options());
+    let trace = target.dir.path().join("trace");
+    for nth in 1.. {
+        assert_eq!(target.ask("FLUSHALL"), "OK");
+        let mut command = Command::new("strace");
+        command
+            .args(["-f", "-e", &format!("inject=pread64:error=EIO:when={nth}"), "-o"])
+            .arg(&trace)
+            .arg("-P")
+            .arg(&files::segments(&source.data)[0])
+            .arg(binaries::walctl())
+            .args(["merge", "--json"])
+            .arg(&source.data)
+            .args(arguments(&target, &consent));
+        let report = walctl::output(&mut command);
+        if report.code == 0 {
+            assert!(
+                report.stderr.contains("offered: 10 results"),
+                "read {nth}: {report:?}"
+            );
+            assert_replays(&target, 0..10);
+        }
+        if !fs::read_to_string(&trace).unwrap().contains("INJECTED") {
+            assert!(nth > 2 && report.code == 0, "read {nth}: {report:?}");
+            return;
+        }
+    }
 }

@@ -32,7 +32,7 @@ pub(super) fn start_merge(source: &Path, target: &Node, flags: &str) -> Daemon {
     )
 }
 
-fn arguments(target: &Node, flags: &str) -> Vec<String> {
+pub(super) fn arguments(target: &Node, flags: &str) -> Vec<String> {
     let line = format!(
         "--to {} --list-dir {} --yes {flags}",
         target.address,

@@ -12,7 +12,7 @@ use idem_wal::storage::{Dir, Storage};
 
 use super::replay::Replay;
 use crate::exit::{Context, Error, Result};
-use crate::log::{Entry, Log, Part};
+use crate::log::{Entry, Gap, Log, Part};
 use crate::source::Source;
 
 /// A result without its bytes.
@@ -58,9 +58,10 @@ impl<'a> Item<'a> {
 /// Visits the readable items in no particular order. It reads only the keys of the result files, so a preview is quick.
 pub(super) fn each_key(replay: &Replay, visit: &mut dyn FnMut(Item<'_>)) -> Result<()> {
     for range in logged_ranges(replay)? {
-        each_entry(&replay.source, range, &mut |entry| {
+        let gaps = each_entry(&replay.source, range, &mut |entry| {
             Item::all_of(entry).for_each(&mut *visit)
         })?;
+        check_known(replay, &gaps)?;
     }
     for listed in replay.files() {
         let class = listed.id.class;
@@ -99,7 +100,8 @@ pub(super) fn each_result(
     visit: Visit<'_>,
 ) -> Result<Vec<String>> {
     for range in logged_ranges(replay)? {
-        read_segment(&replay.source, range, is_wanted, visit)?;
+        let scan = read_segment(&replay.source, range, &|_| true, is_wanted, visit)?;
+        check_known(replay, &scan.gaps)?;
     }
     let mut unreadable = Vec::new();
     for listed in replay.files() {
@@ -111,6 +113,21 @@ pub(super) fn each_result(
     Ok(unreadable)
 }
 
+/// The report lists the gaps that the replay has met. Any other gap in a later read would lose records unnoticed.
+fn check_known(replay: &Replay, gaps: &[Gap]) -> Result<()> {
+    let is_known = |gap: &&Gap| {
+        let first = gap.from.max(replay.state.base);
+        replay.gaps.iter().any(|known| known.contains(&first))
+    };
+    match gaps.iter().find(|gap| !is_known(gap)) {
+        Some(gap) => Err(Error::usage(format!(
+            "{}: {gap}, although an earlier read succeeded; check the disk, and run the command again",
+            replay.source.path().display()
+        ))),
+        None => Ok(()),
+    }
+}
+
 fn logged_ranges(replay: &Replay) -> Result<Vec<SegmentRange>> {
     let mut ranges = by_segment(&replay.source, replay.state.base..replay.state.lsn)?;
     ranges.retain(|range| replay.may_offer(range.lsns.start.get()..range.lsns.end.get()));
@@ -118,7 +135,6 @@ fn logged_ranges(replay: &Replay) -> Result<Vec<SegmentRange>> {
 }
 
 /// Some records of one segment.
-#[derive(Clone)]
 struct SegmentRange {
     segment: Lsn,
     lsns: Range<Lsn>,
@@ -141,36 +157,52 @@ fn by_segment(source: &Source, lsns: Range<Lsn>) -> Result<Vec<SegmentRange>> {
     Ok(ranges)
 }
 
-/// Visits the records that end within `range`. A file's first position can lie inside a transaction.
-fn each_entry(source: &Source, range: SegmentRange, visit: &mut dyn FnMut(&Entry<'_>)) -> Result<()> {
+/// Visits the records that end within `range`, and returns its gaps. A file's first position can lie inside a transaction.
+fn each_entry(source: &Source, range: SegmentRange, visit: &mut dyn FnMut(&Entry<'_>)) -> Result<Vec<Gap>> {
     let mut log = Log::open(source, range.segment..range.lsns.end)?.salvage(true);
+    let mut gaps = Vec::new();
     while let Some(next) = log.next_record()? {
-        // The replay reports the gaps of its log, and a gap in a file's span leaves that file incomplete.
-        if let Ok(entry) = next
-            && entry.raw.end() > range.lsns.start
-        {
-            visit(&entry);
+        match next {
+            Ok(entry) if entry.raw.end() > range.lsns.start => visit(&entry),
+            Err(gap) if gap.loses_records() && gap.to.is_none_or(|to| to > range.lsns.start) => {
+                gaps.push(gap)
+            }
+            Ok(_) | Err(_) => {}
         }
     }
-    Ok(())
+    Ok(gaps)
 }
 
+/// What one read of a segment has found.
+struct Scan {
+    /// The selected items, whether wanted or not.
+    items: u64,
+    gaps: Vec<Gap>,
+}
+
+/// Counts the selected items, and visits those of them that are wanted.
+///
 /// A log can only be read forwards, so this finds the wanted records first, and then reads each one by its offset.
 fn read_segment(
     source: &Source,
     range: SegmentRange,
+    is_selected: &dyn Fn(&Item<'_>) -> bool,
     is_wanted: &dyn Fn(Item<'_>) -> bool,
     visit: Visit<'_>,
-) -> Result<()> {
+) -> Result<Scan> {
     let name = segment_name(range.segment);
+    let is_visited = |item: Item<'_>| is_selected(&item) && is_wanted(item);
+    let mut items = 0;
     let mut locations = Vec::new();
-    each_entry(source, range, &mut |entry| {
-        if Item::all_of(entry).any(is_wanted) {
+    let gaps = each_entry(source, range, &mut |entry| {
+        items += Item::all_of(entry).filter(is_selected).count() as u64;
+        if Item::all_of(entry).any(is_visited) {
             locations.push((entry.offset, entry.raw.bytes.len()));
         }
     })?;
+    let scan = Scan { items, gaps };
     if locations.is_empty() {
-        return Ok(());
+        return Ok(scan);
     }
     let path = source.describe(Dir::Wal, &name);
     let file = source.open(Dir::Wal, &name).context(&path)?;
@@ -186,7 +218,7 @@ fn read_segment(
         let raw = RawRecord::parse(&bytes).map_err(|_| has_changed())?;
         let record = raw.decode().map_err(|_| has_changed())?;
         for part in Part::all_of(raw.db, record) {
-            let item = Item::logged(&part, part.position(&raw), raw.time).filter(|item| is_wanted(*item));
+            let item = Item::logged(&part, part.position(&raw), raw.time).filter(|item| is_visited(*item));
             if let (Some(item), Some((_, _, record))) = (item, part.item()) {
                 let mut packed = Vec::new();
                 record.encode(&mut packed);
@@ -194,7 +226,7 @@ fn read_segment(
             }
         }
     }
-    Ok(())
+    Ok(scan)
 }
 
 /// Returns what was wanted and is unreadable.
@@ -278,15 +310,7 @@ fn read_span(
 ) -> Result<bool> {
     let mut found = 0;
     for range in by_segment(source, span(listed))? {
-        each_entry(source, range.clone(), &mut |entry| {
-            found += Item::all_of(entry).filter(|item| is_in(listed, item)).count() as u64;
-        })?;
-        read_segment(
-            source,
-            range,
-            &|item| is_in(listed, &item) && is_wanted(item),
-            visit,
-        )?;
+        found += read_segment(source, range, &|item| is_in(listed, item), is_wanted, visit)?.items;
     }
     Ok(found == listed.items)
 }

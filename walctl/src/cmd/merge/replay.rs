@@ -32,6 +32,8 @@ pub(super) struct Replay {
     pub(super) removals: Option<Removals>,
     /// What the replay has needed, and could not read.
     pub(super) unreadable: Vec<String>,
+    /// The gaps of the log among those parts.
+    pub(super) gaps: Vec<Range<Lsn>>,
 }
 
 /// The removals from some time on.
@@ -213,13 +215,17 @@ impl Replay {
             state: base,
             removals,
             unreadable: Vec::new(),
+            gaps: Vec::new(),
         };
         while let Some(next) = log.next_record()? {
             match next {
                 Ok(entry) => replay.apply(&entry),
-                Err(gap) if gap.loses_records() => replay
-                    .unreadable
-                    .push(format!("{}: {gap}", source.path().display())),
+                Err(gap) if gap.loses_records() => {
+                    replay
+                        .unreadable
+                        .push(format!("{}: {gap}", source.path().display()));
+                    replay.gaps.push(gap.from..gap.to.unwrap_or(Lsn::MAX));
+                }
                 Err(_) => {}
             }
         }

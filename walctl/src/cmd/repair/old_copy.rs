@@ -8,8 +8,8 @@ use idem_protocol::control::Role;
 use idem_protocol::{Epoch, HistoryEntry, Lsn};
 use idem_wal::recovery::LogReport;
 
-use crate::exit::Result;
-use crate::log::Log;
+use crate::exit::{Error, Result};
+use crate::log::{Cause, Log};
 use crate::source::Source;
 
 /// Only a primary can be behind, because other nodes get their missing records from it.
@@ -31,19 +31,31 @@ pub(super) fn is_behind(report: &LogReport, backups: &[Source]) -> Result<bool> 
     Ok(false)
 }
 
-/// The end of the last readable record, and its epoch. A new backup has only the header of its first segment.
+/// The end of the last intact record, and its epoch. A new backup has only the header of its first segment.
+///
+/// A failed read is an error, because it may hide the very records that the directory lacks.
 fn end_of(backup: &Source) -> Result<Option<(Epoch, Lsn)>> {
-    let Some(header) = backup.headers().next_back() else {
+    let Some(&oldest) = backup.segments()?.first() else {
         return Ok(None);
     };
-    let mut end = (header.epoch, header.first_lsn);
-    let mut log = Log::open(backup, header.first_lsn..Lsn::MAX)?.salvage(true);
+    let header = backup.headers().next_back();
+    let mut end = header.map(|header| (header.epoch, header.first_lsn));
+    let start = end.map_or(oldest, |(_, lsn)| lsn);
+    let mut log = Log::open(backup, start..Lsn::MAX)?.salvage(true);
     while let Some(next) = log.next_record()? {
-        if let Ok(entry) = next {
-            end = (entry.epoch, entry.raw.end());
+        match next {
+            Ok(entry) => end = Some((entry.epoch, entry.raw.end())),
+            Err(gap) if gap.cause == Cause::Unreadable => {
+                let message = format!(
+                    "cannot tell whether {} has later records: {gap}; make it readable, or name another backup",
+                    backup.path().display()
+                );
+                return Err(Error::Failed(gap.exit(), message));
+            }
+            Err(_) => {}
         }
     }
-    Ok(Some(end))
+    Ok(end)
 }
 
 /// Whether a log with this `history` and `end` has lost records of `epoch` below `lsn` without marking that.
