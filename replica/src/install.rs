@@ -118,7 +118,10 @@ fn is_diverged_name(name: &str) -> bool {
 /// The caller holds the directory lock and has closed the old log. After an error, the process must exit.
 pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     let next = dir.join(NEXT_NAME);
-    let is_committed = next.is_dir() && next.join(CONTROL_NAME).try_exists()?;
+    let is_committed = match next.join(CONTROL_NAME).try_exists() {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => false,
+        found => found?,
+    };
     if !is_committed {
         // A crash may have interrupted the last step.
         remove_discarded(dir);
@@ -362,6 +365,14 @@ mod tests {
                 assert!(!next.exists());
             }
         }
+    }
+
+    #[test]
+    fn a_copy_that_cannot_be_examined_is_not_absent() {
+        let dir = tempfile::tempdir().unwrap();
+        // A symlink to itself fails each lookup, also for root.
+        std::os::unix::fs::symlink(NEXT_NAME, dir.path().join(NEXT_NAME)).unwrap();
+        assert!(finish(dir.path()).is_err());
     }
 
     #[test]

@@ -136,6 +136,14 @@ fn a_path_that_cannot_be_a_directory_is_refused() {
 }
 
 #[test]
+fn a_directory_that_may_be_a_backup_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    // A symlink to itself fails each lookup, also for root.
+    std::os::unix::fs::symlink("backup.txt", dir.path().join("backup.txt")).unwrap();
+    run(&arguments(&text(dir.path()), &[])).check(1, &["cannot access"]);
+}
+
+#[test]
 fn an_unwritable_directory_is_refused() {
     // Root ignores permissions, but cannot create files in sysfs.
     let dir = "/sys/kernel";

@@ -20,17 +20,11 @@ const DIR_MODE: u32 = 0o750;
 /// Locks the directory if it exists. A file at that path is a configuration error.
 pub(super) fn lock_existing(dir: &Path) -> Result<Option<DirLock>, StartError> {
     match std::fs::metadata(dir) {
-        // This precedes the lock, which a running `walctl fetch` holds.
-        Ok(_) if dir.join(BACKUP_MARKER).exists() => Err(StartError {
-            exit: Exit::Refused,
-            message: format!(
-                "refused: {} is a backup, and a start would end it; nothing was changed.\n\
-                 Next: make a data directory from it, and start the server there:\n  {}",
-                dir.display(),
-                restore_command(dir)
-            ),
-        }),
-        Ok(metadata) if metadata.is_dir() => lock(dir).map(Some),
+        Ok(metadata) if metadata.is_dir() => {
+            // This precedes the lock, which a running `walctl fetch` holds.
+            refuse_backup(dir)?;
+            lock(dir).map(Some)
+        }
         Ok(_) => Err(StartError::usage(format!(
             "dir: {} is not a directory; name a directory, or a path that does not exist yet",
             dir.display()
@@ -40,6 +34,22 @@ pub(super) fn lock_existing(dir: &Path) -> Result<Option<DirLock>, StartError> {
             "dir: {}: a part of the path is not a directory; correct the path",
             dir.display()
         ))),
+        Err(error) => Err(cannot("access", dir, &error)),
+    }
+}
+
+fn refuse_backup(dir: &Path) -> Result<(), StartError> {
+    match dir.join(BACKUP_MARKER).try_exists() {
+        Ok(false) => Ok(()),
+        Ok(true) => Err(StartError {
+            exit: Exit::Refused,
+            message: format!(
+                "refused: {} is a backup, and a start would end it; nothing was changed.\n\
+                 Next: make a data directory from it, and start the server there:\n  {}",
+                dir.display(),
+                restore_command(dir)
+            ),
+        }),
         Err(error) => Err(cannot("access", dir, &error)),
     }
 }

@@ -12,10 +12,10 @@ use idem_protocol::Lsn;
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::log::Log;
 use crate::output::{Output, note, object};
-use crate::output_guard;
 use crate::parse::{self, Bytes};
 use crate::source::Source;
 use crate::state::{self, Point, State, Target, Totals};
+use crate::{output_guard, presence};
 
 const HELP: &str = "\
 Replay loads a snapshot and applies the log after it, as the server does. Keys expire by the log's time. The digest \
@@ -62,7 +62,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         .as_ref()
         .map(|path| output_guard::check(path, &args.dir))
         .transpose()?;
-    if let Some(path) = export_path.as_ref().filter(|path| path.exists()) {
+    if let Some(path) = &export_path
+        && presence::exists(path)?
+    {
         return Err(Error::usage(format!(
             "{} already exists; choose a new file name",
             path.display()

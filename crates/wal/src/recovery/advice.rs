@@ -11,7 +11,7 @@ use super::report::{LogReport, Verdict};
 pub fn has_other_nodes(report: &LogReport, dir: &Path) -> bool {
     match &report.control {
         Some(control) => control.role != Role::Primary,
-        None => dir.join(RAFT_NAME).exists(),
+        None => dir.join(RAFT_NAME).try_exists().unwrap_or(true),
     }
 }
 

@@ -28,9 +28,9 @@ use jiff::Timestamp;
 use super::renewal::check_renamable;
 use crate::exit::{Context, Error, Result};
 use crate::generations::GENERATIONS;
-use crate::marker;
 use crate::output_guard::publish;
 use crate::source::Source;
+use crate::{marker, presence};
 
 /// The name of a log: `CLUSTER_ID`, or `CLUSTER_ID:EPOCH` for a branch of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,8 +147,11 @@ fn unused_name(dir: &Path, generations: &[&str]) -> Result<PathBuf> {
     let mut extension = format!("until-{}", until.strftime("%Y-%m-%dT%H%M%SZ"));
     loop {
         let name = dir.with_added_extension(&extension);
-        let is_taken = |generation| name.with_added_extension(generation).exists();
-        if !name.exists() && !generations.iter().any(is_taken) {
+        let mut is_taken = presence::exists(&name)?;
+        for generation in generations {
+            is_taken |= presence::exists(&name.with_added_extension(generation))?;
+        }
+        if !is_taken {
             return Ok(name);
         }
         extension.push('+');

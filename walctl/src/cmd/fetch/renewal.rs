@@ -261,7 +261,7 @@ fn remove_backup(dir: &Path) -> Result<()> {
     let _lock = DirLock::exclusive(dir, LOCK_WAIT).context(dir.display())?;
     // The control file goes first, so that readers notice the removal. The marker goes last, so that the next run can finish it.
     let remove = || {
-        if dir.join(CONTROL_NAME).exists() {
+        if dir.join(CONTROL_NAME).try_exists()? {
             fs::remove_file(dir.join(CONTROL_NAME))?;
         }
         for entry in fs::read_dir(dir)? {

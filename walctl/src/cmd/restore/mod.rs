@@ -27,7 +27,7 @@ use crate::new_directory::report::{self, NextSteps};
 use crate::new_directory::{Prepared, count_keys, fill, prepare};
 use crate::output::{Output, confirm, note, object};
 use crate::source::Source;
-use crate::{generations, output_guard};
+use crate::{generations, output_guard, presence};
 
 const DRY_RUN_NEXT: &str = "Next: repeat the command without --dry-run.";
 /// A download is a valid backup of its moment, so nothing in it tells that the bucket has a later one.
@@ -200,7 +200,7 @@ impl<'a> Restore<'a> {
 }
 
 fn lock_if_present(path: &Path) -> Result<Option<Destination>> {
-    if !path.exists() {
+    if !presence::exists(path)? {
         return Ok(None);
     }
     lock_empty(path).map(Some)
