@@ -13,9 +13,10 @@ const DEPTH: u64 = 200;
 const OWNER: &[u8] = &[b'o'; 32];
 
 /// A cgroup with a limit, and a child without one for the server.
+///
+/// Each limit gets a new cgroup, because the kernel refuses a limit below the files that a dead server has left in memory.
 struct Cgroup {
     dir: PathBuf,
-    limit_file: &'static str,
 }
 
 impl Cgroup {
@@ -28,17 +29,13 @@ impl Cgroup {
         };
         let dir = Path::new(&parent).join(format!("idem-{name}-{}", std::process::id()));
         fs::create_dir_all(dir.join("server")).unwrap();
-        let cgroup = Cgroup { dir, limit_file };
-        cgroup.limit(limit_mb);
+        let cgroup = Cgroup { dir };
+        fs::write(cgroup.dir.join(limit_file), (limit_mb << 20).to_string()).unwrap();
         // Swap would hide an excess. A kernel without swap lacks these files.
         for file in ["memory.swap.max", "server/memory.swappiness"] {
             let _ = fs::write(cgroup.dir.join(file), "0");
         }
         cgroup
-    }
-
-    fn limit(&self, mb: u64) {
-        fs::write(self.dir.join(self.limit_file), (mb << 20).to_string()).unwrap();
     }
 
     fn options(&self) -> IdemdOptions {
@@ -131,8 +128,8 @@ fn a_full_server_answers_oom_and_restarts_with_every_key() {
     }
 
     node.kill();
-    cgroups[0].limit(128);
-    let failure = Idemd::try_start(&node.dir.data(), &node.options).unwrap_err();
+    let small = Cgroup::create("small", 128);
+    let failure = Idemd::try_start(&node.dir.data(), &small.options()).unwrap_err();
     assert!(
         failure
             .stderr
@@ -169,6 +166,6 @@ fn a_value_above_its_share_is_refused() {
         assert_eq!(node.ask(&format!("CONFIG SET {name} {share}")), "OK");
     }
     node.kill();
-    cgroup.limit(64);
-    assert!(refusal(cgroup.options()).contains("raise it to at least 128mb"));
+    let tiny = Cgroup::create("tiny", 64);
+    assert!(refusal(tiny.options()).contains("raise it to at least 128mb"));
 }
