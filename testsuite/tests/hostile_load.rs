@@ -333,12 +333,14 @@ fn commands_of_a_million_arguments() {
     command.extend(b"$1\r\na\r\n".repeat(1_048_575));
     let before = scenario.probe().resident_bytes();
     scenario.probe().reset_peak();
-    let mut sent = 0;
-    scenario.attack(|| sent += attack::send_without_pause(address, 1, &command, ATTACK));
+    let flood = || attack::send_without_pause(address, 1, &command, ATTACK);
+    // The bystanders come later, because their records grow with each repeated measurement.
+    let sent: u64 = (0..window_pairs()).map(|_| flood()).sum();
     println!("million: {} MiB of commands", sent / MIB);
     let grown = grown(&scenario, before);
     println!("million: {} MiB peak growth", grown / MIB);
     assert!(grown < 64 * MIB, "{grown} bytes");
+    scenario.attack(|| _ = flood());
     scenario.finish();
 }
 
