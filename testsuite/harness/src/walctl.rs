@@ -54,6 +54,32 @@ pub fn run(command: &str, source: impl AsRef<OsStr>, args: &[&str]) -> Output {
     output(walctl.arg(command).arg(source).arg("--json").args(args))
 }
 
+/// Like [`run`], but strace fails calls on `paths` with EIO. `fault` selects them, for example `pread64:when=3`.
+///
+/// The flag says whether any call failed.
+pub fn run_with_fault(
+    fault: &str,
+    paths: &[&Path],
+    command: &str,
+    source: &Path,
+    args: &[&str],
+) -> (Output, bool) {
+    let trace = tempfile::NamedTempFile::new().unwrap();
+    let mut strace = Command::new("strace");
+    strace
+        .args(["-f", "-e", &format!("inject={fault}:error=EIO"), "-o"])
+        .arg(trace.path());
+    for path in paths {
+        strace.arg("-P").arg(path);
+    }
+    strace.arg(binaries::walctl()).arg(command).arg(source);
+    let report = output(strace.arg("--json").args(args));
+    (
+        report,
+        std::fs::read_to_string(trace).unwrap().contains("INJECTED"),
+    )
+}
+
 /// Runs a prepared walctl, which must print only JSON.
 pub fn output(walctl: &mut Command) -> Output {
     let output = walctl

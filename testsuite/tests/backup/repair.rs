@@ -2,10 +2,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use idem_testsuite::nodes::{Node, options, write_kib};
-use idem_testsuite::process::binaries;
 use idem_testsuite::{files, walctl};
 
 use super::machines::{Machines, block};
@@ -143,27 +141,16 @@ fn no_failed_read_of_the_backup_approves_an_old_copy() {
     files::copy(&node.data, &copy);
     complete(&mut node.client(), 10..20, HOUR_MS);
     node.stop();
-    let trace = node.dir.path().join("trace");
+    let (log, segment) = (node.data.join("wal"), &files::segments(&node.data)[0]);
+    let from = ["--from", node.data.to_str().unwrap()];
     // Each call fails once, and then from that call on.
     for fault in ["pread64:when=N", "pread64:when=N+", "getdents64:when=N"] {
         for nth in 1.. {
             let fault = fault.replace('N', &nth.to_string());
-            let mut command = Command::new("strace");
-            command
-                .args(["-f", "-e", &format!("inject={fault}:error=EIO"), "-o"])
-                .arg(&trace)
-                .arg("-P")
-                .arg(node.data.join("wal"))
-                .arg("-P")
-                .arg(&files::segments(&node.data)[0])
-                .arg(binaries::walctl())
-                .args(["repair", "--json"])
-                .arg(&copy)
-                .arg("--from")
-                .arg(&node.data);
-            let report = walctl::output(&mut command);
+            let (report, has_failed) =
+                walctl::run_with_fault(&fault, &[&log, segment], "repair", &copy, &from);
             assert_ne!(report.code, 0, "{fault}: {report:?}");
-            if !fs::read_to_string(&trace).unwrap().contains("INJECTED") {
+            if !has_failed {
                 assert!(
                     nth > 1 && report.stderr.contains("old copy"),
                     "{fault}: {report:?}"

@@ -4,11 +4,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::process::Command;
 
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::{Node, options, outrun_the_log, receive, send};
-use idem_testsuite::process::{Daemon, binaries};
+use idem_testsuite::process::Daemon;
 use idem_testsuite::shards::Shards;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use idem_testsuite::{files, walctl};
@@ -221,20 +220,14 @@ fn no_failed_read_leaves_records_out_of_a_successful_merge() {
     let consent = consent(&source);
     source.stop();
     let target = Node::primary(options());
-    let trace = target.dir.path().join("trace");
+    let segment = &files::segments(&source.data)[0];
+    let arguments = arguments(&target, &consent);
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     for nth in 1.. {
         assert_eq!(target.ask("FLUSHALL"), "OK");
-        let mut command = Command::new("strace");
-        command
-            .args(["-f", "-e", &format!("inject=pread64:error=EIO:when={nth}"), "-o"])
-            .arg(&trace)
-            .arg("-P")
-            .arg(&files::segments(&source.data)[0])
-            .arg(binaries::walctl())
-            .args(["merge", "--json"])
-            .arg(&source.data)
-            .args(arguments(&target, &consent));
-        let report = walctl::output(&mut command);
+        let fault = format!("pread64:when={nth}");
+        let (report, has_failed) =
+            walctl::run_with_fault(&fault, &[segment], "merge", &source.data, &arguments);
         if report.code == 0 {
             assert!(
                 report.stderr.contains("offered: 10 results"),
@@ -242,7 +235,7 @@ fn no_failed_read_leaves_records_out_of_a_successful_merge() {
             );
             assert_replays(&target, 0..10);
         }
-        if !fs::read_to_string(&trace).unwrap().contains("INJECTED") {
+        if !has_failed {
             assert!(nth > 2 && report.code == 0, "read {nth}: {report:?}");
             return;
         }
