@@ -162,6 +162,27 @@ fn no_failed_read_of_the_backup_approves_an_old_copy() {
 }
 
 #[test]
+fn a_backup_whose_later_records_are_corrupt_still_shows_an_old_copy() {
+    let node = Node::primary(options());
+    complete(&mut node.client(), 0..10, HOUR_MS);
+    let copy = node.dir.path().join("copy");
+    files::copy(&node.data, &copy);
+    complete(&mut node.client(), 10..20, HOUR_MS);
+    node.stop();
+    let segment = &files::segments(&node.data)[0];
+    let shared = walctl::dump(&copy, &[]).lines.len();
+    let lines = walctl::dump(&node.data, &["--frames"]).lines;
+    for record in lines.iter().filter(|line| line["frame"].is_null()).skip(shared) {
+        files::flip(segment, record["offset"].as_u64().unwrap());
+    }
+    let refusal = walctl::run("repair", &copy, &["--from", node.data.to_str().unwrap()]);
+    assert!(
+        refusal.code == 1 && refusal.stderr.contains("old copy"),
+        "{refusal:?}"
+    );
+}
+
+#[test]
 fn a_promoted_replica_is_not_an_old_copy() {
     let old = Node::primary(options());
     let mut new = Node::replica(old.address, options());

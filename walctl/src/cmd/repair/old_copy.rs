@@ -31,9 +31,10 @@ pub(super) fn is_behind(report: &LogReport, backups: &[Source]) -> Result<bool> 
     Ok(false)
 }
 
-/// The end of the last intact record, and its epoch. A new backup has only the header of its first segment.
+/// The end of the backup's log, and its last known epoch. A new backup has only the header of its first segment.
 ///
-/// A failed read is an error, because it may hide the very records that the directory lacks.
+/// Damage may hide the very records that the directory lacks. So corrupt records count if their end is known, and a failed
+/// read is an error. Bytes without a known end are what an interrupted write leaves.
 fn end_of(backup: &Source) -> Result<Option<(Epoch, Lsn)>> {
     let Some(&oldest) = backup.segments()?.first() else {
         return Ok(None);
@@ -52,7 +53,7 @@ fn end_of(backup: &Source) -> Result<Option<(Epoch, Lsn)>> {
                 );
                 return Err(Error::Failed(gap.exit(), message));
             }
-            Err(_) => {}
+            Err(gap) => end = end.map(|(epoch, lsn)| (epoch, gap.to.map_or(lsn, |to| to.max(lsn)))),
         }
     }
     Ok(end)
