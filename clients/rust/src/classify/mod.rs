@@ -193,7 +193,8 @@ fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> 
         (_, Some(reply)) => {
             let detail = reply.details().unwrap_or_default();
             // This reply quotes only the command that the user's rules must allow.
-            let names_command = reply.code() == "NOPERM" && detail.ends_with("' command");
+            let names_command =
+                reply.code() == "NOPERM" && detail.ends_with("' command") && detail.len() <= DETAIL_BYTES;
             let detail = if names_command { detail } else { redact(detail) };
             format!("the server replied {} {detail}", redact(reply.code()))
         }

@@ -257,4 +257,6 @@ fn quoted_arguments_are_redacted() {
 fn a_refused_command_is_named() {
     let line = "NOPERM User shop has no permissions to run the 'sentinel' command";
     assert!(Error::from_command(error_reply(line)).to_string().contains(line));
+    let long = line.replace("shop", &"x".repeat(10_000));
+    assert!(Error::from_command(error_reply(&long)).to_string().len() < 1_000);
 }
