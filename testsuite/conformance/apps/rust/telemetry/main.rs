@@ -7,6 +7,7 @@ use opentelemetry::trace::TracerProvider;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use sentry::integrations::tower::{NewSentryLayer, SentryHttpLayer};
 use tower_http::trace::TraceLayer;
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
 
 #[path = "../shop.rs"]
@@ -20,7 +21,9 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     options.transport = Some(std::sync::Arc::new(sentry::test::TestTransport::new()));
     let _sentry = sentry::init(options);
     let tracer = SdkTracerProvider::builder().build().tracer("shop");
+    let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     tracing_subscriber::registry()
+        .with(log.with_filter(LevelFilter::INFO))
         .with(tracing_opentelemetry::layer().with_tracer(tracer))
         .init();
     let router = shop::router()?
