@@ -64,7 +64,7 @@ pub fn run_with_fault(
     source: &Path,
     args: &[&str],
 ) -> (Output, bool) {
-    let trace = tempfile::NamedTempFile::new().unwrap();
+    let trace = tempfile::NamedTempFile::new().expect("the temporary directory is writable");
     let mut strace = Command::new("strace");
     strace
         .args(["-f", "-e", &format!("inject={fault}:error=EIO"), "-o"])
@@ -74,10 +74,8 @@ pub fn run_with_fault(
     }
     strace.arg(binaries::walctl()).arg(command).arg(source);
     let report = output(strace.arg("--json").args(args));
-    (
-        report,
-        std::fs::read_to_string(trace).unwrap().contains("INJECTED"),
-    )
+    let calls = std::fs::read_to_string(trace).expect("strace has written its trace");
+    (report, calls.contains("INJECTED"))
 }
 
 /// Runs a prepared walctl, which must print only JSON.
