@@ -66,7 +66,7 @@ impl Servers {
         let proxies = [proxy, Proxy::to(second.address), Proxy::to(third.address)];
         let nodes = [primary, second, third];
         Servers {
-            writers: Writers::on(&nodes),
+            writers: Writers::on(&nodes, Writers::KEYS),
             horizon: horizon(&nodes[0]),
             nodes,
             proxies,

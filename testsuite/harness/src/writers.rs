@@ -16,9 +16,8 @@ use crate::process::{Client, IdemdOptions};
 use crate::progress::{Progress, StopOnDrop};
 use crate::rng::Rng;
 
-/// Tests compare the nodes' logs after the writers have stopped, so no record may expire. A slot move would convert the
-/// deadline of a string.
-const KEYS: [Keys; 4] = [Keys::Timeless, Keys::Jobs, Keys::Steps, Keys::Merged];
+/// The writes that [`Writers::advance`] waits for. They must exceed the number of writers.
+const STRIDE: u64 = 30;
 /// The pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_millis(40);
 /// A writer sends this many random commands between two pauses.
@@ -47,8 +46,6 @@ pub struct Writers {
     shared: Arc<Shared>,
     running: StopOnDrop,
     threads: Vec<JoinHandle<()>>,
-    /// The writes that [`Writers::advance`] waits for.
-    stride: u64,
 }
 
 struct Shared {
@@ -58,11 +55,15 @@ struct Shared {
 }
 
 impl Writers {
-    /// Starts one thread per role, and waits for `stride` acknowledged writes. That must exceed the number of writers.
+    /// The usual kinds of keys. Tests compare the nodes' logs after the writers have stopped, so no record may expire. A slot
+    /// move would convert the deadline of a string.
+    pub const KEYS: &[Keys] = &[Keys::Timeless, Keys::Jobs, Keys::Steps, Keys::Merged];
+
+    /// Starts one thread per role, and waits for their first acknowledged writes.
     #[track_caller]
-    pub(crate) fn spawn(roles: Vec<Role>, seed: u64, stride: u64) -> Writers {
+    pub(crate) fn spawn(roles: Vec<Role>, keys: &[Keys], seed: u64) -> Writers {
         let shared = Arc::new(Shared {
-            recorder: Recorder::new(&KEYS),
+            recorder: Recorder::new(keys),
             new_keys: AtomicU64::default(),
             writes: Progress::default(),
         });
@@ -81,7 +82,6 @@ impl Writers {
             running: shared.writes.stop_on_drop(),
             shared,
             threads,
-            stride,
         };
         writers.advance();
         writers
@@ -90,7 +90,7 @@ impl Writers {
     /// Waits for more acknowledged writes than the writers can have in flight.
     #[track_caller]
     pub fn advance(&self) {
-        self.shared.writes.wait_for_more(self.stride);
+        self.shared.writes.wait_for_more(STRIDE);
     }
 
     /// The calls that have ended since `time`.

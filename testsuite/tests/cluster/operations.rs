@@ -2,6 +2,7 @@
 
 use idem_testsuite::cluster::{Cluster, Writers};
 use idem_testsuite::ledger::Ledger;
+use idem_testsuite::model::Keys;
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::binaries;
 use idem_testsuite::wait::wait_until;
@@ -99,7 +100,8 @@ fn a_rolling_restart_loses_nothing() {
     let previous = std::env::var_os("IDEM_PREVIOUS_IDEMD").map(|path| options().binary(path));
     let is_upgrade = previous.is_some();
     let mut cluster = Cluster::three(&previous.unwrap_or_else(options));
-    let writers = Writers::start(&cluster);
+    // 0.3.0 does not know IDEMMERGE.
+    let writers = Writers::on(&cluster.nodes, &[Keys::Timeless, Keys::Jobs, Keys::Steps]);
     for index in 0..3 {
         // The last primary gets SIGTERM without a switchover.
         cluster.switch_to(2);

@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use super::deployment::Cluster;
+use crate::model::Keys;
 use crate::nodes::Node;
 use crate::writers::{Role, Writers};
 
@@ -16,19 +17,19 @@ impl Writers {
     /// Starts the writers of a cluster and waits for their first completions.
     #[track_caller]
     pub fn start(cluster: &Cluster) -> Writers {
-        Writers::on(&cluster.nodes)
+        Writers::on(&cluster.nodes, Writers::KEYS)
     }
 
-    /// Like [`Writers::start`], for any three nodes of which one is the primary.
+    /// Like [`Writers::start`], for any three nodes of which one is the primary, and for these kinds of keys.
     #[track_caller]
-    pub fn on(nodes: &[Node; 3]) -> Writers {
+    pub fn on(nodes: &[Node; 3], keys: &[Keys]) -> Writers {
         let roles = (0..9).zip(nodes.iter().cycle()).map(|(index, node)| Role {
             nodes: vec![node.address],
             options: node.options.clone(),
             pause: Duration::from_millis(15),
             only_writes: index < 3,
         });
-        Writers::spawn(roles.collect(), nodes[0].dir.seed(), 30)
+        Writers::spawn(roles.collect(), keys, nodes[0].dir.seed())
     }
 
     /// Ends a test: waits until the cluster is whole, checks every reply against the primary, and compares the nodes.

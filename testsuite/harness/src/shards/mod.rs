@@ -214,7 +214,7 @@ impl Shards {
             pause: Duration::from_millis(4),
             only_writes: false,
         };
-        Writers::spawn(vec![role; 4], first.dir.seed(), 30)
+        Writers::spawn(vec![role; 4], Writers::KEYS, first.dir.seed())
     }
 
     /// Stops the writers, and lets the model judge their calls.
