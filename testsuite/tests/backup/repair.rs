@@ -75,6 +75,15 @@ fn the_guide_replaces_a_segment_without_loss() {
     }
 }
 
+#[track_caller]
+fn assert_old_copy(dir: &Path, backup: &Path) {
+    let refusal = walctl::run("repair", dir, &["--from", backup.to_str().unwrap()]);
+    assert!(
+        refusal.code == 1 && refusal.stderr.contains("old copy"),
+        "{refusal:?}"
+    );
+}
+
 /// An operator has put back a copy of the directory. It is intact, so only the backup can tell that it lacks operations.
 #[test]
 fn an_old_copy_gets_a_new_log_and_a_horizon() {
@@ -97,11 +106,7 @@ fn an_old_copy_gets_a_new_log_and_a_horizon() {
             node.stop();
         }
 
-        let refusal = walctl::run("repair", &node.data, &["--from", newer.to_str().unwrap()]);
-        assert!(
-            refusal.code == 1 && refusal.stderr.contains("old copy"),
-            "{refusal:?}"
-        );
+        assert_old_copy(&node.data, &newer);
         let report = walctl::run(
             "repair",
             &node.data,
@@ -115,31 +120,28 @@ fn an_old_copy_gets_a_new_log_and_a_horizon() {
     }
 }
 
-#[test]
-fn a_backup_without_any_log_still_shows_an_old_copy() {
+fn primary_and_old_copy() -> (Node, PathBuf) {
     let node = Node::primary(options());
     complete(&mut node.client(), 0..10, HOUR_MS);
     let copy = node.dir.path().join("copy");
     files::copy(&node.data, &copy);
     complete(&mut node.client(), 10..20, HOUR_MS);
+    (node, copy)
+}
+
+#[test]
+fn a_backup_without_any_log_still_shows_an_old_copy() {
+    let (node, copy) = primary_and_old_copy();
     node.save();
     let backup = Backup::start(std::slice::from_ref(&node), "");
     backup.catch_up(&node);
-    let refusal = walctl::run("repair", &copy, &["--from", backup.folder.to_str().unwrap()]);
-    assert!(
-        refusal.code == 1 && refusal.stderr.contains("old copy"),
-        "{refusal:?}"
-    );
+    assert_old_copy(&copy, &backup.folder);
 }
 
 #[test]
 #[ignore = "needs strace"]
 fn no_failed_read_of_the_backup_approves_an_old_copy() {
-    let node = Node::primary(options());
-    complete(&mut node.client(), 0..10, HOUR_MS);
-    let copy = node.dir.path().join("copy");
-    files::copy(&node.data, &copy);
-    complete(&mut node.client(), 10..20, HOUR_MS);
+    let (node, copy) = primary_and_old_copy();
     node.stop();
     let (log, segment) = (node.data.join("wal"), &files::segments(&node.data)[0]);
     let from = ["--from", node.data.to_str().unwrap()];
@@ -163,23 +165,19 @@ fn no_failed_read_of_the_backup_approves_an_old_copy() {
 
 #[test]
 fn a_backup_whose_later_records_are_corrupt_still_shows_an_old_copy() {
-    let node = Node::primary(options());
-    complete(&mut node.client(), 0..10, HOUR_MS);
-    let copy = node.dir.path().join("copy");
-    files::copy(&node.data, &copy);
-    complete(&mut node.client(), 10..20, HOUR_MS);
+    let (node, copy) = primary_and_old_copy();
     node.stop();
+    let current = node.dir.path().join("current");
+    files::copy(&node.data, &current);
     let segment = &files::segments(&node.data)[0];
     let shared = walctl::dump(&copy, &[]).lines.len();
     let lines = walctl::dump(&node.data, &["--frames"]).lines;
     for record in lines.iter().filter(|line| line["frame"].is_null()).skip(shared) {
         files::flip(segment, record["offset"].as_u64().unwrap());
     }
-    let refusal = walctl::run("repair", &copy, &["--from", node.data.to_str().unwrap()]);
-    assert!(
-        refusal.code == 1 && refusal.stderr.contains("old copy"),
-        "{refusal:?}"
-    );
+    let from = ["--from", node.data.to_str().unwrap()];
+    assert_eq!(walctl::run("repair", &current, &from).code, 0);
+    assert_old_copy(&copy, &node.data);
 }
 
 #[test]

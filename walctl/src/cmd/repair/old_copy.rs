@@ -34,7 +34,8 @@ pub(super) fn is_behind(report: &LogReport, backups: &[Source]) -> Result<bool> 
 /// The end of the backup's log, and its last known epoch. A new backup has only the header of its first segment.
 ///
 /// Damage may hide the very records that the directory lacks. So corrupt records count if their end is known, and a failed
-/// read is an error. Bytes without a known end are what an interrupted write leaves.
+/// read is an error. An interrupted write, a truncated segment and a destroyed last frame header all leave no known end. Such
+/// a backup counts as one that lags, and shows nothing about later records.
 fn end_of(backup: &Source) -> Result<Option<(Epoch, Lsn)>> {
     let Some(&oldest) = backup.segments()?.first() else {
         return Ok(None);
