@@ -21,6 +21,7 @@
 //! | node | confirmation | if the downtime [is long](is_long_downtime) |
 //! |---|---|---|
 //! | a replica or a cluster's follower | a heartbeat of the primary | |
+//! | a witness, which gets no heartbeats | the time in the primary's status | |
 //! | a cluster's new primary | the [`median`] of the voters' times, which one wrong clock of three cannot move | It sets the horizon ([`is_long_stop`]). |
 //! | a single primary, or a replica that is promoted without a heartbeat | none | It refuses if it has an IDEM record, until the operator confirms the date. |
 //!
