@@ -16,6 +16,16 @@ fn allocations(run: impl FnOnce()) -> u64 {
     ALLOCATIONS.get() - before
 }
 
+fn put_record(keyspace: &mut Keyspace, now: UnixMs, key: &[u8], record: IdemRecord<'_>) {
+    let put = Record::IdempotencyPut {
+        key,
+        deadline: Deadline::at(now.get() + 1000),
+        record,
+        is_merged: false,
+    };
+    keyspace.apply(Lsn::ZERO, now, 0, &put);
+}
+
 #[test]
 fn lookups_allocate_nothing() {
     let now = UnixMs::new(1_700_000_000_000);
@@ -28,18 +38,7 @@ fn lookups_allocate_nothing() {
             owner: b"o",
             result: &result[..100],
         };
-        let deadline = Deadline::at(now.get() + 1000);
-        keyspace.apply(
-            Lsn::ZERO,
-            now,
-            0,
-            &Record::IdempotencyPut {
-                key: &key.to_be_bytes(),
-                deadline,
-                record,
-                is_merged: false,
-            },
-        );
+        put_record(&mut keyspace, now, &key.to_be_bytes(), record);
     }
     let record = IdemRecord {
         state: IdemState::Completed,
@@ -47,25 +46,14 @@ fn lookups_allocate_nothing() {
         owner: b"o",
         result: &result,
     };
-    let deadline = Deadline::at(now.get() + 1000);
-    keyspace.apply(
-        Lsn::ZERO,
-        now,
-        0,
-        &Record::IdempotencyPut {
-            key: b"large",
-            deadline,
-            record,
-            is_merged: false,
-        },
-    );
+    put_record(&mut keyspace, now, b"large", record);
     for fields in [10_u32, 1000] {
         for field in 0..fields {
             let fields_put = [(&field.to_be_bytes()[..], &b"value"[..])];
             let key = fields.to_string();
             let record = Record::HashPut {
                 key: key.as_bytes(),
-                deadline,
+                deadline: Deadline::at(now.get() + 1000),
                 fields: fields_put[..].into(),
             };
             keyspace.apply(Lsn::ZERO, now, 0, &record);
@@ -110,18 +98,7 @@ fn records_share_their_allocations() {
             owner: &[2; 32],
             result,
         };
-        let deadline = Deadline::at(now.get() + 1000);
-        keyspace.apply(
-            Lsn::ZERO,
-            now,
-            0,
-            &Record::IdempotencyPut {
-                key: &key.to_be_bytes(),
-                deadline,
-                record,
-                is_merged: false,
-            },
-        );
+        put_record(keyspace, now, &key.to_be_bytes(), record);
     };
     let began = allocations(|| (0..20_000).for_each(|key| put(&mut keyspace, key, IdemState::Pending, b"")));
     assert!(began < 2_000, "{began} allocations for 20 000 records");
