@@ -23,6 +23,10 @@ use crate::os::unix_socket::SocketFile;
 /// would otherwise spin.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
+/// The other tasks run after this many accepts. The runtime would allow 128, and under a flood of connections, each
+/// step of an established client would wait for that many new ones.
+const ACCEPT_BATCH: u64 = 32;
+
 /// A connection that finds all permits taken looks again after this time.
 const PERMIT_CHECK_EVERY: Duration = Duration::from_millis(1);
 
@@ -71,7 +75,10 @@ impl Listener {
 /// Accepts until the run stops.
 pub(crate) async fn accept(shared: Rc<Shared>, listeners: Rc<[Listener]>) {
     let mut logged_at = None;
-    for turn in (0..listeners.len()).cycle() {
+    for (count, turn) in (1..).zip((0..listeners.len()).cycle()) {
+        if count % ACCEPT_BATCH == 0 {
+            tokio::task::yield_now().await;
+        }
         // Each turn begins with another listener, so that a flood on one does not starve the others.
         let (later, first) = listeners.split_at(turn);
         let poll_any = |context: &mut Context<'_>| {
