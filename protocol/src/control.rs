@@ -17,7 +17,7 @@
 //! | … | epoch history, as in a snapshot trailer |
 //! | 8, 8, 8 | start lsn of the newest snapshot, first lsn of the newest segment, clean mark; 2^64 − 1 = none |
 //! | 1, string | [`PendingChange`] (0 = none) and its details |
-//! | 8 | committed floor of a cluster node; format 3 omits it if it is 0 |
+//! | 8 | committed floor; format 3 omits it if it is 0 |
 //! | 1, 1 | cause of a horizon that is due (0 = none), and whether replies precede syncs; not in format 3 |
 //! | 8 | [`Control::expired_until`]; from format 5 on, and omitted if it is 0 |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
@@ -41,7 +41,7 @@ pub enum PendingChange {
     /// No change is in progress.
     #[default]
     None,
-    /// REPLICAOF has named a primary. The replica may resync from it, even if that primary lacks the replica's epoch.
+    /// REPLICAOF has named a primary. The replica may resync from it, even if that primary lacks some of its records.
     Resync,
     /// This is the control file of a new copy. The detail names the old log's directory in `diverged/`.
     Install,
@@ -118,7 +118,7 @@ pub struct Control {
     pub pending_change: PendingChange,
     /// Details of the pending change.
     pub pending_detail: String,
-    /// A cluster node knows that its log is committed up to here.
+    /// The committed floor: the log is synced at least up to here, and no failover can truncate it below.
     pub committed: Lsn,
     /// The log may have lost records, so the next EpochStart must set the horizon. The cause is stored before the node
     /// can become a primary, and cleared after that record is synced. No crash can therefore skip the horizon.

@@ -1,6 +1,6 @@
 //! The control file of an open log: cached in memory and updated in place.
 //!
-//! The writer (newest segment, clean mark) and the housekeeping thread (newest snapshot, committed floor) share one
+//! The writer (newest segment, clean mark), the housekeeping thread (newest snapshot) and the floor thread share one
 //! [`ControlFile`]. An update becomes visible in memory only after it is durable.
 //!
 //! A full disk must not prevent a rotation or a start, so an update cannot write a new file and rename it. But a crash can

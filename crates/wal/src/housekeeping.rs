@@ -17,11 +17,11 @@
 //! Spare creation is throttled so that it does not delay syncs of the log; see [`Housekeeping::set_urgent`]. The store
 //! decides when to create a spare or a snapshot.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -40,7 +40,7 @@ use crate::segment::{make_spare, spare_name};
 use crate::storage::durable::{list_lsns, sync_directory};
 use crate::storage::{Dir, Storage};
 
-/// A request from the core loop. Tasks run in order, but a new committed floor replaces one that still waits.
+/// A request from the core loop. Tasks run in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
     /// Create a spare.
@@ -70,8 +70,6 @@ pub enum Task {
     DiscardResults(BTreeSet<FileId>),
     /// Stop relying on this segment or snapshot, and move it aside once two snapshots replace it.
     NoteDamage(DataFile),
-    /// Raise the committed floor in the control file.
-    StoreCommitted(Lsn),
     /// Raise `expired_until` in the control file.
     StoreExpiredUntil(UnixMs),
     /// Change `wal-keep-bytes`.
@@ -170,7 +168,7 @@ impl Housekeeping {
                         thread::park_timeout(charge(took).min(PAUSE_MAX));
                     }
                 });
-                let mut tasks = queued_tasks(receiver).take_while(|task| *task != Task::Stop);
+                let mut tasks = receiver.iter().take_while(|task| *task != Task::Stop);
                 if let Err(reason) = tasks.try_for_each(|task| housekeeper.handle(task, &events)) {
                     fatal(reason);
                 }
@@ -207,26 +205,6 @@ impl Housekeeping {
         // The panic hook has already reported any panic.
         let _ = self.thread.join();
     }
-}
-
-/// The tasks in order, except that a new committed floor replaces one that still waits.
-///
-/// A floor arrives every second and costs two syncs. On a slower disk, the queue would otherwise grow without end.
-fn queued_tasks(receiver: Receiver<Task>) -> impl Iterator<Item = Task> {
-    let is_floor = |task: &Task| matches!(task, Task::StoreCommitted(_));
-    let mut queue = VecDeque::new();
-    std::iter::from_fn(move || {
-        if queue.is_empty() {
-            queue.push_back(receiver.recv().ok()?);
-        }
-        for task in receiver.try_iter() {
-            match queue.iter().position(is_floor) {
-                Some(waiting) if is_floor(&task) => queue[waiting] = task,
-                _ => queue.push_back(task),
-            }
-        }
-        queue.pop_front()
-    })
 }
 
 /// Runs tasks synchronously. Tests use it without a thread.
@@ -295,11 +273,6 @@ impl<S: Storage> Housekeeper<S> {
             Task::RemoveResults(unused) => report_removal(self.remove_results(&unused), events)?,
             Task::DiscardResults(dead) => {
                 report_removal(results::discard(&self.storage, dead, &mut || {}), events)?
-            }
-            // After a failed write, the old floor is still true.
-            Task::StoreCommitted(lsn) => {
-                let stored = self.control.try_update(|control| control.committed = lsn);
-                stored.err().map(into_retryable).transpose()?;
             }
             // A failed write must not stop the removal that frees space. It only risks a false report of damage.
             Task::StoreExpiredUntil(time) => {

@@ -10,6 +10,7 @@
 //!   called.
 //! * **proof frame**: an empty frame at the end of an idle log. Its synced mark proves that the last group was durable.
 //! * **clean mark**: the end lsn that a clean shutdown stores in the control file.
+//! * **committed floor**: a lower bound for the end of the log, which a running server keeps in the control file.
 //! * **result file**: `results/<id>.res`, which holds completed records with their keys. Snapshots list it.
 //! * **verdict**: the classification of a data directory by the table in [`recovery`].
 //!
@@ -21,7 +22,7 @@
 //!                      ▼                              │
 //! thread::WalThread ─ LogWriter ─ segment      Housekeeping ─ spares, snapshot publication, retention
 //!                      │                              │
-//!                      └────────── ControlFile ───────┘            all I/O goes through storage::Storage
+//!                      └────────── ControlFile ───────┴─ FloorThread      all I/O goes through storage::Storage
 //!
 //! recovery::verify_log ─▶ LogReport ─▶ recovery::open ─▶ (LogWriter, Batch, ControlFile)
 //! ```
@@ -49,6 +50,7 @@
 pub mod batch;
 pub mod control;
 pub mod error;
+pub mod floor;
 mod history;
 pub mod housekeeping;
 pub mod lock;

@@ -332,18 +332,3 @@ fn the_thread_runs_its_tasks_and_stops() {
     assert_eq!(events.iter().collect::<Vec<_>>(), [TaskEvent::SpareReady(spare)]);
     housekeeper.join();
 }
-
-#[test]
-fn a_task_waits_behind_at_most_one_committed_floor() {
-    let floor = |lsn| Task::StoreCommitted(Lsn::new(lsn));
-    let spare = |bytes| Task::MakeSpare { bytes };
-    let (sender, receiver) = channel();
-    let mut tasks = queued_tasks(receiver);
-    for task in [floor(1), floor(2), spare(1), floor(3), spare(2)] {
-        sender.send(task).unwrap();
-    }
-    assert_eq!(tasks.next(), Some(floor(3)));
-    sender.send(floor(4)).unwrap();
-    drop(sender);
-    assert_eq!(Vec::from_iter(tasks), [spare(1), spare(2), floor(4)]);
-}

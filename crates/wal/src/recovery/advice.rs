@@ -22,7 +22,7 @@ pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
             "use the version that wrote these files, and check the mounts. If damage remains, "
         }
         Verdict::IoError => "check the permissions and the disk. If the file stays unreadable, ",
-        Verdict::Hole => {
+        Verdict::Hole if !report.is_truncated() => {
             "check the mounts. Without the start of the log, you may have to restore a backup.\nOtherwise "
         }
         _ => "",
@@ -41,15 +41,15 @@ pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
         ""
     };
     format!(
-        "Next: {first}{rejoin}repair the directory. Add --from BACKUP if you have a backup. The command asks before any loss:\n  {}",
+        "Next: {first}{rejoin}repair the directory. Add --from with the directory of a replica or a backup, if you have one. \
+         The command asks before any loss:\n  {}",
         repair_command(report, dir)
     )
 }
 
 /// The shell command that repairs `dir` without the help of another node.
 pub fn repair_command(report: &LogReport, dir: &Path) -> String {
-    // Only `strict-recovery` refuses an unproven tail, so a plain repair would leave it to the server.
-    let flag = if has_other_nodes(report, dir) || report.verdict == Verdict::UnprovenTail {
+    let flag = if has_other_nodes(report, dir) {
         " --new-cluster"
     } else {
         ""

@@ -2,7 +2,7 @@
 //!
 //! [`Evidence`] has one field per condition in the table, so a test can enumerate all inputs.
 
-/// A row of the table. Operators and tools know it by its [letter](Row::letter).
+/// A row of the table. The JSON output of walctl names it by its [letter](Row::letter).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Row {
     /// Not a row: there is no log yet.

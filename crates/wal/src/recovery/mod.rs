@@ -9,7 +9,7 @@
 //! * **L**: the end of the valid log. It is the first position that holds no valid frame and is not the end that the
 //!   next segment's header records.
 //! * **durability evidence**: intact data which proves that the log was once durable up to some lsn. The sources are
-//!   later frame headers, snapshots, the clean mark and the epoch history.
+//!   later frame headers, snapshots, and in the control file the clean mark, the epoch history and the committed floor.
 //! * **known durable lsn**: the highest lsn that the evidence proves. A log that ends below it has lost data.
 //! * **base snapshot**: the newest valid snapshot. Recovery scans the segments from its start lsn on.
 //!
@@ -28,7 +28,7 @@
 //! | `IntactAfterShutdown` | A | clean mark at L, only zeros after L | `CLEAN` |
 //! | `JunkAfterShutdown` | C | clean mark at L, junk after L | `TORN_TAIL`, truncate |
 //! | `IntactWithoutShutdown` | B | no clean mark, only zeros after L | `CLEAN` |
-//! | `JunkWithoutShutdown` | E | no clean mark, junk after L | `UNPROVEN_TAIL`, truncate and warn |
+//! | `JunkWithoutShutdown` | E | no clean mark, junk after L | `TORN_TAIL`, truncate |
 //!
 //! A torn frame is dropped whole. `crates/engine/src/decide/idem.rs` explains what that leaves of a completion.
 //!

@@ -272,7 +272,7 @@ fn recover_log<S: Storage>(
     if report.row != Row::IntactAfterShutdown {
         prepare::rewrite_tail(storage, end, tail, tail.file_bytes())?;
     }
-    prepare::complete_padding(storage, end)?;
+    prepare::restore_length(storage, end)?;
     prepare::sync_accepted(storage, report)?;
 
     control
@@ -281,6 +281,10 @@ fn recover_log<S: Storage>(
             // A replica syncs every record, and its promotion sets the horizon anyway.
             if may_lack_replies && control.role != Role::Replica {
                 control.horizon_due.get_or_insert(HorizonCause::UncleanStop);
+            }
+            // The mark was evidence for the whole log, so the floor must replace it in the same update.
+            if control.role != Role::ClusterNode {
+                control.committed = lsn;
             }
             control.clean_end = None;
             control.replies_before_sync = false;
@@ -304,13 +308,11 @@ fn recover_log<S: Storage>(
 }
 
 fn writer_position(report: &LogReport, end: &LogEnd) -> WriterPosition {
-    // The file may end inside the padding of its last frame. `complete_padding` extends it to this offset.
-    let offset = padded(end.offset);
     WriterPosition {
         position: Position {
             segment_first: end.segment_first,
-            segment_bytes: end.segment_bytes.max(offset),
-            offset,
+            segment_bytes: end.segment_bytes.max(prepare::required_bytes(end)),
+            offset: padded(end.offset),
             lsn: report.end_lsn,
             ends_with_proof: end.ends_with_proof,
             last_record_crc: end.last_record_crc,

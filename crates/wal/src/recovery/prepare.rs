@@ -2,12 +2,12 @@
 
 use std::io;
 
-use idem_protocol::wal::padded;
+use idem_protocol::wal::{FRAME_HEADER_BYTES, padded};
 
 use super::error::OpenError;
 use super::report::{LogEnd, LogReport};
 use super::tail::TailImage;
-use crate::storage::durable::{sync_directory, sync_file, write_all_at, zero_fill};
+use crate::storage::durable::{sync_directory, sync_file, widen, write_all_at, zero_fill};
 use crate::storage::{Dir, Storage};
 
 /// Rewrites the frames that are not known to be durable from memory, zeroes the segment from L to `zero_to`, and syncs.
@@ -33,9 +33,20 @@ pub(crate) fn rewrite_tail<S: Storage>(
     Ok(())
 }
 
-/// Restores the padding of the last frame if the file ends inside it. The caller syncs.
-pub(crate) fn complete_padding<S: Storage>(storage: &S, end: &LogEnd) -> Result<(), OpenError> {
-    let to = padded(end.offset);
+/// The length that the newest segment needs: the padding of its last frame, and room for a proof frame unless it ends with one.
+pub(crate) fn required_bytes(end: &LogEnd) -> u64 {
+    let proof_bytes = if end.ends_with_proof {
+        0
+    } else {
+        widen(FRAME_HEADER_BYTES)
+    };
+    padded(end.offset) + proof_bytes
+}
+
+/// Extends a segment that was truncated at its clean mark. The start clears that mark, and the next start would otherwise
+/// refuse the file. The caller syncs.
+pub(crate) fn restore_length<S: Storage>(storage: &S, end: &LogEnd) -> Result<(), OpenError> {
+    let to = required_bytes(end);
     if to <= end.segment_bytes {
         return Ok(());
     }

@@ -19,13 +19,11 @@ pub enum Verdict {
     New,
     /// The log is complete.
     Clean,
-    /// The log ends in bytes that were never reported as synced. A start truncates them.
+    /// The log ends in invalid bytes, and no evidence shows that they were ever synced. A start truncates them.
     TornTail,
-    /// The log ends in junk that may or may not have been durable data. A start truncates it and warns.
-    UnprovenTail,
     /// Data that was durable is damaged or missing.
     Rot,
-    /// A file is missing.
+    /// A file is missing or too short.
     Hole,
     /// A file belongs to another node or cluster, or has another format.
     Foreign,
@@ -42,7 +40,6 @@ impl Verdict {
             Verdict::New => "NEW",
             Verdict::Clean => "CLEAN",
             Verdict::TornTail => "TORN_TAIL",
-            Verdict::UnprovenTail => "UNPROVEN_TAIL",
             Verdict::Rot => "ROT",
             Verdict::Hole => "HOLE",
             Verdict::Foreign => "FOREIGN",
@@ -53,10 +50,7 @@ impl Verdict {
 
     /// True if the verdict allows the server to start.
     pub const fn starts(self) -> bool {
-        matches!(
-            self,
-            Verdict::New | Verdict::Clean | Verdict::TornTail | Verdict::UnprovenTail
-        )
+        matches!(self, Verdict::New | Verdict::Clean | Verdict::TornTail)
     }
 }
 
@@ -69,9 +63,8 @@ impl From<Row> for Verdict {
             Row::Incomplete => Verdict::Hole,
             Row::Contradictory => Verdict::Bug,
             Row::DurableDataLost => Verdict::Rot,
-            Row::FramesAfterEnd | Row::JunkAfterShutdown => Verdict::TornTail,
+            Row::FramesAfterEnd | Row::JunkAfterShutdown | Row::JunkWithoutShutdown => Verdict::TornTail,
             Row::IntactAfterShutdown | Row::IntactWithoutShutdown => Verdict::Clean,
-            Row::JunkWithoutShutdown => Verdict::UnprovenTail,
         }
     }
 }
@@ -262,6 +255,17 @@ impl LogReport {
     /// Whether the newest segment file was truncated. The true end of the log is then unknown.
     pub fn is_truncated(&self) -> bool {
         self.findings.iter().any(|finding| finding.is_truncation)
+    }
+
+    /// Whether the truncation is the only reason to refuse the log. It then reaches every lsn that is known to be durable.
+    pub fn is_only_truncated(&self) -> bool {
+        self.is_truncated() && self.refusals().all(|finding| finding.is_truncation)
+    }
+
+    /// The findings that would each make the server refuse the log. Those that caused the verdict come first.
+    pub fn refusals(&self) -> impl Iterator<Item = &Finding> {
+        let findings = self.findings.iter();
+        findings.filter(|finding| matches!(finding.kind, FindingKind::Row(row) if row.refuses()))
     }
 
     /// The letter of the row.

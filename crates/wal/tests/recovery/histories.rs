@@ -103,6 +103,10 @@ impl History {
                     node.spare()?;
                     self.note("spare");
                 }
+                84..88 => {
+                    node.store_floor()?;
+                    self.note(format!("floor {}", node.writer.synced()));
+                }
                 _ => {
                     node.snapshot_step()?;
                     self.note("snapshot step");
@@ -167,7 +171,7 @@ impl History {
             return false;
         }
         let at = self.rng.below(used);
-        let what = match self.rng.below(5) {
+        let what = match self.rng.below(6) {
             0 | 1 => {
                 let mask = 1 << self.rng.below(8);
                 self.disk.flip(dir, &name, at, mask);
@@ -180,6 +184,10 @@ impl History {
                     bytes[page..end].fill(0);
                 });
                 format!("page at {page} zeroed")
+            }
+            4 => {
+                self.disk.change(dir, &name, |bytes| bytes[at..].fill(0));
+                format!("zeroed from {at} on")
             }
             3 => {
                 self.disk.truncate(dir, &name, at);

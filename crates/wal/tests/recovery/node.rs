@@ -257,6 +257,13 @@ impl Node {
     }
 
     /// Creates a spare if the batch wants one.
+    /// Stores the committed floor, as a server does once a second.
+    pub(crate) fn store_floor(&mut self) -> Result<(), StepError> {
+        let synced = self.writer.synced();
+        let stored = self.control.try_update(|control| control.committed = synced);
+        stored.map_err(step_error)
+    }
+
     pub(crate) fn spare(&mut self) -> Result<(), StepError> {
         self.batch
             .wants_spare()
@@ -431,7 +438,9 @@ pub(crate) fn provably_durable_lsn(disk: &SimDisk) -> Lsn {
         .bytes(Dir::Root, "control")
         .map(|bytes| idem_protocol::control::Control::decode(&bytes))
     {
-        highest = highest.max(control.clean_end.unwrap_or_default());
+        highest = highest
+            .max(control.clean_end.unwrap_or_default())
+            .max(control.committed);
         highest = control
             .history
             .iter()

@@ -114,6 +114,22 @@ fn f_durable_data_is_damaged() {
     expect("a snapshot ends above L", &disk, &model, Row::DurableDataLost);
 }
 
+/// A file may end directly after a proof frame. The floor then shows whether it has ended there before.
+#[test]
+fn g_the_newest_segment_is_truncated_at_any_byte_below_the_floor() {
+    let (whole, model) = log(false);
+    let name = newest(&whole);
+    let floor = end(&whole);
+    set_control(&whole, |control| control.committed = floor);
+    let groups = frames(&whole, &name);
+    let (at, last) = *groups.iter().rfind(|(_, frame)| !frame.is_proof).unwrap();
+    for length in 4096..at + usize::try_from(last.frame_bytes()).unwrap() {
+        let disk = SimDisk::from_image(&whole.image());
+        disk.truncate(Dir::Wal, &name, length);
+        expect(&format!("cut to {length} bytes"), &disk, &model, Row::Incomplete);
+    }
+}
+
 #[test]
 fn g_a_required_file_is_missing() {
     case("a segment in the middle", false, Row::Incomplete, |disk| {

@@ -44,7 +44,10 @@ impl Original {
             }
             node.shut_down(&mut model).unwrap();
         }
-        set_control(&disk, |control| control.role = Role::ClusterNode);
+        // Only a cluster node truncates its log, and only above its committed floor.
+        set_control(&disk, |control| {
+            (control.role, control.committed) = (Role::ClusterNode, Lsn::ZERO)
+        });
         assert!(segments(&disk).len() >= 3 && snapshots(&disk).len() == 1);
         Original {
             image: disk.image(),

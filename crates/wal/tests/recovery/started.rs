@@ -21,15 +21,12 @@ fn a_and_b_nothing_follows_the_end() {
             disk.append(Dir::Wal, &newest(disk), &vec![0; 4 << 20]);
         },
     );
-    case(
-        "the trailing zeros are truncated",
-        false,
-        Row::IntactWithoutShutdown,
-        |disk| {
+    for (clean, row) in [(true, Row::IntactAfterShutdown), (false, Row::Incomplete)] {
+        case("the trailing zeros are truncated", clean, row, |disk| {
             let used = used(disk);
             disk.truncate(Dir::Wal, &newest(disk), used);
-        },
-    );
+        });
+    }
     case(
         "the last group is zeroed, with no evidence for it",
         false,
@@ -159,13 +156,18 @@ fn e_junk_without_durability_evidence() {
             disk.flip(Dir::Wal, &newest(disk), at, 1);
         },
     );
-    for (what, length) in [("0", 0), ("1", 1), ("2^31", 1 << 31), ("2^32 - 1", u32::MAX)] {
+    // The server writes no frame that exceeds its file, so such a header shows that the file was truncated.
+    for (length, row) in [
+        (1, Row::JunkWithoutShutdown),
+        (1 << 31, Row::Incomplete),
+        (u32::MAX, Row::Incomplete),
+    ] {
         case(
-            &format!("a frame of {what} payload bytes"),
+            &format!("a frame of {length} payload bytes"),
             false,
-            Row::JunkWithoutShutdown,
+            row,
             |disk| {
-                append_frame(disk, b"", |frame| frame.payload_bytes = length.max(1));
+                append_frame(disk, b"", |frame| frame.payload_bytes = length);
             },
         );
     }
@@ -218,7 +220,7 @@ fn k_an_uninitialized_newest_segment() {
 }
 
 #[test]
-fn a_file_may_end_inside_the_padding_of_its_last_group() {
+fn only_a_clean_mark_lets_a_file_end_inside_the_padding_of_its_last_group() {
     for clean in [false, true] {
         let (whole, model) = log(clean);
         let name = newest(&whole);
@@ -233,7 +235,7 @@ fn a_file_may_end_inside_the_padding_of_its_last_group() {
             let row = if clean {
                 Row::IntactAfterShutdown
             } else {
-                Row::IntactWithoutShutdown
+                Row::Incomplete
             };
             expect(
                 &format!("truncated to {length} of {end} bytes"),

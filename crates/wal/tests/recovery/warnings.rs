@@ -72,33 +72,6 @@ fn a_snapshot_of_another_history_is_not_used() {
 }
 
 #[test]
-fn a_truncated_newest_segment_causes_a_warning() {
-    // The warning does not depend on the row.
-    let warns = |disk: &SimDisk| {
-        let findings = verify_disk(disk, &mut Recovered::default()).findings;
-        let mut short = findings
-            .iter()
-            .filter(|finding| finding.message.contains("is truncated"));
-        short
-            .next()
-            .is_some_and(|finding| finding.kind == FindingKind::Warning)
-    };
-    for clean in [false, true] {
-        let (disk, _) = log(clean);
-        assert!(!warns(&disk), "a whole file");
-        for (at, frame) in frames(&disk, &newest(&disk)) {
-            let end = at + usize::try_from(frame.frame_bytes()).unwrap();
-            for length in [at + 32, end, end + 8] {
-                let cut = SimDisk::from_image(&disk.image());
-                cut.truncate(Dir::Wal, &newest(&disk), length);
-                // A file may end directly after a proof frame, which is only a header.
-                assert_eq!(warns(&cut), !frame.is_proof, "frame at {at}, cut to {length}");
-            }
-        }
-    }
-}
-
-#[test]
 fn a_gap_below_the_snapshot_causes_a_warning() {
     let disk = SimDisk::new();
     let mut model = Model::default();

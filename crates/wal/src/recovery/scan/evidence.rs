@@ -11,6 +11,7 @@
 //! | a valid snapshot | its end lsn | syncs the log that far before it publishes the snapshot |
 //! | an epoch in the control file | its first lsn | syncs the EpochStart first |
 //! | the clean mark | the mark | stores it after the last sync of a shutdown |
+//! | the committed floor | the floor | raises it about once a second, and only to an lsn that it has synced |
 //!
 //! If any evidence lies beyond L, durable data is lost. A frame after L does not prove that by its mere presence, because a
 //! power loss can store later pages without earlier ones. Only its mark counts, and it counts even if the frame's records
@@ -18,9 +19,14 @@
 //! proof frame, and the writer syncs a proof frame before it writes the next frame.
 //!
 //! The evidence always lags: nothing proves the sync of the last group until another frame follows. An idle server
-//! therefore appends a proof frame. Damage to the last group before that looks like a torn write. Junk without a later
-//! header or a clean mark thus has its own row, [`Row::JunkWithoutShutdown`], on which the server warns or, with
-//! `strict-recovery`, refuses. The other cost is that each scan reads the rest of L's segment, which is mostly zeros.
+//! therefore appends a proof frame. But that frame is in the same file as the records, so a program that overwrites the
+//! end of the file removes both. The committed floor is in another file, and lags by about a second. Damage can thus pass
+//! for a torn write only if it is confined to the records of the last second before a crash, and also hits their evidence.
+//!
+//! A crash never shortens a segment, because the server syncs the whole length before it writes the first frame. A file
+//! that ends too early is therefore refused even without evidence of a loss, unless the clean mark shows where the log ended.
+//!
+//! The cost is that each scan reads the rest of L's segment, which is mostly zeros.
 
 use std::io;
 
@@ -33,25 +39,27 @@ use crate::control::CONTROL_NAME;
 use crate::reader::{FrameError, Search, SegmentReader};
 use crate::recovery::cases::{CleanMark, Row};
 use crate::recovery::inventory::Snapshots;
-use crate::recovery::report::{Finding, FindingKind, LogEnd};
+use crate::recovery::report::{Finding, LogEnd};
 use crate::recovery::tail::TailImage;
 use crate::storage::durable::is_zero;
 use crate::storage::{Dir, Storage, StorageFile};
 
 impl<S: Storage> Scan<'_, S> {
-    /// Warns if the newest segment was truncated from outside.
+    /// Refuses a newest segment that another program has truncated. Call it after the evidence is collected.
     ///
-    /// The server creates a segment at its full length and leaves room for a proof frame after every group. The recovery table
-    /// does not check for this room, but the operator should know when it is missing.
+    /// Healthy segments differ in length, so the length alone says nothing. But the server leaves room for a proof frame
+    /// after every group, and only a proof frame can therefore end a file. Even that end is too early if records are lost.
     fn check_length(&mut self, reached: &ScanEnd<S>) {
         let Some(reader) = &reached.reader else { return };
-        let left = reader.file_bytes().saturating_sub(reached.offset);
-        let no_room = !reached.ends_with_proof && left < FRAME_HEADER_BYTES as u64;
-        if no_room || matches!(reached.stop, Some(FrameError::PayloadOutsideFile(_))) {
+        let is_at_file_end = reader.file_bytes().saturating_sub(reached.offset) < FRAME_HEADER_BYTES as u64;
+        let may_end_here = reached.ends_with_proof && !self.evidence.durable_beyond_end;
+        let ends_in_frame = matches!(reached.stop, Some(FrameError::PayloadOutsideFile(_)));
+        let is_truncated = ends_in_frame || (is_at_file_end && !may_end_here);
+        if is_truncated && self.evidence.clean != CleanMark::At {
             let message = "the newest segment is truncated; later records may be missing";
-            let mut finding = Finding::new(FindingKind::Warning, message);
+            let mut finding = Finding::reason(Row::Incomplete, message);
             finding.is_truncation = true;
-            self.findings.push(
+            self.note(
                 finding
                     .at(Dir::Wal, &reached.segment.name, reader.file_bytes())
                     .lsn(reached.lsn),
@@ -65,11 +73,7 @@ impl<S: Storage> Scan<'_, S> {
         snapshots: &Snapshots,
         control: Option<&Control>,
     ) -> Option<LogEnd> {
-        if reached.is_newest {
-            self.check_length(&reached);
-        } else {
-            self.evidence.has_successor = true;
-        }
+        self.evidence.has_successor = !reached.is_newest;
         // With `lost_next`, this segment is intact, and the next one already has a finding.
         if !reached.is_newest && reached.lost_next.is_none() {
             let what = describe(&reached.stop);
@@ -108,6 +112,7 @@ impl<S: Storage> Scan<'_, S> {
                 let source = format!("the first lsn of epoch {} in control", entry.epoch.number);
                 (entry.first_lsn, source)
             }));
+            proofs.push((control.committed, "the committed floor in control".to_owned()));
             proofs.extend(self.note_clean_mark(control.clean_end, reached.lsn));
         }
         let mut known_durable_lsn = self.mark;
@@ -116,6 +121,9 @@ impl<S: Storage> Scan<'_, S> {
             if lsn > reached.lsn {
                 self.note_lost_data(&reached, lsn, &source);
             }
+        }
+        if reached.is_newest {
+            self.check_length(&reached);
         }
         self.log_end(reached, tail, known_durable_lsn)
     }
