@@ -43,12 +43,22 @@ pub enum LinkError {
         /// The replica's cluster.
         local: ClusterId,
     },
-    /// The primary may be older than the replica.
+    /// The replica has records that the primary lacks. A primary sends only synced records, so it has lost them.
     #[error(
-        "the primary's history lacks epoch {0} of this log. The data is unchanged. \
-         To resync from that primary, send REPLICAOF host port; to use this data, send REPLICAOF NO ONE"
+        "this replica is ahead: its log ends at lsn {end}, and the primary lacks the records from lsn {shared} on"
     )]
-    UnknownEpoch(Epoch),
+    Ahead {
+        /// The end of the records that both logs are known to have.
+        shared: Lsn,
+        /// The end of the replica's log.
+        end: Lsn,
+    },
+    /// The primary's history is bounded, and no longer reaches back to the replica's epoch. The replica is probably only behind.
+    #[error(
+        "this replica's epoch {0} is older than the primary's history, so the logs cannot be compared. The data is unchanged. \
+         To copy that primary, send REPLICAOF with its address"
+    )]
+    OldEpoch(Epoch),
     /// The other node is not the primary that the cluster's register names.
     #[error("the other node is not the primary of epoch {0}")]
     Fenced(u64),

@@ -13,7 +13,9 @@ use idem_protocol::wal::{RawRecord, Record, RecordError};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
 use crate::error::{LinkError, Refusal, sanitize};
-use crate::history::{Relation, check_committed, common_prefix, compare, has_client_records, newest_epoch};
+use crate::history::{
+    Relation, check_committed, common_prefix, compare, has_client_records, is_before_history, newest_epoch,
+};
 use crate::node_list::NodeList;
 
 /// No real log is this long. The bound keeps the arithmetic on lsns from overflowing.
@@ -97,7 +99,7 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// `local` describes the replica's log. `may_resync` allows a new copy from a primary that lacks its epoch.
+    /// `local` describes the replica's log. `may_resync` allows a new copy from a primary that lacks some of its records.
     pub fn new(local: Hello, may_resync: bool) -> Follower {
         Follower {
             primary: local.clone(),
@@ -324,15 +326,20 @@ impl Follower {
         if !has_client_records(&self.local) {
             return Ok(());
         }
-        let may_lose_epoch = self.may_resync || self.is_cluster_ahead();
+        let may_lose_records = self.may_resync || self.is_cluster_ahead();
         match compare(&self.local, &self.primary) {
             Relation::OtherCluster => Err(LinkError::OtherCluster {
                 primary: self.primary.cluster,
                 local: self.local.cluster,
             }),
-            Relation::UnknownEpoch if self.checks_epochs && !may_lose_epoch => {
-                Err(LinkError::UnknownEpoch(newest_epoch(&self.local)))
+            _ if may_lose_records || !self.checks_epochs => Ok(()),
+            Relation::UnknownEpoch if is_before_history(&self.local, &self.primary) => {
+                Err(LinkError::OldEpoch(newest_epoch(&self.local)))
             }
+            Relation::UnknownEpoch | Relation::Ahead(_) => Err(LinkError::Ahead {
+                shared: common_prefix(&self.local, &self.primary).unwrap_or_default(),
+                end: self.local.durable,
+            }),
             _ => Ok(()),
         }
     }

@@ -67,6 +67,13 @@ pub fn check_committed(replica: &Hello, primary: &Hello, committed: Lsn) -> Resu
     Ok(())
 }
 
+/// Whether the primary may have dropped the replica's newest epoch from its bounded history.
+pub(crate) fn is_before_history(replica: &Hello, primary: &Hello) -> bool {
+    primary.history.first().is_some_and(|oldest| {
+        oldest.first_lsn > Lsn::ZERO && oldest.epoch.number > newest_epoch(replica).number
+    })
+}
+
 /// The end of an epoch's records in `log`, if its history has that epoch.
 fn epoch_end(log: &Hello, epoch: &HelloEpoch) -> Option<Lsn> {
     let index = log.history.iter().position(|entry| entry == epoch)?;

@@ -124,13 +124,13 @@ fn a_replica_continues_exactly_when_its_bytes_are_a_prefix() {
 }
 
 #[test]
-fn full_resync_needs_permission_when_it_would_replace_an_unknown_epoch() {
+fn full_resync_needs_permission_when_it_would_discard_records() {
     // Replica, primary, same cluster, accepted without permission, accepted with permission.
     for (replica, primary, same_cluster, expected) in [
         ("", "aw", false, [true, true]),
         ("bb", "aw", false, [true, true]),
         ("bw", "a", false, [false, false]),
-        ("aww", "awa", true, [true, true]),
+        ("aww", "awa", true, [false, true]),
         ("awb", "aww", true, [false, true]),
         ("awb", "awa", true, [false, true]),
     ] {
@@ -152,6 +152,22 @@ fn full_resync_needs_permission_when_it_would_replace_an_unknown_epoch() {
         });
         assert_eq!(accepted, expected, "{replica} from {primary}");
     }
+}
+
+/// A replica that is far behind must not get the advice for one that is ahead.
+#[test]
+fn an_epoch_that_the_primary_has_dropped_from_its_history_is_not_ahead() {
+    let mut primary = log("awawaw").0;
+    primary.history.remove(0);
+    let wire = encode(&[
+        Message::Hello(primary),
+        Message::FullResync {
+            reason: String::new(),
+        },
+    ]);
+    let error = |permission| feed(&mut Follower::new(log("aw").0, permission), &wire).1;
+    assert!(matches!(error(false), Some(LinkError::OldEpoch(_))));
+    assert!(error(true).is_none());
 }
 
 #[test]
@@ -320,7 +336,7 @@ fn an_external_replica_trusts_only_a_later_epoch_and_only_its_own_cluster() {
     assert!(outcome("bbb", listing, 0, &full_resync).is_none());
     for (script, address) in [("bbb", single), ("a", listing), ("ab", listing)] {
         let error = outcome(script, address, 0, &full_resync);
-        assert!(matches!(error, Some(LinkError::UnknownEpoch(_))), "{script}");
+        assert!(matches!(error, Some(LinkError::Ahead { .. })), "{script}");
     }
     let refuse = Message::Refuse {
         code: 1,
