@@ -98,7 +98,7 @@ impl Election {
             .yielding_since
             .is_some_and(|since| now - since < YIELD_TIMEOUTS * timeout);
 
-        // Safety: a start may have cut an unproven tail, or the directory may be an old copy.
+        // Safety: a start may have cut a torn tail, or the directory may be an old copy.
         let is_only_member = others().next().is_none();
         let matches_another_log = others().flatten().any(|other| !has_longer_log(&other, &own));
         let is_proven = own.has_caught_up || is_only_member || matches_another_log || is_forced;

@@ -126,7 +126,6 @@ impl Downstream {
                 let replica = link.replica.as_mut()?;
                 replica.durable = replica.durable.max(progress.lsn);
                 replica.last_contact = local.inputs.now;
-                local.emit(Effect::WakeReplicaWaiters);
                 let counts = link.peer == Peer::DataNode(replica.node) && !replica.is_copying;
                 return counts.then_some((replica.node, progress));
             }

@@ -17,7 +17,8 @@ pub enum Effect {
     Store(ControlChange),
     /// Update and sync the control file, then send [`Event::Stored`](super::Event::Stored).
     TryStore(ControlChange),
-    /// Store this committed floor in the background. A failure does not matter.
+    /// Store this committed floor in the background, then send [`Event::FloorStored`](super::Event::FloorStored).
+    /// Commands can run meanwhile.
     StoreCommitted(Lsn),
     /// Set the server's clock.
     SetClock(UnixMs),
@@ -31,7 +32,7 @@ pub enum Effect {
         /// The log may lack acknowledged records for this reason, so the EpochStart sets the horizon.
         horizon_due: Option<HorizonCause>,
     },
-    /// Reject writes. Replies no longer wait for members.
+    /// Reject writes. Replies no longer wait for other nodes.
     Demote,
     /// Whether the primary rejects all writes except completions, because a member lacks disk space.
     LimitWrites(bool),
@@ -68,10 +69,12 @@ pub enum Effect {
     /// Close a link, and discard its waiting records or its copy. It must send no further ack.
     Close(LinkId),
 
-    /// Every member has synced the log up to this lsn.
+    /// From now on, every reply about data waits for [`Effect::ReleaseReplies`], even if its records were released before.
+    HoldReplies,
+    /// Every member, or `sync-replicas` replicas, have synced the log up to this lsn. The maximum ends all waiting.
     ReleaseReplies(Lsn),
-    /// An ack, a read index or the role has changed. Wake the clients that wait for replicas.
-    WakeReplicaWaiters,
+    /// The members have confirmed a new read index. Wake the clients that wait for one.
+    ReadIndexConfirmed,
     /// A switchover has ended. Wake the paused clients.
     ResumeClients,
     /// Close each connection with a reply beyond this position, because the outcome of its command is unknown.
@@ -138,7 +141,7 @@ pub enum Announcement {
 pub enum Terms {
     /// A replica that REPLICAOF controls.
     Replica {
-        /// A primary that lacks the local epoch may replace the log.
+        /// A primary that lacks some of the local records may replace the log.
         may_resync: bool,
     },
     /// A cluster node.

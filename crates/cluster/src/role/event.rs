@@ -16,6 +16,8 @@ pub struct LinkId(pub(super) u64);
 /// Everything that can happen to a node's role.
 #[derive(Debug)]
 pub enum Event {
+    /// The log is open, and no command has run yet.
+    Start,
     /// Time has passed, or the [`Inputs`] have changed.
     Tick,
     /// Raft has committed a register or a change of the voters.
@@ -41,6 +43,8 @@ pub enum Event {
     LosslessPromotion,
     /// The login for links has changed, so a failed link may work now.
     LoginChanged,
+    /// CONFIG SET has changed [`Inputs::sync_replicas`].
+    SyncReplicasChanged,
     /// An operator has sent FAILOVER or NODES. [`Effect::Answer`](super::Effect::Answer) follows.
     Change {
         /// The operator's connection.
@@ -52,6 +56,8 @@ pub enum Event {
     VotersChanged(u64, Result<(), String>),
     /// The result of [`Effect::TryStore`](super::Effect::TryStore).
     Stored(ControlChange, Result<(), String>),
+    /// The result of [`Effect::StoreCommitted`](super::Effect::StoreCommitted): the floor that is now on disk.
+    FloorStored(Result<Lsn, String>),
     /// [`Effect::AppendEpochStart`](super::Effect::AppendEpochStart) has succeeded.
     EpochStarted,
     /// [`Effect::CommitCopy`](super::Effect::CommitCopy) has succeeded. The copy ends at this lsn.
@@ -96,6 +102,8 @@ pub struct Inputs {
     pub inbox_bytes: u64,
     /// The current options.
     pub timeouts: Timeouts,
+    /// The option `sync-replicas`.
+    pub sync_replicas: usize,
     /// `max-downtime-seconds`.
     pub max_downtime: Duration,
 }

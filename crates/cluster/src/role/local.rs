@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use idem_protocol::control::Control;
 use idem_protocol::horizon::HorizonCause;
-use idem_protocol::{Epoch, NodeId, UnixMs, clock};
+use idem_protocol::{Epoch, Lsn, NodeId, UnixMs, clock};
 
 use super::control_change::ControlChange;
 use super::effect::{Effect, Level};
 use super::event::{Inputs, LinkId};
+use super::floor::Floor;
 use crate::register::ClockReport;
 
 /// Each attempt to store the offset blocks the clients for two syncs.
@@ -29,6 +30,7 @@ pub(super) struct Local {
     pub(super) horizon_due: Option<HorizonCause>,
     /// The node has neither followed nor been a primary since its start, so its clock rests on this machine alone.
     pub(super) doubts_clock: bool,
+    pub(super) floor: Floor,
     /// The value in the control file.
     clock_offset_ms: i64,
     offset_retry_at: Duration,
@@ -45,6 +47,7 @@ impl Local {
             newest_epoch: control.newest_epoch,
             clock_offset_ms: control.clock_offset_ms,
             horizon_due: control.horizon_due,
+            floor: Floor::new(control.committed),
             ..Local::default()
         }
     }
@@ -102,6 +105,25 @@ impl Local {
         let lead_ms = self.inputs.clock_lead_ms;
         if self.is_offset_outdated(lead_ms) && !self.doubts_clock && self.inputs.now >= self.offset_retry_at {
             self.emit(Effect::TryStore(ControlChange::ClockOffset(lead_ms)));
+        }
+    }
+
+    /// Keeps the stored floor current. No failover can truncate the local log below `committed`.
+    pub(super) fn raise_floor(&mut self, committed: Lsn) {
+        let lsn = committed.min(self.inputs.log.synced);
+        if let Some(floor) = self.floor.raise(lsn, self.inputs.now) {
+            self.emit(Effect::StoreCommitted(floor));
+        }
+    }
+
+    /// Takes the result of [`Effect::StoreCommitted`].
+    pub(super) fn floor_stored(&mut self, result: Result<Lsn, String>) {
+        if let Some(error) = self.floor.stored(result) {
+            let text = format!(
+                "cannot store the committed floor in the control file: {error}; retrying. \
+                 Until then, a start could miss damage to the newest records"
+            );
+            self.log(Level::Warn, text);
         }
     }
 

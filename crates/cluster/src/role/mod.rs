@@ -13,8 +13,9 @@
 //!
 //! 1. The driver performs all effects in order before it runs a command or passes an unrelated event.
 //! 2. The driver passes an effect's result before it takes the next effect.
-//! 3. While [`RoleMachine::needs_ticks`], the driver sends [`Event::Tick`] after each other event, after the log has
-//!    moved, and at least every 100 ms. A cluster node needs it every [`TICK_EVERY`](crate::failover::TICK_EVERY).
+//! 3. The driver sends [`Event::Tick`] at least every 100 ms, and on a cluster node every
+//!    [`TICK_EVERY`](crate::failover::TICK_EVERY). While [`RoleMachine::needs_ticks`], it also does so after each other
+//!    event, and after the log has moved.
 //! 4. The driver asks [`RoleMachine::admit`] before a command, and [`RoleMachine::require_read_index`] after it.
 
 mod announcer;
@@ -24,9 +25,11 @@ mod control_change;
 mod downstream;
 mod effect;
 mod event;
+mod floor;
 mod lag;
 mod local;
 mod queries;
+mod sync_replicas;
 mod upstream;
 
 use std::time::Duration;
@@ -34,7 +37,7 @@ use std::time::Duration;
 use idem_link::{LinkEvent, NodeList, Progress, SourceRole};
 use idem_protocol::control::{self, Control, PendingChange};
 use idem_protocol::horizon::HorizonCause;
-use idem_protocol::{Address, NodeId};
+use idem_protocol::{Address, Lsn, NodeId};
 
 use self::cluster_node::ClusterNode;
 pub use self::cluster_node::WrongClocks;
@@ -47,19 +50,26 @@ use self::downstream::{Downstream, Peer};
 pub use self::effect::{Announcement, Effect, Level, Stranding, Terms};
 pub use self::event::{Change, Event, Inputs, LinkId};
 use self::local::Local;
-pub use self::upstream::{LinkState, Upstream};
+pub use self::queries::LINKS_MAX;
+use self::sync_replicas::SyncReplicas;
+pub use self::upstream::{Ahead, LinkState, Upstream};
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 enum Role {
-    /// A single server, or the primary of replicas.
-    #[default]
-    Primary,
+    /// A single server, or the primary of replicas. It has a state only if its replies wait for them.
+    Primary(Option<SyncReplicas>),
     /// REPLICAOF has named a primary.
     Replica(Box<Upstream>),
     /// After REPLICAOF NO ONE, the node waits for log space for its EpochStart.
     Promoting,
     /// The register decides the role.
     ClusterNode(Box<ClusterNode>),
+}
+
+impl Default for Role {
+    fn default() -> Role {
+        Role::Primary(None)
+    }
 }
 
 /// The role of one node, from the opening of its log to the closing. The default is a primary without replicas.
@@ -72,7 +82,7 @@ pub struct RoleMachine {
 
 impl RoleMachine {
     /// The state after a start at the monotonic time `now`. With `cluster`, the stored role does not matter. The driver
-    /// must perform the first effects before it runs a command.
+    /// must perform the first effects, and send [`Event::Start`], before it runs a command.
     ///
     /// # Errors
     /// The stored address of the primary is invalid.
@@ -93,10 +103,10 @@ impl RoleMachine {
                     now,
                 )))
             }
-            (None, control::Role::Primary | control::Role::ClusterNode) => Role::Primary,
+            (None, control::Role::Primary | control::Role::ClusterNode) => Role::Primary(None),
         };
         let mut local = Local::new(control);
-        if !matches!(role, Role::Primary) {
+        if !matches!(role, Role::Primary(_)) {
             local.doubts_clock = true;
             local.emit(Effect::Demote);
         }
@@ -119,7 +129,9 @@ impl RoleMachine {
             node.decided_at = None;
         }
         match event {
+            Event::Start => self.apply_sync_replicas(false),
             Event::Tick => self.tick(),
+            Event::SyncReplicasChanged => self.apply_sync_replicas(self.missing_replicas() == 0),
             Event::Incoming { link, peer } => self.accept(link, peer),
             Event::Link(link, event) => self.link_event(link, event),
             Event::ReplicaOf(primary) => self.set_primary(primary),
@@ -132,6 +144,7 @@ impl RoleMachine {
                     self.with_upstream(|upstream, local| upstream.stored(result, local));
                 }
             }
+            Event::FloorStored(result) => self.local.floor_stored(result),
             Event::CopyCommitted(end) => {
                 let text = format!("the new copy is complete at lsn {end}; restarting to use it");
                 self.local.log(Level::Info, text);
@@ -142,6 +155,10 @@ impl RoleMachine {
                 .close("the log is closing", &mut self.local, |_| true),
             Event::Stop => {
                 self.local.is_closing = true;
+                // The clean mark cannot replace the floor of a cluster node, because it does not say what is committed.
+                if self.is_cluster_node() {
+                    self.local.floor.hurry();
+                }
                 self.with_upstream(Upstream::close);
             }
             Event::Topology(_)
@@ -165,10 +182,10 @@ impl RoleMachine {
         self.local.next_effect()
     }
 
-    /// Whether [`Event::Tick`] can have an effect. A single server skips it after each commit group.
+    /// Whether a tick after each event can have an effect. A single server saves that work after each commit group.
     #[inline]
     pub fn needs_ticks(&self, clock_lead_ms: i64) -> bool {
-        !matches!(self.role, Role::Primary)
+        !matches!(self.role, Role::Primary(None))
             || !self.downstream.is_empty()
             || self.local.is_offset_outdated(clock_lead_ms)
     }
@@ -182,7 +199,7 @@ impl RoleMachine {
         let upstream = match &mut self.role {
             Role::Replica(upstream) => Some(&mut **upstream),
             Role::ClusterNode(node) => node.upstream_mut(),
-            Role::Primary | Role::Promoting => None,
+            Role::Primary(_) | Role::Promoting => None,
         };
         if let Some(upstream) = upstream {
             change(upstream, &mut self.local);
@@ -201,11 +218,18 @@ impl RoleMachine {
         let local = &mut self.local;
         // A promotion must store the offset before its first record, or a restart could move that record's deadline.
         local.store_clock_offset();
+        if !matches!(self.role, Role::ClusterNode(_)) {
+            local.raise_floor(local.inputs.log.synced);
+        }
         match &mut self.role {
-            Role::Primary => {
-                let lsn = local.inputs.barrier.min(local.inputs.log.written);
+            Role::Primary(sync) => {
+                // No crash can take back a synced record. A replica that is ahead of its primary therefore proves a loss.
+                let lsn = local.inputs.log.synced;
                 self.downstream
                     .advance(local, |_| Some(Progress { lsn, read_index: 0 }));
+                if let Some(sync) = sync {
+                    sync.tick(&self.downstream, local);
+                }
             }
             Role::ClusterNode(node) => node.tick(&mut self.downstream, local),
             Role::Replica(_) | Role::Promoting if local.is_closing => {}
@@ -219,6 +243,18 @@ impl RoleMachine {
                 awaits_members: false,
                 horizon_due: local.horizon_due,
             }),
+        }
+    }
+
+    /// Puts the option `sync-replicas` into effect. It has no effect on any other role than a primary outside a cluster.
+    fn apply_sync_replicas(&mut self, was_serving: bool) {
+        let Role::Primary(sync) = &mut self.role else {
+            return;
+        };
+        if self.local.inputs.sync_replicas > 0 {
+            *sync = Some(SyncReplicas::new(was_serving, &self.downstream, &mut self.local));
+        } else if sync.take().is_some() {
+            self.local.emit(Effect::ReleaseReplies(Lsn::MAX));
         }
     }
 
@@ -236,7 +272,10 @@ impl RoleMachine {
             .close("its hello named the previous epoch", local, |_| true);
         match &mut self.role {
             Role::ClusterNode(node) => node.epoch_started(&mut self.downstream, local),
-            _ => self.role = Role::Primary,
+            _ => {
+                self.role = Role::Primary(None);
+                self.apply_sync_replicas(false);
+            }
         }
     }
 
@@ -245,14 +284,16 @@ impl RoleMachine {
         let nodes = primary.as_ref().map(|address| self.nodes_with(address));
         let local = &mut self.local;
         match (primary, &mut self.role) {
-            (_, Role::ClusterNode(_)) | (None, Role::Primary | Role::Promoting) => {}
+            (_, Role::ClusterNode(_)) | (None, Role::Primary(_) | Role::Promoting) => {}
             (None, Role::Replica(upstream)) => {
                 upstream.log_possible_loss(local);
                 local.horizon_due = Some(HorizonCause::Promotion);
                 self.promote();
             }
             (Some(address), Role::Replica(upstream)) if *upstream.address() == address => {
-                upstream.set_terms(terms);
+                if !upstream.is_unchanged_by(&address) {
+                    upstream.set_terms(terms);
+                }
                 upstream.retry_now();
             }
             (Some(address), role) => {
@@ -261,15 +302,16 @@ impl RoleMachine {
                     Level::Info,
                     format!("this node is now a replica of {address}, at lsn {end}"),
                 );
-                if let Role::Replica(old) = role {
-                    old.close(local);
+                match role {
+                    Role::Replica(old) => old.close(local),
+                    Role::Primary(Some(sync)) => sync.drop_waiting_clients(local),
+                    _ => {}
                 }
                 let upstream = Upstream::new(address, nodes.unwrap_or_default(), terms, local.inputs.now);
                 *role = Role::Replica(Box::new(upstream));
                 self.downstream
                     .close("this node is now a replica", local, |_| true);
                 local.emit(Effect::Demote);
-                local.emit(Effect::WakeReplicaWaiters);
             }
         }
     }
@@ -301,7 +343,7 @@ impl RoleMachine {
         }
         let role = match &mut self.role {
             Role::ClusterNode(node) => return node.accept(link, peer, &mut self.downstream, &mut self.local),
-            Role::Primary => SourceRole::Primary,
+            Role::Primary(_) => SourceRole::Primary,
             Role::Replica(upstream) => SourceRole::Replica(Some(upstream.address().clone())),
             Role::Promoting => SourceRole::Replica(None),
         };

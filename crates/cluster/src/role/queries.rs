@@ -7,11 +7,12 @@ use super::cluster_node::WrongClocks;
 use super::cluster_node::{Access, Admission, ClusterNode, Overview};
 use super::control_change::ControlChange;
 use super::downstream::ConnectedReplica;
+use super::sync_replicas::{SyncReplicas, TOO_FEW_REPLICAS};
 use super::upstream::Upstream;
 use super::{Role, RoleMachine};
 
 /// The limit for replicas and observers together. Each link takes a thread and up to four of the log's descriptors.
-const LINKS_MAX: usize = 10;
+pub const LINKS_MAX: usize = 10;
 
 /// On a cluster node, the links between the voters take the other descriptors.
 const EXTERNAL_LINKS_MAX: usize = 4;
@@ -56,11 +57,36 @@ impl RoleMachine {
             .map_or_else(WrongClocks::default, |node| node.wrong_clocks(&self.local))
     }
 
+    fn sync_replicas(&self) -> Option<&SyncReplicas> {
+        match &self.role {
+            Role::Primary(sync) => sync.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// The number of further replicas that this primary needs for `sync-replicas`. Above 0, it refuses data commands.
+    pub fn missing_replicas(&self) -> usize {
+        self.sync_replicas().map_or(0, SyncReplicas::missing)
+    }
+
+    /// Whether a reply that reveals the log up to `end` still waits for `sync-replicas`, and is likely to get its acks.
+    pub fn expects_acks(&self, end: Lsn) -> bool {
+        self.sync_replicas().is_some_and(|sync| sync.expects_acks(end))
+    }
+
+    /// Whether [`RoleMachine::admit`] can keep any command from running. A single server saves the question.
+    #[inline]
+    pub fn limits_commands(&self) -> bool {
+        matches!(self.role, Role::ClusterNode(_) | Role::Primary(Some(_)))
+    }
+
     /// Decides whether a command may run. `appended` is the end of the log.
     pub fn admit(&self, access: Access, appended: Lsn) -> Admission {
-        self.cluster_node().map_or(Admission::Run, |node| {
-            node.overview(&self.local).admit(access, appended)
-        })
+        match self.cluster_node() {
+            Some(node) => node.overview(&self.local).admit(access, appended),
+            None if self.missing_replicas() > 0 => Admission::Refuse(TOO_FEW_REPLICAS),
+            None => Admission::Run,
+        }
     }
 
     /// Returns the read index that a reply must wait for, if any. The reply depends on the lsn `depends_on`, and the log
@@ -96,7 +122,7 @@ impl RoleMachine {
         match &self.role {
             Role::Replica(upstream) => Some(upstream),
             Role::ClusterNode(node) => node.upstream(),
-            Role::Primary | Role::Promoting => None,
+            Role::Primary(_) | Role::Promoting => None,
         }
     }
 
@@ -113,13 +139,6 @@ impl RoleMachine {
     /// The connected replicas, oldest link first.
     pub fn replicas(&self) -> impl Iterator<Item = &ConnectedReplica> {
         self.downstream.replicas()
-    }
-
-    /// The number of connected replicas that have synced the log up to `lsn`.
-    pub fn count_durable(&self, lsn: Lsn) -> usize {
-        self.replicas()
-            .filter(|replica| !replica.is_copying && replica.durable >= lsn)
-            .count()
     }
 
     /// Whether every replica that follows this node has synced the log up to `lsn`.
@@ -146,7 +165,14 @@ impl RoleMachine {
 
     /// The change that REPLICAOF must store before it replies. [`Event::ReplicaOf`](super::Event::ReplicaOf) follows.
     pub fn replica_of(&self, primary: Option<&Address>) -> ControlChange {
-        ControlChange::ReplicaOf(primary.map(|address| self.nodes_with(address).join(address)))
+        let Some(address) = primary else {
+            return ControlChange::ReplicaOf(None);
+        };
+        let field = self.nodes_with(address).join(address);
+        match self.upstream() {
+            Some(upstream) if upstream.is_unchanged_by(address) => ControlChange::PrimaryAddress(field),
+            _ => ControlChange::ReplicaOf(Some(field)),
+        }
     }
 
     pub(super) fn nodes_with(&self, address: &Address) -> NodeList {

@@ -35,6 +35,15 @@ pub enum LinkState {
     Up,
 }
 
+/// Why a replica has records that its primary lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ahead {
+    /// The primary has lost a part of their common log, for example by starting on an old copy.
+    LostRecords,
+    /// The primary has another log, for example because its disk was replaced.
+    OtherLog,
+}
+
 /// A replica's knowledge of its primary.
 #[derive(Debug)]
 pub struct Upstream {
@@ -48,6 +57,8 @@ pub struct Upstream {
     last_contact: Duration,
     error: String,
     has_diverged: bool,
+    /// The last primary that answered lacks records of the local log. That stays true while the primary is down.
+    ahead: Option<Ahead>,
     /// The primary lacks committed records of the local log.
     has_conflict: bool,
     /// The first failure since the link last worked. The back-off grows from this time.
@@ -87,6 +98,17 @@ impl Upstream {
         self.has_diverged
     }
 
+    /// `Some` if the replica has stopped following, because it has records that its primary lacks.
+    pub fn ahead(&self) -> Option<Ahead> {
+        self.ahead
+    }
+
+    /// Whether `REPLICAOF address` changes nothing. A script may repeat that command at any time, so it permits the replica to
+    /// discard its records only in answer to a refusal.
+    pub(super) fn is_unchanged_by(&self, address: &Address) -> bool {
+        self.address == *address && self.ahead.is_none() && !self.has_diverged
+    }
+
     /// The age of the replica's data. `time` is the server's clock, and `log_time` the time of the last record.
     pub fn lag(&self, time: UnixMs, log_time: UnixMs) -> Duration {
         self.lag.at(time, log_time)
@@ -112,6 +134,7 @@ impl Upstream {
             last_contact: now,
             error: String::new(),
             has_diverged: false,
+            ahead: None,
             has_conflict: false,
             failing_since: None,
             retry_at: now,
@@ -200,6 +223,7 @@ impl Upstream {
                 self.state = LinkState::Up;
                 self.joining = Some(epoch);
                 self.has_diverged = false;
+                self.ahead = None;
                 self.primary_end = end;
                 self.last_contact = local.inputs.now;
                 self.error.clear();
@@ -217,6 +241,7 @@ impl Upstream {
                 }
                 self.state = LinkState::Copying;
                 self.has_diverged = true;
+                self.ahead = None;
             }
             // The link must not commit the copy itself. It could do so after a promotion, and the next start would then
             // replace acknowledged writes.
@@ -334,8 +359,13 @@ impl Upstream {
         let failed = std::mem::replace(&mut self.address, next);
         let needs_operator = matches!(
             error,
-            LinkError::OtherCluster { .. } | LinkError::UnknownEpoch(_) | LinkError::Conflict { .. }
+            LinkError::OtherCluster { .. } | LinkError::OldEpoch(_) | LinkError::Conflict { .. }
         );
+        self.ahead = match error {
+            LinkError::Ahead { .. } => Some(Ahead::LostRecords),
+            LinkError::OtherCluster { .. } if !is_cluster_node => Some(Ahead::OtherLog),
+            _ => self.ahead,
+        };
         self.has_diverged |= needs_operator;
         let text = error.to_string().replace(char::is_control, " ");
         // The steps of a search must neither flood the log nor hide the cause in INFO.
@@ -348,7 +378,13 @@ impl Upstream {
         if text == self.error || (is_search_step && !self.error.is_empty()) {
             return;
         }
-        if needs_operator {
+        if let LinkError::Ahead { .. } = error {
+            let advice = advice_when_ahead(&failed, local.inputs.sync_replicas);
+            local.log(
+                Level::Error,
+                format!("refusing the primary {failed}: {text}. {advice}"),
+            );
+        } else if needs_operator {
             local.log(Level::Error, format!("refusing the primary {failed}: {text}"));
         } else {
             local.log(
@@ -381,4 +417,20 @@ impl Upstream {
             format!("promoting this replica at lsn {end}; {loss}"),
         );
     }
+}
+
+/// A primary with `sync-replicas` refuses a merge while its replica does not follow, so only the promotion helps there.
+fn advice_when_ahead(primary: &Address, sync_replicas: usize) -> String {
+    let mut advice =
+        "Clients may have seen them, so this replica keeps its data, serves reads, and does not follow. \
+        Stop that primary, and promote this replica with REPLICAOF NO ONE"
+            .to_owned();
+    if sync_replicas == 0 {
+        let Address { host, port } = primary;
+        advice += &format!(
+            ". Then merge that primary's directory into this server. Or keep that primary: run `walctl merge DIR --to {primary}` with this replica's directory, \
+             and then send REPLICAOF {host} {port} to this replica"
+        );
+    }
+    advice
 }

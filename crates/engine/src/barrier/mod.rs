@@ -15,12 +15,13 @@
 //!   the synced lsn while the oldest unsynced record is older than a second. Reads then wait too, because a power loss
 //!   could lose more than a second.
 //!
-//! On the primary of a cluster, both positions also stay at or below the lsn that every member has synced.
+//! On the primary of a cluster, both positions also stay at or below the lsn that every member has synced. The same holds
+//! for the replicas that the option `sync-replicas` requires.
 //!
 //! # Changing the policy
 //!
 //! [`Barrier::set_policy`] can lower the barrier position, but not the stable position. After a change from `everysec`
-//! to `always`, reads therefore wait until all earlier writes are synced.
+//! to `always`, reads therefore wait until all earlier writes are synced. [`Barrier::await_replicas`] works in the same way.
 
 mod changes;
 mod times;
@@ -51,7 +52,7 @@ pub struct Barrier {
     policy: Durability,
     /// The stable position at the last policy change.
     stable_before: Lsn,
-    /// The lsn that every member of the cluster has synced, or the maximum if replies wait for no other node.
+    /// The lsn that the awaited nodes have synced, or the maximum if replies wait for no other node.
     replicated: Lsn,
     marks: Watermarks,
     changes: RecentChanges,
@@ -118,7 +119,14 @@ impl Barrier {
         self.changes.note_all(self.marks.appended());
     }
 
-    /// Raises the lsn that every member has synced. The maximum ends the wait for members.
+    /// Makes replies wait for [`Barrier::set_replicated`]. Even reads of stable data wait, because the replicas may lack
+    /// any part of the log.
+    pub fn await_replicas(&mut self) {
+        self.stable_before = self.stable();
+        self.replicated = Lsn::ZERO;
+    }
+
+    /// Raises the lsn that the awaited nodes have synced. The maximum ends the wait for them.
     pub fn set_replicated(&mut self, lsn: Lsn) {
         if lsn > self.replicated {
             self.replicated = lsn;

@@ -23,8 +23,8 @@
 //!
 //! In the second case, the previous record is normally the pending one of BEGIN or EXTEND, which was logged whole in the
 //! same way. The operation is pending as if COMPLETE had never arrived, and its owner can repeat the command while
-//! that record is live. With `strict-recovery`, a tail that may have been synced refuses the start instead. A repeated
-//! COMPLETE in the first case finds its result and writes nothing, so it does not move the deadline.
+//! that record is live. A repeated COMPLETE in the first case finds its result and writes nothing, so it does not move the
+//! deadline. The test `torn_completion` tears real completions at many offsets.
 //!
 //! Under `appendfsync always`, no client has seen a torn completion, because every reply that reveals it waits for its
 //! sync ([`barrier`](crate::barrier)). Under `everysec`, a power loss can undo an acknowledged one, so that start sets the

@@ -45,7 +45,7 @@ impl Node {
 
     /// Stops appending the node's own records.
     ///
-    /// The barrier no longer waits for members. A cluster node must first drop the replies that it has not released.
+    /// The barrier no longer waits for other nodes. The caller must first drop the replies that it has not released.
     pub fn demote(&mut self) {
         self.is_replica = true;
         self.barrier.set_replicated(Lsn::MAX);
@@ -89,11 +89,16 @@ impl Node {
         self.barrier.await_members();
     }
 
-    /// Raises the lsn that every member of the cluster has synced.
+    /// Makes every later reply about data wait for [`Node::set_replicated`], also if the data is old.
+    pub fn await_replicas(&mut self) {
+        self.barrier.await_replicas();
+    }
+
+    /// Raises the lsn that the awaited members or replicas have synced. The maximum ends the wait for them.
     pub fn set_replicated(&mut self, lsn: Lsn) {
         assert!(
-            lsn <= self.appended(),
-            "the members cannot be ahead of the primary"
+            lsn <= self.appended() || lsn == Lsn::MAX,
+            "no other node can be ahead of the primary"
         );
         self.barrier.set_replicated(lsn);
     }

@@ -1,7 +1,6 @@
 //! The roles of a cluster node. The [`Coordinator`] knows the rules, and this module acts on them.
 
 mod admission;
-mod floor;
 mod links;
 mod overview;
 mod primary;
@@ -15,7 +14,6 @@ use idem_protocol::control::{self, Control};
 use idem_protocol::{Address, Epoch, NodeId};
 
 pub use self::admission::{Access, Admission};
-use self::floor::Floor;
 pub use self::overview::{ClusterState, NodeRow, NodeState, Overview};
 pub use self::time_vote::WrongClocks;
 use self::time_vote::{TimeVote, follow_as_witness};
@@ -79,7 +77,6 @@ pub(super) struct ClusterNode {
     limits_writes: bool,
     changes: PendingChanges,
     announcer: Announcer,
-    floor: Floor,
     time_vote: TimeVote,
     /// The problem that the log has named last.
     logged_problem: Option<Problem>,
@@ -111,7 +108,6 @@ impl ClusterNode {
             limits_writes: false,
             changes: PendingChanges::default(),
             announcer: Announcer::default(),
-            floor: Floor::new(control.committed),
             time_vote: TimeVote::default(),
             logged_problem: None,
             has_logged_wait: false,
@@ -253,7 +249,7 @@ impl ClusterNode {
             peer_port: primary.peer_port,
             // The start after a truncation would refuse a damaged log.
             can_truncate: self.settings.can_truncate && !local.inputs.log.is_damaged,
-            committed: self.floor.lsn(),
+            committed: local.floor.lsn(),
         };
         // A new epoch ends this role, and a voter keeps its address, so an existing link has the right primary.
         if let ClusterRole::Idle = self.role {
@@ -339,7 +335,7 @@ impl ClusterNode {
             coordinator: &self.coordinator,
             topology: &self.topology,
             service: self.service(),
-            floor: self.floor.lsn(),
+            floor: local.floor.lsn(),
             is_following: self.upstream().is_some_and(is_following),
             has_conflict: matches!(self.role, ClusterRole::Conflict)
                 || self.upstream().is_some_and(Upstream::has_conflict),

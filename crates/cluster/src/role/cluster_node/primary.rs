@@ -17,7 +17,6 @@ impl ClusterNode {
         // The barrier of a replica does not wait for members, so the demotion would release these replies.
         self.drop_waiting_clients(local);
         local.emit(Effect::Demote);
-        local.emit(Effect::WakeReplicaWaiters);
         local.emit(Effect::ResumeClients);
         self.drop_stranded_clients(Stranding::Replaced, local);
         local.log(
@@ -42,7 +41,7 @@ impl ClusterNode {
         let committed = self.coordinator.rules().committed();
         if self.read_index_base + committed.read_index > self.confirmed_read_index {
             self.confirmed_read_index = self.read_index_base + committed.read_index;
-            local.emit(Effect::WakeReplicaWaiters);
+            local.emit(Effect::ReadIndexConfirmed);
         }
         if committed.lsn > local.inputs.barrier {
             assert!(

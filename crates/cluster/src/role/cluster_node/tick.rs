@@ -55,7 +55,7 @@ impl ClusterNode {
         } else {
             Lsn::ZERO
         };
-        self.floor.tick(committed, local);
+        local.raise_floor(committed);
         if can_act && matches!(self.role, ClusterRole::Idle | ClusterRole::Follower(_)) {
             self.follow(local);
         }
