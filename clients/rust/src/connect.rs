@@ -71,8 +71,6 @@ pub(crate) fn address(client: &Client) -> &ConnectionAddr {
 pub(crate) struct Options {
     pub(crate) connect_timeout: Duration,
     pub(crate) response_timeout: Duration,
-    /// `CLIENT DURABILITY REPLICAS`, or 0.
-    pub(crate) replicas: u8,
     pub(crate) identity: Identity,
 }
 
@@ -81,13 +79,12 @@ impl Options {
         Options {
             connect_timeout,
             response_timeout,
-            replicas: 0,
             identity: Identity::default(),
         }
     }
 }
 
-/// Connects, checks the deployment, and sends `CLIENT DURABILITY REPLICAS` unless `replicas` is 0.
+/// Connects, and checks the deployment.
 pub(crate) async fn open(
     client: &Client,
     config: &AsyncConnectionConfig,
@@ -99,12 +96,6 @@ pub(crate) async fn open(
     )
     .await?;
     options.identity.check(&mut connection).await?;
-    if options.replicas > 0 {
-        redis::cmd("CLIENT")
-            .arg(("DURABILITY", "REPLICAS", u32::from(options.replicas)))
-            .exec_async(&mut connection)
-            .await?;
-    }
     Ok(connection)
 }
 

@@ -104,7 +104,7 @@ fn info_of_subcommands_and_unknown_names() {
     );
     let client = info(&[b"client"], Resp3);
     assert!(
-        client.starts_with("[[client, -2, {}, 0, 0, 0, {@slow}, {}, {}, [[client|durability, -4, "),
+        client.starts_with("[[client, -2, {}, 0, 0, 0, {@slow}, {}, {}, [[client|getname, 2, "),
         "{client}"
     );
 }
@@ -205,9 +205,7 @@ fn getkeys() {
 fn help_lists_every_subcommand() {
     let client = show(&read(&help_reply(command::spec(CommandId::Client)), Resp2));
     assert!(
-        client.starts_with(
-            "[CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, DURABILITY REPLICAS "
-        ),
+        client.starts_with("[CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:, GETNAME"),
         "{client}"
     );
     assert!(

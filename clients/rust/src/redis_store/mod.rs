@@ -186,12 +186,6 @@ impl RedisStore {
         self.with_timeout(timeout, |options| &mut options.response_timeout)
     }
 
-    /// Makes each reply wait until this many replicas have synced its data (default: 0). With too few replicas, calls
-    /// time out and may have run. Existing clones are not affected.
-    pub fn with_replicas(self, replicas: u8) -> RedisStore {
-        self.with(|options| options.replicas = replicas)
-    }
-
     /// Accepts only this deployment, which `idemctl status` prints. By default, the store accepts the first one that it
     /// sees. Existing clones are not affected.
     pub fn with_deployment(self, id: DeploymentId) -> RedisStore {

@@ -324,34 +324,3 @@ async fn plain_redis_gives_an_unsupported_error() {
     );
     assert!(!format!("{error} {error:?}").contains("secret"));
 }
-
-#[tokio::test]
-async fn with_replicas_every_connection_waits_for_a_replica() {
-    let (primary, _dir) = start_idemd("durable", options());
-    let store = store_at(primary.address()).with_replicas(1);
-    let impatient = store
-        .clone()
-        .with_response_timeout(Duration::from_millis(200))
-        .unwrap();
-    // A timeout drops the connection, so the second call reconnects.
-    for key in [b"a", b"b"] {
-        assert!(
-            impatient
-                .begin(key, b"f", b"o", TTL, BeginOptions::default())
-                .await
-                .unwrap_err()
-                .is_transient()
-        );
-    }
-    let _replica = start_idemd(
-        "durable_replica",
-        options().option("replicaof", primary.address().to_string()),
-    );
-    assert_eq!(
-        store
-            .begin(b"c", b"f", b"o", TTL, BeginOptions::default())
-            .await
-            .unwrap(),
-        ACQUIRED
-    );
-}

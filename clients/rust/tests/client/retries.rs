@@ -59,13 +59,7 @@ async fn only_a_cluster_retries_by_default() {
         );
     }
     let cluster = RedisStore::open_cluster("idem", ["redis://a"]).unwrap();
-    assert!(
-        cluster
-            .with_replicas(1)
-            .with_response_timeout(SECOND)
-            .unwrap()
-            .is_cluster()
-    );
+    assert!(cluster.with_response_timeout(SECOND).unwrap().is_cluster());
     assert!(!RedisStore::open("redis://a").unwrap().is_cluster());
 }
 

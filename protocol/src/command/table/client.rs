@@ -13,7 +13,7 @@ pub(super) const CLIENT: CommandSpec = CommandSpec {
     family: "connection",
     subcommand_at: 1,
     subcommands: &[
-        DURABILITY, GETNAME, HELP, ID, INFO, KILL, LIST, PAUSE, SETINFO, SETNAME, UNPAUSE,
+        GETNAME, HELP, ID, INFO, KILL, LIST, PAUSE, SETINFO, SETNAME, UNPAUSE,
     ],
     ..BASE
 };
@@ -27,15 +27,6 @@ const COMMON: SubcommandSpec = SubcommandSpec {
 /// Defaults for the administrative subcommands.
 const ADMIN_COMMON: SubcommandSpec = SubcommandSpec {
     categories: ADMIN.with(Categories::CONNECTION),
-    ..COMMON
-};
-
-const DURABILITY: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::ClientDurability,
-    full_name: "client|durability",
-    arity: -4,
-    summary: "Makes replies wait until replicas have synced the data that they reveal.",
-    syntax: "REPLICAS numreplicas [TIMEOUT milliseconds]",
     ..COMMON
 };
 

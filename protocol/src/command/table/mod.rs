@@ -106,8 +106,6 @@ static TABLE: [CommandSpec; COUNT] = [
     replication::REPLICAOF,
     replication::REPLICAS,
     replication::SLAVEOF,
-    replication::WAIT,
-    replication::WAITAOF,
     nodes::FAILOVER,
     nodes::NODES,
     nodes::SENTINEL,

@@ -1,7 +1,6 @@
 //! Replication.
 
-use super::defaults::{ADMIN_BASE, BASE};
-use crate::command::flags::Categories;
+use super::defaults::ADMIN_BASE;
 use crate::command::spec::{CommandId, CommandSpec};
 
 pub(super) const IDEMREPL: CommandSpec = CommandSpec {
@@ -37,25 +36,4 @@ pub(super) const SLAVEOF: CommandSpec = CommandSpec {
     summary: "An older name of REPLICAOF.",
     syntax: "host port",
     ..REPLICAOF
-};
-
-pub(super) const WAIT: CommandSpec = CommandSpec {
-    id: CommandId::Wait,
-    name: "wait",
-    arity: 3,
-    categories: Categories::SLOW.with(Categories::CONNECTION),
-    summary: "Waits until replicas have synced the connection's earlier writes.",
-    family: "generic",
-    syntax: "numreplicas timeout",
-    tips: &["request_policy:all_shards", "response_policy:agg_min"],
-    ..BASE
-};
-
-pub(super) const WAITAOF: CommandSpec = CommandSpec {
-    id: CommandId::Waitaof,
-    name: "waitaof",
-    arity: 4,
-    summary: "Waits until this server and its replicas have synced the connection's earlier writes.",
-    syntax: "numlocal numreplicas timeout",
-    ..WAIT
 };
