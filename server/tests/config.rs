@@ -104,10 +104,10 @@ fn flags() {
     check(Some("slowlog-log-slower-than = -1"), &[], |o| {
         o.slowlog_usec = None
     });
-    check(None, &["--strict-recovery"], |o| o.strict_recovery = true);
-    check(None, &["--strict-recovery", "no"], |_| {});
-    check(None, &["--strict-recovery", "--port", "1"], |o| {
-        o.strict_recovery = true;
+    check(None, &["--idem-evictable"], |o| o.idem_evictable = true);
+    check(None, &["--idem-evictable", "no"], |_| {});
+    check(None, &["--idem-evictable", "--port", "1"], |o| {
+        o.idem_evictable = true;
         o.port = Some(1);
     });
 }
@@ -128,8 +128,8 @@ fn file_and_flags() {
     check(Some("port = 7000\n"), &["--port", "7001"], |o| {
         o.port = Some(7001)
     });
-    check(Some("strict-recovery = true\nprotected-mode = false"), &[], |o| {
-        o.strict_recovery = true;
+    check(Some("idem-evictable = true\nprotected-mode = false"), &[], |o| {
+        o.idem_evictable = true;
         o.protected_mode = false;
     });
     check(
@@ -220,8 +220,8 @@ fn refused_flags() {
     check_refused(None, &["--log-format", "xml"], &["--log-format"]);
     check_refused(
         None,
-        &["--strict-recovery", "maybe"],
-        &["--strict-recovery", "yes nor no"],
+        &["--idem-evictable", "maybe"],
+        &["--idem-evictable", "yes nor no"],
     );
     check_refused(
         None,

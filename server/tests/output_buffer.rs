@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
 enum BufferAction {
-    /// Append a reply. Zero bytes represent a suppressed reply.
+    /// Append a reply. Zero bytes represent a deferred reply.
     Reply { bytes: usize, lsn: u64 },
     /// Move the barrier, possibly backwards.
     Barrier(u64),
@@ -29,16 +29,18 @@ proptest! {
     #[test]
     fn nothing_early_nothing_lost_nothing_reordered(steps in prop::collection::vec(step(), 0..80)) {
         let mut output = OutputBuffer::default();
-        // The model: every byte with the largest lsn up to it.
+        // The model: every byte with the largest lsn of the replies that were unreleased or deferred before it.
         let mut written: Vec<(u8, u64)> = Vec::new();
         let mut sent = 0_usize;
         let mut allowed = 0_usize;
-        let mut highest = 0;
+        let mut deferred = 0;
         let mut counter = 0_u32;
         for step in steps {
             match step {
                 BufferAction::Reply { bytes, lsn } => {
-                    highest = highest.max(lsn);
+                    let unreleased = written[allowed..].last().map_or(0, |(_, lsn)| *lsn);
+                    let highest = lsn.max(deferred).max(unreleased);
+                    deferred = if bytes == 0 { lsn.max(deferred) } else { 0 };
                     for _ in 0..bytes {
                         counter = counter.wrapping_mul(1_103_515_245).wrapping_add(12_345);
                         let byte = counter.to_le_bytes()[2];

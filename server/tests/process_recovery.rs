@@ -61,7 +61,7 @@ fn a_damaged_log_is_refused_and_unchanged() {
     ended.check(
         3,
         &[
-            "F ROT",
+            "refused: ROT",
             "offset",
             "lsn",
             "crc",
@@ -96,7 +96,7 @@ fn each_recovery_warning_is_logged_once() {
         "WARN not a valid snapshot name; the file is ignored; file snap/mine.snap",
     ];
     let ended = Server::start(dir.path(), &[]).terminate();
-    ended.check(0, &["A CLEAN"]);
+    ended.check(0, &["CLEAN"]);
     for words in warnings {
         assert_eq!(lines_with(&ended.stderr, words), 1, "{words} in {}", ended.stderr);
     }
@@ -106,7 +106,7 @@ fn each_recovery_warning_is_logged_once() {
     bytes[at] ^= 1;
     std::fs::write(&segment, &bytes).unwrap();
     let ended = run(&arguments(&text(dir.path()), &[]));
-    ended.check(3, &["F ROT"]);
+    ended.check(3, &["refused: ROT"]);
     for words in warnings {
         assert_eq!(lines_with(&ended.stderr, words), 1, "{words} in {}", ended.stderr);
     }
@@ -144,7 +144,7 @@ fn a_signal_during_recovery_stops_the_server_cleanly() {
 }
 
 #[test]
-fn junk_at_the_end_is_truncated_unless_strict() {
+fn junk_at_the_end_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     server.connect().check("SET k v", "+OK\r\n");
@@ -154,11 +154,7 @@ fn junk_at_the_end_is_truncated_unless_strict() {
     let end = bytes.len();
     bytes[end - 16..].copy_from_slice(b"not a log record");
     std::fs::write(&segment, &bytes).unwrap();
-    let before = contents(dir.path());
-    let name = text(dir.path());
-    run(&arguments(&name, &["--strict-recovery"])).check(3, &["E UNPROVEN_TAIL", "--strict-recovery"]);
-    assert_eq!(contents(dir.path()), before);
     let server = Server::start(dir.path(), &[]);
-    server.logged("E UNPROVEN_TAIL");
+    server.logged("TORN_TAIL");
     server.connect().check("GET k", "$1\r\nv\r\n");
 }

@@ -49,7 +49,7 @@ fn the_ready_line_and_a_clean_stop() {
     assert_eq!(client.rest(), b"", "the connection is closed");
 
     let server = Server::start(&dir, &[]);
-    server.logged(" A CLEAN");
+    server.logged(" CLEAN");
     assert_eq!(field(&server.ready, "epoch"), "2");
     assert_eq!(field(&server.ready, "records"), "3");
     let mut client = server.connect();
@@ -102,6 +102,8 @@ fn sigint_stops_cleanly_even_with_a_second_signal() {
 fn a_second_server_on_the_same_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
+    // A running server stores its committed floor at any time.
+    server.pause();
     let before = contents(dir.path());
     let name = text(dir.path());
     run(&arguments(&name, &[])).check(4, &[&name, "in use by another process"]);
@@ -109,6 +111,7 @@ fn a_second_server_on_the_same_directory_is_refused() {
     let port = server.address.port().to_string();
     run(&["--dir", &name, "--port", &port]).check(4, &[&name]);
     assert_eq!(contents(dir.path()), before);
+    server.signal(Signal::CONT);
     server.connect().check("PING", "+PONG\r\n");
 }
 
@@ -207,7 +210,7 @@ fn help_version_and_generated_files() {
     );
     let short = run(&["-h"]).stdout;
     assert!(
-        short.contains("--dir") && short.matches("\n      --").count() == 12,
+        short.contains("--replicaof") && short.matches("\n      --").count() == 14,
         "{short}"
     );
     let version = run(&["--version"]);

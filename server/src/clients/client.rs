@@ -40,9 +40,7 @@ pub enum DropReason {
     Idle,
     /// The client sent an HTTP request.
     Http,
-    /// The replicas of `CLIENT DURABILITY` did not acknowledge before the timeout or a demotion.
-    NotReplicated,
-    /// The members of the cluster did not confirm a reply before the failover timeout or a new epoch.
+    /// The members of the cluster, or the replicas, did not confirm a reply before the failover timeout or a change of the role.
     NotCommitted,
     /// The client's library looks for the new primary only after its connection has closed.
     PrimaryLost,
@@ -72,11 +70,8 @@ impl fmt::Display for DropReason {
             DropReason::Partial => "a command stayed unfinished for 60 seconds",
             DropReason::Idle => "idle for longer than timeout",
             DropReason::Http => "received an HTTP request (POST or Host:), possibly a cross-protocol attack",
-            DropReason::NotReplicated => {
-                "too few replicas acknowledged a reply under CLIENT DURABILITY or WAIT"
-            }
             DropReason::NotCommitted => {
-                "the members of the cluster did not confirm a reply; the command's outcome is unknown"
+                "the other nodes did not confirm a reply; the command's outcome is unknown"
             }
             DropReason::PrimaryLost => "the primary has changed or cannot commit; the client must reconnect",
             DropReason::Redirected => {
@@ -138,15 +133,6 @@ pub struct ClientState {
     pub subscriber: Subscriber,
 }
 
-/// The number of replicas that a reply waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Quorum {
-    /// Replicas that must have synced the data.
-    pub replicas: usize,
-    /// `None` waits without limit.
-    pub timeout: Option<Duration>,
-}
-
 /// The shared part of one connection.
 pub struct Client {
     /// Unique within the process.
@@ -162,7 +148,6 @@ pub struct Client {
     pub state: RefCell<ClientState>,
     /// The client's user.
     pub login: Login,
-    durability: Cell<Option<Quorum>>,
     waker: RefCell<Option<Waker>>,
     woken: Cell<bool>,
     dropped: Cell<Option<DropReason>>,
@@ -201,7 +186,6 @@ impl Client {
             session: RefCell::default(),
             state: RefCell::default(),
             login: Login::default(),
-            durability: Cell::new(None),
             waker: RefCell::new(None),
             woken: Cell::new(false),
             dropped: Cell::new(None),
@@ -287,16 +271,6 @@ impl Client {
     /// Records the value of [`Client::depends_on`].
     pub fn note_depends_on(&self, position: Progress) {
         self.depends_on.set(position);
-    }
-
-    /// `CLIENT DURABILITY`.
-    pub fn durability(&self) -> Option<Quorum> {
-        self.durability.get()
-    }
-
-    /// Sets `CLIENT DURABILITY`.
-    pub fn set_durability(&self, quorum: Option<Quorum>) {
-        self.durability.set(quorum);
     }
 
     /// Whether the socket refuses released replies.

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A reply is sent only after the barrier has reached its lsn **and** all earlier replies are sent. Each mark therefore
-//! stores the highest lsn so far, which keeps the marks sorted. Errors and misses follow the same rule.
+//! stores the highest lsn of the unreleased replies so far, which keeps the marks sorted. Errors and misses follow the same rule.
 
 use std::collections::VecDeque;
 
@@ -41,8 +41,8 @@ pub struct OutputBuffer {
     marked: u64,
     /// Sorted by `end` and by `lsn`; all ends lie above `released`.
     marks: VecDeque<Mark>,
-    /// Largest lsn that any reply so far depends on.
-    highest: Lsn,
+    /// The highest lsn of the commands that have deferred their reply since the last mark. The next reply inherits it.
+    deferred: Lsn,
     /// See [`OutputBuffer::hold_from`].
     held_from: Option<u64>,
 }
@@ -63,23 +63,24 @@ impl OutputBuffer {
     pub fn mark(&mut self, lsn: Lsn) {
         let end = self.position();
         assert!(self.marked <= end, "replies already marked were removed");
-        self.highest = self.highest.max(lsn);
+        let lsn = lsn.max(std::mem::take(&mut self.deferred));
         if self.marked == end {
+            self.deferred = lsn;
             return;
         }
         self.marked = end;
         match self.marks.back_mut() {
-            Some(last) if last.lsn == self.highest => last.end = self.marked,
-            _ => self.marks.push_back(Mark {
-                end: self.marked,
-                lsn: self.highest,
-            }),
+            Some(last) if last.lsn >= lsn => last.end = end,
+            _ => self.marks.push_back(Mark { end, lsn }),
         }
     }
 
-    /// The highest lsn that any reply on this connection has depended on.
-    pub fn highest(&self) -> Lsn {
-        self.highest
+    /// The highest lsn that an unreleased reply depends on, or 0.
+    pub fn depends_on(&self) -> Lsn {
+        self.marks
+            .back()
+            .map_or(Lsn::ZERO, |mark| mark.lsn)
+            .max(self.deferred)
     }
 
     /// Releases the replies that depend on at most `barrier`. They stay released even if the barrier later decreases.

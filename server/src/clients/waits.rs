@@ -13,8 +13,8 @@ pub enum Wait {
     Load,
     /// The next command waits for the end of `CLIENT PAUSE` or of a switchover, or for its slot.
     Pause,
-    /// A reply or a WAIT waits for acks from replicas.
-    Replicas,
+    /// A reply waits until the members of the cluster confirm its read index.
+    ReadIndex,
     /// SAVE, FAILOVER, NODES or SHARDS waits for its result. This variant stays last, because it gives the number of lists.
     Background,
 }
@@ -23,11 +23,10 @@ pub(super) const LISTS: usize = Wait::Background as usize + 1;
 
 impl Wait {
     /// The reasons for which INFO and CLIENT LIST show a client as blocked.
-    pub(super) const BLOCKING: [Wait; 4] = [Wait::LogSpace, Wait::Load, Wait::Pause, Wait::Replicas];
+    pub(super) const BLOCKING: [Wait; 4] = [Wait::LogSpace, Wait::Load, Wait::Pause, Wait::ReadIndex];
 
     /// Whether a command can wait this way without limit. The connection then discards it when the client leaves.
     pub(crate) fn is_unbounded(self) -> bool {
-        // WAIT has run already, and its client gets a short time to read the reply.
         self == Wait::Pause
     }
 }

@@ -48,7 +48,7 @@ pub(super) fn refusal(
         }
         return Ok(Some(error));
     }
-    if state.role.is_cluster_node()
+    if state.role.limits_commands()
         && let Some(access) = access_of(request)
     {
         match state.role.admit(access, node.appended()) {

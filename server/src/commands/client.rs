@@ -11,7 +11,6 @@ use idem_protocol::resp::encode::Reply;
 use super::client_list;
 use super::context::Context;
 use super::reply::{CommandResult, int};
-use super::wait::parse_durability;
 use crate::clients::{ClientState, Wait};
 
 /// Maximum length of a client name, library name or library version. Unlike in Redis, their memory is bounded.
@@ -30,7 +29,6 @@ pub(super) fn execute<'a>(
         SubcommandId::ClientKill => return client_list::kill(request, context),
         SubcommandId::ClientList => return client_list::list(request, context, session),
 
-        SubcommandId::ClientDurability => client.set_durability(parse_durability(request)?),
         SubcommandId::ClientPause => pause(request, context)?,
         SubcommandId::ClientSetinfo => set_info(request, &mut client.state.borrow_mut())?,
         SubcommandId::ClientSetname => {

@@ -14,7 +14,7 @@ use crate::stats::Page;
 pub(super) const SECTION: &str = "Comparison";
 
 /// If one of these differs between nodes, a failover or a move changes what clients get.
-const DATA_OPTIONS: [&str; 13] = [
+const DATA_OPTIONS: [&str; 14] = [
     "appendfsync",
     "client-output-buffer-limit",
     "client-query-buffer-limit",
@@ -27,6 +27,7 @@ const DATA_OPTIONS: [&str; 13] = [
     "maxmemory",
     "maxmemory-policy",
     "proto-max-bulk-len",
+    "sync-replicas",
     "timeout",
 ];
 /// These must agree within one cluster.

@@ -71,7 +71,6 @@ pub(super) fn reset<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     state.name.clear();
     state.reads_from_replica = false;
     state.subscriber = Subscriber::default();
-    context.client.set_durability(None);
     context.state.log_in_automatically(context.client);
     Ok(Reply::Simple("RESET"))
 }

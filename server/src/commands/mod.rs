@@ -33,7 +33,6 @@ mod shards;
 mod shutdown;
 mod slowlog;
 mod timing;
-mod wait;
 
 use idem_engine::{AuditedWrite, Host, Log, Node, Request, Retry, Session};
 use idem_protocol::command::{self, CommandId, SubcommandId, docs, errors};
@@ -47,7 +46,6 @@ use self::admission::refusal;
 pub use self::context::Context;
 use self::reply::{CommandResult, int};
 use self::timing::Sample;
-pub(crate) use self::wait::check_wait;
 use crate::clients::{DropReason, Wait};
 use crate::core::ServerAction;
 use crate::pubsub::Topic;
@@ -201,7 +199,6 @@ fn dispatch<'a>(
         CommandId::Subscribe => pubsub::subscribe(request, context.client, Topic::Channel),
         CommandId::Time => Ok(introspect::time(request.now)),
         CommandId::Unsubscribe => pubsub::unsubscribe(request, context.client, Topic::Channel),
-        CommandId::Wait | CommandId::Waitaof => replication::wait(request, context, node),
         // A test checks that the engine implements every other command in the table.
         _ => Err(errors::unknown_command(request.args)),
     }

@@ -1,4 +1,4 @@
-//! `REPLICAOF`, `ROLE`, `REPLICAS`, `WAIT`, `WAITAOF` and `IDEMREPL`.
+//! `REPLICAOF`, `ROLE`, `REPLICAS` and `IDEMREPL`.
 
 use idem_cluster::role::{ConnectedReplica, ControlChange, LinkState, RoleMachine, Upstream};
 use idem_engine::{Node, Request};
@@ -9,7 +9,6 @@ use idem_replica::Address;
 
 use super::context::Context;
 use super::reply::{CommandResult, int, text};
-use super::wait::parse_wait;
 use crate::core::figures::{log_position, replication_offset, shown_primary};
 use crate::core::{LongDowntime, ServerAction, State};
 use crate::os::clock::boot_time;
@@ -85,6 +84,8 @@ fn check_switch(position: &[u8], is_promotion: bool, role: &RoleMachine, node: &
         format!("the log ends at {own}")
     } else if node.synced() < node.appended() {
         "the end of the log is not synced yet".to_owned()
+    } else if role.expects_acks(node.appended()) {
+        "the last replies still wait for their acks".to_owned()
     } else if !is_promotion && node.is_replica() {
         "this server is not a primary".to_owned()
     } else if is_promotion && role.upstream().is_none() {
@@ -170,17 +171,6 @@ pub(super) fn replicas<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
         ])
     };
     Reply::Array(context.state.role.replicas().map(entry).collect())
-}
-
-/// Encodes no reply. The connection replies when the wait ends.
-pub(super) fn wait<'a>(request: Request<'a>, context: &mut Context<'_>, node: &Node) -> CommandResult<'a> {
-    if node.is_replica() {
-        let name = request.route.spec.name.to_ascii_uppercase();
-        return Err(format!("ERR {name} cannot be used with replica instances.").into());
-    }
-    let wait = parse_wait(request)?;
-    context.defer(ServerAction::WaitForReplicas(wait));
-    Ok(Reply::Frames(Vec::new()))
 }
 
 pub(super) fn idemrepl<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {

@@ -21,6 +21,8 @@ const ESSENTIAL: &[&str] = &[
     "port",
     "dir",
     "maxmemory",
+    "replicaof",
+    "sync-replicas",
     "cluster-nodes",
     "cluster-name",
     "announce",

@@ -157,6 +157,8 @@ pub fn check_cluster_node(options: &Options) -> Result<(), ConfigError> {
         "appendfsync must be always on a cluster node, because everysec can lose acknowledged writes"
     } else if options.replicaof.is_some() {
         "replicaof is not allowed on a cluster node, because the cluster chooses the primary; remove the option"
+    } else if options.sync_replicas > 0 {
+        "sync-replicas is not allowed on a cluster node, because a cluster chooses the members that replies wait for; remove the option"
     } else if options.port.is_none() && !options.tls_replication {
         "a cluster node with port off needs tls-replication, or the nodes would exchange the data in clear text"
     } else if options.tls_port.is_none() && options.tls_replication {

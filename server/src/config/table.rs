@@ -14,6 +14,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use idem_cluster::role::LINKS_MAX;
 use idem_engine::prefixes::KeyPrefixes;
 use idem_engine::{Durability, EvictionPolicy};
 use idem_protocol::idem::TTL_MS_CEILING;
@@ -100,11 +101,6 @@ options! {
         /// Read and check all segments, snapshots, result files and indexes once in this time; 0 turns it off
         "scrub-interval-seconds" "SECONDS", default "86400", MUTABLE
             => scrub_interval_seconds: u64 as Number(0, 366 * 86_400);
-
-        /// Refuse to start, instead of truncating, when the log ends in invalid data that may have been synced
-        /// (UNPROVEN_TAIL)
-        "strict-recovery" "YES|NO", default "no", IMMUTABLE
-            => strict_recovery: bool as Switch;
     }
 
     group "Keys and time" {
@@ -186,7 +182,8 @@ options! {
         "member-timeout-ms" "MS", default "1000", MUTABLE
             => member_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
 
-        /// A member replaces a primary that is silent for this many milliseconds; must be above member-timeout-ms
+        /// A member replaces a primary that is silent for this many milliseconds; must be above member-timeout-ms. Also limits
+        /// the wait for sync-replicas
         "failover-timeout-ms" "MS", default "2000", MUTABLE
             => failover_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
 
@@ -200,10 +197,15 @@ options! {
     }
 
     group "Replicas without a cluster" {
-        /// Create a new data directory as a replica of this primary. An existing directory keeps its role; the REPLICAOF
-        /// command changes it
+        /// Create a new data directory as a replica of this primary. The directory of a replica keeps its stored primary,
+        /// and that of a primary refuses to start
         "replicaof" "HOST:PORT", default "", IMMUTABLE
             => replicaof: Option<Address> as Or("", Text(address));
+
+        /// On a primary, each reply waits until this many replicas have synced what it reveals (0 to 10). With fewer,
+        /// data commands get NOREPLICAS. Give all servers the number of replicas
+        "sync-replicas" "COUNT", default "0", MUTABLE
+            => sync_replicas: usize as Number(0, LINKS_MAX);
 
         /// User for a replica's link to its primary; it needs +idemrepl. Without it, the link uses the default user
         "primaryuser" "NAME", default "", MUTABLE

@@ -10,6 +10,8 @@ impl Connection {
     /// Performs all pending actions. Returns an error if the connection must not run its next command now.
     pub(super) fn perform_actions(&mut self, core: &mut Core) -> Result<(), Stopped> {
         let mut result = Ok(());
+        // A change of the role drops the clients whose replies wait. That includes the earlier replies of this batch.
+        self.note_depends_on();
         for action in std::mem::take(&mut core.state.actions) {
             // Most actions make work due in the core.
             self.shared.wake_core();
@@ -62,12 +64,6 @@ impl Connection {
                 ServerAction::StartLink => {
                     self.becomes_link = true;
                     result = Err(Stopped::Closing);
-                }
-                ServerAction::WaitForReplicas(command) => {
-                    self.replica_waits.block(command, self.output.highest());
-                    self.blocked = Some(Wait::Replicas);
-                    // The next batch checks the condition, which may already hold.
-                    result = Err(Stopped::Yield);
                 }
                 ServerAction::Sleep(duration) => {
                     tracing::warn!(id = self.client.id, ?duration, "DEBUG SLEEP blocks all clients");

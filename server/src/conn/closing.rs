@@ -14,7 +14,7 @@
 //! registered meanwhile, because shutdown does not wait for lingering sockets, and their permits are few. After QUIT or
 //! any other protocol error, the socket only lingers briefly ([`socket::linger`]).
 //!
-//! A connection learns that its client has left by reading to the end of input. One that waits for a pause or for replicas
+//! A connection learns that its client has left by reading to the end of input. One that waits for a pause
 //! may wait for ever, and dead clients would fill `maxclients`. It therefore keeps reading, and asks the kernel for a hang-up
 //! once its query buffer is full.
 
@@ -44,7 +44,7 @@ const HANG_UP_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 impl Connection {
     pub(super) fn may_wait_forever(&self) -> bool {
-        self.blocked.is_some_and(Wait::is_unbounded) || !self.replica_waits.is_empty()
+        self.blocked.is_some_and(Wait::is_unbounded)
     }
 
     fn waits_without_reading(&self) -> bool {

@@ -56,7 +56,6 @@ impl Connection {
         }
         self.take_messages();
         match self.blocked {
-            Some(Wait::Replicas) => self.finish_wait_command()?,
             Some(Wait::Background) => self.finish_background()?,
             Some(Wait::Load) if self.client.waits_for(Wait::Load) => return Err(Stopped::Blocked),
             // After any other wait, the command is still in the query buffer.
@@ -168,15 +167,9 @@ impl Connection {
         };
         self.output.mark(depends_on);
         if let Some(read_index) = core.state.role.require_read_index(depends_on, appended)
-            && self.replica_waits.hold_for_read_index(position, read_index)
+            && self.read_indexes.hold(position, read_index)
         {
             self.shared.wake_core();
-        }
-        if let Some(quorum) = self.client.durability()
-            && depends_on > Lsn::ZERO
-            && !core.node.is_replica()
-        {
-            self.replica_waits.hold(position, depends_on, quorum);
         }
         Ok(())
     }
@@ -247,15 +240,6 @@ impl Connection {
         self.protocol_error(core, text)
     }
 
-    /// Replies to WAIT or WAITAOF once its wait is over.
-    fn finish_wait_command(&mut self) -> Result<(), Stopped> {
-        let reply = self
-            .replica_waits
-            .unblock(&mut self.shared.core.borrow_mut(), self.shared.is_stopping());
-        self.append_deferred(&reply.ok_or(Stopped::Blocked)?);
-        Ok(())
-    }
-
     /// Replies to SAVE, FAILOVER, NODES or SHARDS once the work is done.
     fn finish_background(&mut self) -> Result<(), Stopped> {
         let result = self.client.take_background_result().ok_or(Stopped::Blocked)?;
@@ -263,21 +247,10 @@ impl Connection {
             Ok(()) => Reply::Ok,
             Err(error) => Reply::error(error),
         };
-        self.append_deferred(&reply);
+        self.blocked = None;
+        let clients = &mut self.shared.core.borrow_mut().state.clients;
+        clients.waits.remove(Wait::Background, &self.client);
+        socket::append(&mut self.output, self.client.session.borrow().protocol, &reply);
         Ok(())
-    }
-
-    /// Appends the reply of a command that has blocked, and ends its wait.
-    fn append_deferred(&mut self, reply: &Reply<'_>) {
-        if let Some(wait) = self.blocked.take() {
-            self.shared
-                .core
-                .borrow_mut()
-                .state
-                .clients
-                .waits
-                .remove(wait, &self.client);
-        }
-        socket::append(&mut self.output, self.client.session.borrow().protocol, reply);
     }
 }

@@ -11,7 +11,7 @@
 //! * Only `socket` writes to a socket, and only bytes that the [`OutputBuffer`] has released.
 //! * The core is never borrowed across an await.
 //! * A connection never waits for another client's socket. A slow reader only delays its own commands.
-//! * A command that cannot run yet stays in the query buffer and is retried. WAIT and SAVE have run, and only their reply
+//! * A command that cannot run yet stays in the query buffer and is retried. SAVE has run, and only its reply
 //!   is due. Later commands wait behind both kinds.
 
 mod actions;
@@ -22,7 +22,7 @@ mod limits;
 mod listener;
 mod query_buffer;
 mod read_ahead;
-mod replica_waits;
+mod read_indexes;
 mod socket;
 mod time_slice;
 mod tls;
@@ -43,7 +43,7 @@ use self::limits::ClientLimits;
 pub(crate) use self::listener::{Listener, accept};
 use self::query_buffer::QueryBuffer;
 use self::read_ahead::ReadAhead;
-use self::replica_waits::ReplicaWaits;
+use self::read_indexes::ReadIndexes;
 use self::time_slice::TimeSlice;
 use crate::clients::{Client, DropReason, OutputBuffer, Socket, Wait};
 use crate::core::Shared;
@@ -88,7 +88,7 @@ struct Connection {
     backpressure: Backpressure,
     stopped: Stopped,
     slice: TimeSlice,
-    replica_waits: ReplicaWaits,
+    read_indexes: ReadIndexes,
     /// `IDEMREPL` has ended the commands. A sender thread gets the socket.
     becomes_link: bool,
     /// The wait of the current command.
@@ -122,7 +122,7 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         backpressure: Backpressure::default(),
         stopped: Stopped::NeedsInput,
         slice: TimeSlice::default(),
-        replica_waits: ReplicaWaits::default(),
+        read_indexes: ReadIndexes::default(),
         becomes_link: false,
         blocked: None,
         has_sent_shutdown: false,
@@ -252,11 +252,7 @@ impl Connection {
             if self.slice.has_read_enough() {
                 self.yield_now().await;
             }
-            let deadlines = [
-                self.replica_waits.deadline(),
-                self.backpressure.deadline(),
-                self.hang_up_deadline(),
-            ];
+            let deadlines = [self.backpressure.deadline(), self.hang_up_deadline()];
             let ready = match deadlines.into_iter().flatten().min() {
                 None => self.ready().await,
                 // The box keeps the timer out of the memory of every other connection.
@@ -289,12 +285,16 @@ impl Connection {
         tokio::task::yield_now().await;
     }
 
+    /// Tells the core what the unreleased replies wait for, so that it can drop the client if that never comes.
+    fn note_depends_on(&self) {
+        self.client.note_depends_on(Progress {
+            lsn: self.output.depends_on(),
+            read_index: self.read_indexes.newest(),
+        });
+    }
+
     /// Sends the replies that the barrier has released.
     fn send(&mut self) -> io::Result<()> {
-        self.client.note_depends_on(Progress {
-            lsn: self.output.highest(),
-            read_index: self.replica_waits.newest_read_index(),
-        });
         if !self.output.is_empty() {
             let mut core = self.shared.core.borrow_mut();
             let barrier = core.node.barrier_at(|| core.state.clock.now());
@@ -303,18 +303,15 @@ impl Connection {
                 core.state.clients.wait_for_barrier(&self.client, lsn);
             }
         }
-        if !self.replica_waits.is_empty() {
-            let core = &mut *self.shared.core.borrow_mut();
-            self.replica_waits.release(&core.state.role, &mut self.output);
-            if self.has_left() {
-                self.replica_waits.note_eof();
-            }
-            if self.replica_waits.has_failed(core.node.is_replica()) {
-                self.client.disconnect(DropReason::NotReplicated);
-            } else if !self.replica_waits.is_empty() {
-                core.state.clients.waits.add(Wait::Replicas, &self.client, 0);
+        if !self.read_indexes.is_empty() {
+            let state = &mut self.shared.core.borrow_mut().state;
+            self.read_indexes
+                .release(state.role.confirmed_read_index(), &mut self.output);
+            if !self.read_indexes.is_empty() {
+                state.clients.waits.add(Wait::ReadIndex, &self.client, 0);
             }
         }
+        self.note_depends_on();
         let sent = self
             .backpressure
             .send(&mut self.socket.stream, &mut self.output, &self.limits)?;
@@ -369,7 +366,7 @@ impl Connection {
             Stopped::NeedsInput => may_read,
             // The client may be unable to read before it has written its whole pipeline.
             Stopped::Backpressure => reads_ahead,
-            Stopped::Blocked | Stopped::Closing if self.may_wait_forever() => reads_ahead,
+            Stopped::Blocked if self.may_wait_forever() => reads_ahead,
             // Further commands can start their disk reads.
             Stopped::Blocked if self.blocked == Some(Wait::Load) => {
                 reads_ahead && self.input.bytes().len() < read_ahead::INPUT_BYTES_MAX

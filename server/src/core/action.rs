@@ -6,7 +6,6 @@ use std::time::Duration;
 use idem_cluster::role::Change;
 use idem_replica::Address;
 
-use crate::clients::Quorum;
 use crate::config::Options;
 
 /// Work that the connection performs before any other command runs. An action cannot fail: its command has validated it.
@@ -41,17 +40,6 @@ pub enum ServerAction {
     ChangeShard(idem_shard::Request),
     /// Turn this connection into a replication link after its replies are sent.
     StartLink,
-    /// Reply to WAIT or WAITAOF when its condition holds.
-    WaitForReplicas(WaitCommand),
     /// Block all clients, for `DEBUG SLEEP`.
     Sleep(Duration),
-}
-
-/// A WAIT or WAITAOF command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WaitCommand {
-    /// The replicas to wait for.
-    pub quorum: Quorum,
-    /// WAITAOF only: whether the local log must be synced too.
-    pub local: Option<bool>,
 }

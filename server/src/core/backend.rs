@@ -7,6 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 
+use idem_wal::floor::FloorThread;
 use idem_wal::housekeeping::{Housekeeping, HousekeepingParams};
 use idem_wal::recovery::Opened;
 use idem_wal::retention::Pins;
@@ -30,6 +31,7 @@ pub(crate) struct Backend {
     pub(super) commit: Commit,
     /// The thread for spare segments, snapshot files and retention.
     pub(super) housekeeping: Housekeeping,
+    pub(super) floor: FloorThread,
     pub(super) storage: DiskStorage,
     pub(super) results: ResultThread,
     /// The thread of the last repair of a result file.
@@ -67,6 +69,7 @@ impl Backend {
         let for_wal = send.clone();
         let for_raft = send.clone();
         let for_results = send.clone();
+        let for_floor = send.clone();
         let pins = Pins::default();
         let results = ResultThread::spawn(results, move |report, index| {
             for_results(Event::Worked(report, index))
@@ -76,6 +79,8 @@ impl Backend {
             keep_bytes: options.wal_keep_bytes,
             first_spare: opened.batch.next_spare_number(),
         };
+        let report = move |result| for_floor(Event::FloorStored(result));
+        let floor = FloorThread::spawn(opened.control.clone(), report, |reason| end_at_once(&reason))?;
         let report = move |event| for_tasks(Event::Task(event));
         let charge = move |took| budget.charge(took, boot_time());
         let housekeeping = Housekeeping::spawn(
@@ -100,6 +105,7 @@ impl Backend {
         let backend = Backend {
             commit: Commit::new(wal),
             housekeeping,
+            floor,
             results,
             repair: None,
             next_snapshot: None,
@@ -124,6 +130,7 @@ impl Backend {
     /// file. The log must be closed.
     pub(crate) fn join(self) {
         self.housekeeping.join();
+        self.floor.join();
         self.results.join();
         if let Some(repair) = self.repair {
             // The panic hook has already ended the process after any panic.

@@ -15,7 +15,6 @@ use idem_raft::Consensus;
 use idem_replica::sender::{Source, SourceRole};
 use idem_replica::{Address, Inbox, LinkError, LinkEvent, NodeList, Progress, history};
 use idem_transport::Stream;
-use idem_wal::housekeeping::Task;
 use idem_wal::thread::Policy;
 
 use super::discovery;
@@ -92,6 +91,7 @@ impl Serving<'_> {
             barrier: node.barrier(time),
             inbox_bytes: self.backend.links.inbox().map_or(0, Inbox::bytes),
             timeouts: options.cluster_timeouts(),
+            sync_replicas: options.sync_replicas,
             max_downtime: options.max_downtime,
         }
     }
@@ -109,7 +109,7 @@ impl Serving<'_> {
                 let result = state.control.store(&change).map_err(|error| error.to_string());
                 return Some(RoleEvent::Stored(change, result));
             }
-            Effect::StoreCommitted(lsn) => self.backend.housekeeping.send(Task::StoreCommitted(lsn)),
+            Effect::StoreCommitted(lsn) => self.backend.floor.store(lsn),
             Effect::SetClock(time) => state.clock.set(time, wall_time(), boot_time()),
             Effect::AppendEpochStart {
                 number,
@@ -141,11 +141,14 @@ impl Serving<'_> {
             Effect::Advance(link, position) => self.backend.links.advance(link, position),
             Effect::Close(link) => self.backend.links.close(link),
 
+            Effect::HoldReplies => self.node.await_replicas(),
             Effect::ReleaseReplies(lsn) => {
                 self.node.set_replicated(lsn);
-                state.clients.barrier_moved(lsn);
+                state
+                    .clients
+                    .barrier_moved(self.node.barrier_at(|| state.clock.now()));
             }
-            Effect::WakeReplicaWaiters => state.clients.waits.wake(Wait::Replicas),
+            Effect::ReadIndexConfirmed => state.clients.waits.wake(Wait::ReadIndex),
             Effect::ResumeClients => state.clients.waits.wake(Wait::Pause),
             Effect::DropWaitingClients(released) => self.drop_waiting_clients(released),
             Effect::DropStrandedClients { cause, except } => {
@@ -180,6 +183,11 @@ impl Serving<'_> {
         if awaits_members {
             self.node.await_members();
             self.state.stats.count_election();
+        }
+        if self.state.config.options().replicaof.is_some() {
+            tracing::warn!(
+                "remove --replicaof from this server's flags or configuration file; a primary does not start with it"
+            );
         }
         self.update_sync_policy();
         true

@@ -1,6 +1,7 @@
 //! The events that wake the core.
 
 use idem_cluster::role::LinkId;
+use idem_protocol::Lsn;
 use idem_protocol::shard::Hint;
 use idem_raft::Event as RaftEvent;
 use idem_shard::Peer;
@@ -19,6 +20,8 @@ pub(crate) enum Event {
     Wal(WalEvent),
     /// The housekeeping thread made a spare, published a snapshot, or failed to.
     Task(TaskEvent),
+    /// The floor thread has stored this committed floor, or has failed to.
+    FloorStored(Result<Lsn, String>),
     /// The thread of the result files has finished a job, which leaves this index.
     Worked(idem_store::Report, Index),
     /// Other work for the store has ended, or has met damage.

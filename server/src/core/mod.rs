@@ -45,7 +45,7 @@ use std::time::Instant;
 use idem_cluster::role::Event as RoleEvent;
 use idem_engine::Node;
 
-pub use self::action::{ServerAction, WaitCommand};
+pub use self::action::ServerAction;
 pub(crate) use self::backend::Backend;
 pub(crate) use self::configure::configure_node;
 pub(crate) use self::core_loop::CoreLoop;
@@ -97,6 +97,7 @@ impl Core {
         self.timers.start_ticks(self.state.role.is_cluster_node());
         // The first effects make the engine a replica. Before them, the store would append records to a replica's log.
         self.serving().perform_effects();
+        self.serving().drive(RoleEvent::Start);
         self.serving().advance_store();
         self.handle(Event::Work);
     }

@@ -47,6 +47,7 @@ impl Serving<'_> {
         match event {
             Event::Wal(event) => self.wal_event(event, now),
             Event::Task(event) => self.task_event(event, now),
+            Event::FloorStored(result) => self.drive(RoleEvent::FloorStored(result)),
             Event::Worked(report, index) => {
                 self.state.index = Some(index);
                 self.state.store.handle(StoreEvent::Worked(report));
@@ -129,8 +130,6 @@ impl Serving<'_> {
         let now = self.state.clock.now();
         self.node.progress(written, synced);
         self.state.clients.barrier_moved(self.node.barrier(now));
-        // WAITAOF also waits for the local sync.
-        self.state.clients.waits.wake(Wait::Replicas);
     }
 
     fn task_event(&mut self, event: TaskEvent, now: Instant) {
@@ -200,6 +199,10 @@ impl Serving<'_> {
             self.state.log_expired_pending(self.node, now);
             self.state.stats.set_write_wait(self.backend.commit.busy_for());
 
+            // `start_due_work` ticks every other role after this event.
+            if !self.state.role.needs_ticks(self.state.clock.lead_ms()) {
+                self.tick_role();
+            }
             self.tick_scrubber(now);
             self.timers.ticked(now, has_more);
             self.state.stats.sample(now, self.node.counters().commands);
@@ -264,14 +267,6 @@ impl Serving<'_> {
                 self.tick_role();
             }
         }
-    }
-
-    /// Whether the log is synced up to `end`. Otherwise requests the sync, which `everysec` would delay.
-    pub(crate) fn sync_to(&self, end: Lsn) -> bool {
-        if self.node.synced() < end && self.node.written() >= end {
-            self.backend.commit.sync();
-        }
-        self.node.synced() >= end
     }
 
     /// Closes the links. Closes the log once every group is written, and returns the result once the log is closed.

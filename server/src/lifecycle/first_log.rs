@@ -4,10 +4,6 @@
 //! the second case, a new log would take operations that the mounted volume later lacks. With `auto-init` off, only
 //! `walctl init` therefore begins a log. `idem_raft::Config::auto_init` is the same rule for a cluster.
 
-use idem_protocol::control::Role;
-use idem_protocol::horizon::HorizonCause;
-use idem_wal::recovery::LogReport;
-
 use super::error::StartError;
 use crate::config::Options;
 use crate::os::exit::Exit;
@@ -29,18 +25,4 @@ pub(super) fn check_empty(options: &Options) -> Result<(), StartError> {
              only for a new deployment: walctl init {dir}"
         ),
     })
-}
-
-/// Fails if `walctl init` has run on an intended replica. The stored role would win, and make it a second primary.
-pub(super) fn check_initialized(report: &LogReport, options: &Options) -> Result<(), StartError> {
-    let awaits_first_start = report.control.as_ref().is_some_and(|control| {
-        control.role == Role::Primary && control.horizon_due == Some(HorizonCause::NewDeployment)
-    });
-    match &options.replicaof {
-        Some(primary) if awaits_first_start => Err(StartError::usage(format!(
-            "replicaof: `walctl init` has made {} a primary; nothing was changed. To follow {primary}, use an empty directory",
-            options.dir.display()
-        ))),
-        _ => Ok(()),
-    }
 }

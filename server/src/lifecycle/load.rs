@@ -39,7 +39,7 @@ use super::recopy::{self, DamagedLog};
 use super::recover::Rebuild;
 use super::settings::Settings;
 use super::voter::{self, Start, Voter};
-use super::{clock, copy, directory, first_log, recover};
+use super::{clock, copy, directory, first_log, recover, stored_role};
 use crate::config::Options;
 use crate::core::shards::NEEDS_OPTION;
 use crate::core::{Backend, Core, State};
@@ -259,17 +259,12 @@ impl Loader {
         }
         copy::finish_rewind(&storage, &path)?;
         let (rebuild, report) = recover::recover(&storage, options, node_config(options));
-        // The early read of the control file may have failed. A voter must not escape the check of its floor that way.
+        // The early read of the control file may have failed. A voter must still copy a damaged log.
         if self.voter.is_none() {
             self.voter = voter::resume(&path, report.control.as_ref(), links)?;
         }
-        // Without its Raft file, a node gives up its log anyway.
-        let floor_check = self
-            .voter
-            .as_ref()
-            .map_or(Ok(()), |_| recover::check_floor(&report, options));
-        let mut is_damaged = floor_check.is_err() || matches!(report.verdict, Verdict::Rot | Verdict::Hole);
-        let checked = match floor_check.and_then(|()| recover::check(&rebuild, &report, options)) {
+        let mut is_damaged = matches!(report.verdict, Verdict::Rot | Verdict::Hole);
+        let checked = match recover::check(&rebuild, &report, options) {
             Ok(()) => {
                 let files = recover::check_files(
                     &storage,
@@ -319,7 +314,7 @@ impl Loader {
                 "cluster-enabled: {dir} belongs to a replica; {advice}"
             )));
         }
-        first_log::check_initialized(&report, options)?;
+        stored_role::check_primary(&report, options)?;
         let clock = clock::start(&storage, &rebuild, &report, options)?;
         if self.voter.is_none() {
             match voter::start(&storage, &report, rebuild.was_restored, links)? {

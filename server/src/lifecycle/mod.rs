@@ -25,6 +25,7 @@ mod recover;
 mod settings;
 mod shutdown;
 mod sockets;
+mod stored_role;
 mod users;
 mod voter;
 

@@ -31,7 +31,7 @@ use super::error::StartError;
 use super::load::{Loaded, Loader, OpenLog, Recovery, node_config};
 use super::ready::Ready;
 use super::sockets::Addresses;
-use super::{copy, shutdown, users};
+use super::{copy, shutdown, stored_role, users};
 use crate::config::Options;
 use crate::conn::{self, Listener};
 use crate::core::{Backend, Core, CoreLoop, Ending, Moves, Phase, Shared, State, shards};
@@ -171,7 +171,7 @@ impl Process {
         let role = RoleMachine::new(&control, cluster, boot_time()).map_err(|error| {
             StartError::usage(format!("cannot use the role that is stored in {dir}: {error}"))
         })?;
-        check_stored_role(&role, &options)?;
+        stored_role::check_replica(&role, &options)?;
         let ready = Ready {
             address: self.addresses.first(),
             tls: self.addresses.tls,
@@ -340,27 +340,4 @@ fn first_control(options: &Options) -> Control {
         primary_address: primary.map(ToString::to_string).unwrap_or_default(),
         ..Control::default()
     }
-}
-
-fn check_stored_role(role: &RoleMachine, options: &Options) -> Result<(), StartError> {
-    let stored = role.upstream();
-    if stored.is_some() && !options.has_tcp_port() {
-        let dir = options.dir.display();
-        return Err(StartError::usage(format!(
-            "the replica in {dir} needs port or tls-port"
-        )));
-    }
-    if let Some(option) = &options.replicaof
-        && !role.is_cluster_node()
-        && stored.is_none_or(|stored| stored.address() != option && stored.nodes_with(option).is_empty())
-    {
-        let role = stored.map_or("primary".to_owned(), |stored| {
-            format!("replica of {}", stored.address())
-        });
-        tracing::warn!(
-            "replicaof is {option}, but the stored role wins: {role}. The REPLICAOF command changes the role. \
-             Two primaries can both grant a key, so see \"Promote a replica\" in recovery.md"
-        );
-    }
-    Ok(())
 }

@@ -28,7 +28,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The copy needs room beside the old log, and each attempt fills the disk again.
 const RETRY_DISK_AFTER: Duration = Duration::from_secs(10);
 
-/// A log whose verdict is ROT or HOLE, or that ends below its committed floor.
+/// A log whose verdict is ROT or HOLE.
 pub(super) struct DamagedLog {
     pub(super) control: Control,
     /// The end of its valid part.

@@ -12,7 +12,7 @@ use idem_protocol::wal::{EpochReason, RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
 use idem_results::Params;
 use idem_store::disk::{self, Checked};
-use idem_wal::recovery::advice::{refusal_advice, repair_command};
+use idem_wal::recovery::advice::refusal_advice;
 use idem_wal::recovery::{
     self, Finding, FindingKind, LogReport, RecordLocation, Sink, Verdict, VerifyOptions,
 };
@@ -208,28 +208,6 @@ pub(super) fn check_files(
     })
 }
 
-/// Fails if a start would cut records that the cluster node knows to be committed. The log alone cannot show that.
-pub(super) fn check_floor(report: &LogReport, options: &Options) -> Result<(), StartError> {
-    let floor = report
-        .control
-        .as_ref()
-        .map_or(Lsn::ZERO, |control| control.committed);
-    if !report.verdict.starts() || report.end_lsn >= floor {
-        return Ok(());
-    }
-    let message = format!(
-        "refused: the log in {} is valid up to lsn {}, but was committed up to lsn {floor}; nothing was changed.\n\
-         Only if the cluster is lost, repair the directory of the node with the longest log:\n  {}",
-        options.dir.display(),
-        report.end_lsn,
-        repair_command(report, &options.dir)
-    );
-    Err(StartError {
-        exit: Exit::Refused,
-        message,
-    })
-}
-
 /// Logs the findings. Fails if the verdict does not allow a start.
 fn check_verdict(report: &LogReport, options: &Options) -> Result<(), StartError> {
     // A damaged redundant copy deserves a warning under every verdict.
@@ -240,52 +218,43 @@ fn check_verdict(report: &LogReport, options: &Options) -> Result<(), StartError
     {
         tracing::warn!("{}", describe(finding));
     }
-    let refused_by_option = report.verdict == Verdict::UnprovenTail && options.strict_recovery;
-    if !report.verdict.starts() || refused_by_option {
+    if !report.verdict.starts() {
         return Err(StartError {
             exit: Exit::Refused,
-            message: refusal(report, options, refused_by_option),
+            message: refusal(report, options),
         });
     }
-    let letter = report.letter();
     let word = report.verdict.word();
     let lsn = report.end_lsn;
     match report.verdict {
-        Verdict::UnprovenTail | Verdict::TornTail => {
+        Verdict::TornTail => {
             for finding in report.reasons() {
                 tracing::warn!("{}", describe(finding));
             }
             tracing::warn!(
-                "{letter} {word}: truncating the log at lsn {lsn}; the tail is saved in wal/cut-{:020}-*.bin. \
+                "{word}: truncating the log at lsn {lsn}; the tail is saved in wal/cut-{:020}-*.bin. \
                  `walctl dump {} --to-lsn {lsn}` shows the remaining records",
                 lsn.get(),
                 options.dir.display()
             );
         }
         Verdict::New => tracing::info!("{word}: {} has no log", options.dir.display()),
-        _ => tracing::info!(
-            records = report.records,
-            "{letter} {word}: the log ends at lsn {lsn}"
-        ),
+        _ => tracing::info!(records = report.records, "{word}: the log ends at lsn {lsn}"),
     }
     Ok(())
 }
 
 /// Formats the refusal for the operator: the verdict, its location and the next command.
-fn refusal(report: &LogReport, options: &Options, by_option: bool) -> String {
+fn refusal(report: &LogReport, options: &Options) -> String {
     use std::fmt::Write;
     let dir = options.dir.display();
-    let mut text = format!("refused: {} {} in {dir}", report.letter(), report.verdict.word());
+    let mut text = format!("refused: {} in {dir}", report.verdict.word());
     // A hole can lie before `end_lsn`.
     if report.verdict != Verdict::Hole {
         text += &format!(": the log is valid up to lsn {}", report.end_lsn);
     }
-    if by_option {
-        text.push_str(
-            " and ends in invalid bytes that may have been synced; without --strict-recovery the server truncates them",
-        );
-    }
-    let mut reasons: Vec<_> = report.reasons().collect();
+    // The other refusing rows matter too: a truncated segment is a HOLE, and the floor then tells how much is lost.
+    let mut reasons: Vec<_> = report.refusals().collect();
     // Several findings can describe the same corrupt record.
     reasons.dedup_by(|a, b| a.crcs.is_some() && a.location == b.location);
     for finding in reasons {

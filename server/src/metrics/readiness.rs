@@ -36,6 +36,9 @@ pub(super) fn readiness(core: &Core) -> Readiness {
         }
         check_cluster(cluster.state(), cluster.refuses_outdated_reads())?;
     }
+    if core.state.role.missing_replicas() > 0 {
+        return Err("noreplicas: fewer replicas follow this primary than sync-replicas requires");
+    }
     let role = role(&core.state, &core.node);
     if role == ShownRole::Replica {
         check_replica(core)?;

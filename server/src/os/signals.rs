@@ -1,4 +1,4 @@
-//! SIGTERM and SIGINT.
+//! SIGTERM, SIGINT and SIGXFSZ.
 
 use std::io;
 
@@ -12,6 +12,11 @@ pub(crate) struct Signals {
 
 impl Signals {
     pub(crate) fn register() -> io::Result<Signals> {
+        // By default, a write beyond RLIMIT_FSIZE kills the process. With a handler, which outlives this stream, it
+        // fails like any other write.
+        drop(signal(SignalKind::from_raw(
+            rustix::process::Signal::XFSZ.as_raw(),
+        ))?);
         Ok(Signals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,

@@ -3,7 +3,6 @@
 use crate::commands::support::World;
 
 const INTEGER: &str = "-ERR value is not an integer or out of range: ";
-const VALUE: &str = "-ERR value is ";
 
 /// The command with `$` for the argument, the values just outside the range, and the start and end of the error.
 #[rustfmt::skip]
@@ -21,12 +20,6 @@ const RANGES: &[(&str, &str, &str, &str)] = &[
     ("LIMIT k $ 10 TOKENS", "0 1000001", INTEGER, "max is 1 to 1000000"),
     ("LIMIT k 5 $", "0 4294967296", INTEGER, "window_ms is 1 to 4294967295"),
     ("LIMIT k 5 10 TOKENS COST $", "0 6", INTEGER, "COST is 1 to 5"),
-    ("CLIENT DURABILITY REPLICAS $", "-1", INTEGER, "REPLICAS must be 0 or more"),
-    ("CLIENT DURABILITY REPLICAS 1 TIMEOUT $", "-1", "-ERR timeout is ", "0 (no limit) or more milliseconds"),
-    ("WAIT $ 1", "1.5", INTEGER, "numreplicas must be 0 or more"),
-    ("WAIT 1 $", "-1", "-ERR timeout is ", "0 (no limit) or more milliseconds"),
-    ("WAITAOF $ 0 1", "-1 2", VALUE, "numlocal must be 0 or 1"),
-    ("WAITAOF 0 $ 1", "-1", VALUE, "numreplicas must be 0 or more"),
     ("REPLICAOF host $", "0 65536", "-ERR ", "port must be an integer from 1 to 65535"),
     ("IDEMREPL $", "0 2", "-ERR unsupported link version", "supports version 1"),
 ];

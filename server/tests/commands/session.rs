@@ -325,7 +325,6 @@ fn a_server_command_aborts_a_transaction() {
         "CLIENT SETNAME me",
         "CONFIG SET timeout 5",
         "REPLICAOF NO ONE",
-        "WAIT 0 0",
         "AUTH a b",
         "TIME",
     ] {

@@ -118,6 +118,11 @@ impl Server {
         self.process.logged(word)
     }
 
+    /// Sends SIGSTOP and waits for its effect.
+    pub fn pause(&self) {
+        self.process.pause();
+    }
+
     pub fn signal(&self, signal: Signal) {
         self.process.signal(signal);
     }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use idem_cluster::failover::RemovalReason;
 use idem_cluster::register::{Problem, Register};
-use idem_cluster::role::{ClusterState, LinkState, NodeRow, NodeState, Overview, RoleMachine, Upstream};
+use idem_cluster::role::{
+    Ahead, ClusterState, LinkState, NodeRow, NodeState, Overview, RoleMachine, Upstream,
+};
 use idem_engine::Node;
 use idem_protocol::Lsn;
 use idem_replica::Address;
@@ -84,6 +86,12 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
             .gauge("idem_replica_lag_seconds", "Age of this replica's data.");
     }
     replicas(page, machine, node);
+    if !node.is_replica() && !machine.is_cluster_node() {
+        let options = state.config.options();
+        page.field("sync_replicas", options.sync_replicas);
+        page.field("sync_replicas_missing", machine.missing_replicas());
+        page.field("replicaof_is_set", u8::from(options.replicaof.is_some()));
+    }
     let progress = machine.is_paused().then_some("failover-in-progress");
     page.field("master_failover_state", progress.unwrap_or("no-failover"));
     // Tools expect forty characters, so the cluster id is padded.
@@ -130,6 +138,11 @@ fn own_role(page: &mut Page, state: &State, node: &Node) {
             "idem_replica_link_up",
             "1 while this replica follows its primary.",
         );
+        page.value(state.role.upstream().and_then(Upstream::ahead).is_some())
+            .gauge(
+                "idem_replica_ahead",
+                "1 while this replica does not follow, because its primary has lost records.",
+            );
     }
 }
 
@@ -142,6 +155,9 @@ fn replica(page: &mut Page, state: &State, offset: u64) {
         _ if state.phase.is_loading() => Some("this node is loading its data"),
         None => Some("this node follows no primary"),
         Some(_) if role.is_replica_unwritable() => Some("the replica's log disk is full"),
+        Some(link) if link.state() != LinkState::Up && link.error().is_empty() => {
+            Some("it is still connecting")
+        }
         Some(link) => (link.state() != LinkState::Up).then_some(link.error()),
     };
     let silent_seconds = upstream.map_or(-1, |link| i128::from(link.silent_for(boot_time()).as_secs()));
@@ -162,6 +178,9 @@ fn replica(page: &mut Page, state: &State, offset: u64) {
         && upstream.is_some_and(|link| !link.has_diverged() && !role.is_replica_unwritable());
     page.field("slave_priority", if is_candidate { 100 } else { 0 });
     page.field("slave_read_only", 1);
+    let ahead = upstream.and_then(Upstream::ahead);
+    page.field("replica_is_ahead", u8::from(ahead.is_some()));
+    page.field("primary_has_other_log", u8::from(ahead == Some(Ahead::OtherLog)));
 }
 
 fn replicas(page: &mut Page, machine: &RoleMachine, node: &Node) {

@@ -1,0 +1,63 @@
+//! Compares the option `replicaof` with the role that the directory stores.
+//!
+//! The stored role normally wins, because REPLICAOF and a promotion change it while the option stays. But a primary's
+//! directory with the option has two possible histories. The server may be a promoted replica whose configuration is old.
+//! Or it may be the replaced primary, which an operator wants to return as a replica. In the first case, following would
+//! discard the only primary; in the second, serving would run operations twice. The disk cannot tell, so the server refuses.
+
+use idem_cluster::role::RoleMachine;
+use idem_protocol::control::Role;
+use idem_wal::recovery::LogReport;
+use idem_wal::recovery::advice::shell_quote;
+
+use super::error::StartError;
+use crate::config::Options;
+use crate::os::exit::Exit;
+
+/// Fails if the directory belongs to a primary, and `replicaof` is set. Call it before any change to the directory.
+pub(super) fn check_primary(report: &LogReport, options: &Options) -> Result<(), StartError> {
+    let is_primary = report
+        .control
+        .as_ref()
+        .is_some_and(|control| control.role == Role::Primary);
+    let Some(other) = options.replicaof.as_ref().filter(|_| is_primary) else {
+        return Ok(());
+    };
+    let dir = shell_quote(&options.dir);
+    // The merge comes last, because a primary with `sync-replicas` accepts it only once it has its replica.
+    Err(StartError {
+        exit: Exit::Refused,
+        message: format!(
+            "refused: {dir} belongs to a primary, but replicaof is set; nothing was changed. \
+             The directory cannot tell whether another server was promoted meanwhile.\n\
+             Next, take one of these ways:\n  \
+             if this is the only primary: remove --replicaof from the flags or the configuration file, and start the server again\n  \
+             if {other} is the primary now: move the contents of {dir} to a new directory OLD, \
+             start the server again with the empty one, and add the records that only OLD has:\n    \
+             walctl merge OLD --to {other}"
+        ),
+    })
+}
+
+/// Fails if a replica cannot connect. Warns if it follows another primary than the option names.
+pub(super) fn check_replica(role: &RoleMachine, options: &Options) -> Result<(), StartError> {
+    let Some(stored) = role.upstream() else {
+        return Ok(());
+    };
+    if !options.has_tcp_port() {
+        let dir = options.dir.display();
+        return Err(StartError::usage(format!(
+            "the replica in {dir} needs port or tls-port"
+        )));
+    }
+    if let Some(option) = &options.replicaof
+        && stored.address() != option
+        && stored.nodes_with(option).is_empty()
+    {
+        tracing::warn!(
+            "replicaof is {option}, but the directory stores the primary {}, which wins. The REPLICAOF command changes it",
+            stored.address()
+        );
+    }
+    Ok(())
+}
