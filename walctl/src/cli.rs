@@ -14,13 +14,12 @@ Examples:
   walctl pending /var/lib/idemd --older-than 5m
 
 Exit codes:
-  0  success             5  a file or range is missing
-  1  usage or I/O error  6  another cluster, node or format
-  2  torn tail           7  the logs differ
-  3  unproven tail       8  contradictory contents
-  4  corrupt data        9  read error
-                        10  no current and complete backup
-                        11  operations may have run twice";
+  0  success                     6  another cluster, node or format
+  1  usage or I/O error          7  the logs differ
+  2  torn tail                   8  contradictory contents
+  4  corrupt data                9  read error
+  5  a file or range is missing 10  no current and complete backup
+                                11  operations may have run twice";
 
 /// Inspect, back up and restore idemd data directories.
 #[derive(Debug, Parser)]

@@ -11,7 +11,6 @@ pub(crate) enum Exit {
     /// A usage or I/O error.
     Failed = 1,
     TornTail = 2,
-    UnprovenTail = 3,
     Rot = 4,
     Hole = 5,
     Foreign = 6,
@@ -29,7 +28,6 @@ impl From<Verdict> for Exit {
         match verdict {
             Verdict::New | Verdict::Clean => Exit::Clean,
             Verdict::TornTail => Exit::TornTail,
-            Verdict::UnprovenTail => Exit::UnprovenTail,
             Verdict::Rot => Exit::Rot,
             Verdict::Hole => Exit::Hole,
             Verdict::Foreign => Exit::Foreign,

@@ -64,10 +64,10 @@ pub(crate) fn refusal(source: &Source, report: &LogReport) -> Error {
             Some(at) => format!("{}: {}", at.dir.join(&at.name), finding.message),
             None => finding.message.clone(),
         });
-    let (word, letter) = (report.verdict.word(), report.letter());
+    let word = report.verdict.word();
     Error::Failed(
         report.verdict.into(),
-        format!("{word} (row {letter}): {reason}\n{}", next_step(source, report)),
+        format!("{word}: {reason}\n{}", next_step(source, report)),
     )
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
     }
     match report.verdict {
         Verdict::New => "Next: if you expected a log here, check the path and the mount.".to_owned(),
-        Verdict::Clean | Verdict::TornTail | Verdict::UnprovenTail if source.is_backup() => {
+        Verdict::Clean | Verdict::TornTail if source.is_backup() => {
             format!(
                 "Next: this is a backup, so no server starts in it. To use it:\n  {}",
                 restore_command(source.path())
@@ -94,7 +94,7 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
         Verdict::Clean if report.live => {
             "Next: nothing; a server or `walctl fetch` is writing this log.".to_owned()
         }
-        Verdict::Clean | Verdict::TornTail | Verdict::UnprovenTail => {
+        Verdict::Clean | Verdict::TornTail => {
             format!(
                 "Next: the server can start. The log is usable up to lsn {}.",
                 report.end_lsn

@@ -12,7 +12,7 @@ fn help_and_version_go_to_stdout() {
         (&["--help"], "--generate"),
         (&["restore", "--help"], "--same-cluster"),
         (&["restore", "--help"], "walctl fetch"),
-        (&["verify", "--help"], "UNPROVEN_TAIL"),
+        (&["verify", "--help"], "TORN_TAIL"),
         (&["dump", "--help"], "--from-lsn"),
         (&["history", "--help"], "expired"),
         (&["stat", "--help"], "largest keys"),

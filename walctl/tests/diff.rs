@@ -8,10 +8,10 @@ fn fixtures_compare_the_same_in_both_directions() {
     for (a, b, options, exit, lsn, reason) in [
         ("clean", "killed", "--exact", 0, 8576, None),
         ("clean", "torn", "--exact", 0, 8576, None),
-        ("clean", "unproven", "--exact", 0, 8576, None),
-        ("clean", "shorter-copy", "", 0, 8492, None),
+        ("clean", "half-written", "--exact", 0, 8576, None),
+        ("clean", "torn-completion", "", 0, 8492, None),
         ("two-snapshots", "begins-above-zero", "--exact", 0, 16321, None),
-        ("clean", "shorter-copy", "--exact", 7, 8492, Some("end")),
+        ("clean", "torn-completion", "--exact", 7, 8492, Some("end")),
         ("clean", "two-snapshots", "", 7, 73, Some("record")),
         (
             "every-record",

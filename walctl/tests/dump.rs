@@ -213,6 +213,24 @@ fn dump_reads_across_segments() {
     );
 }
 
+/// The fixture has no committed floor, so only the length of the file shows the loss.
+#[test]
+fn no_reader_takes_a_truncated_log_for_a_whole_one() {
+    let root = tempfile::tempdir().unwrap();
+    let [cut, whole] = ["shorter-copy", "killed"].map(|name| {
+        crate::support::fixtures::copy(name, &root.path().join(name));
+        root.path().join(name).to_str().unwrap().to_owned()
+    });
+    for arguments in [
+        &["dump", &cut][..],
+        &["history", &cut, "order:4715"],
+        &["stat", &cut],
+        &["diff", &cut, &whole],
+    ] {
+        assert_eq!(code(&crate::support::walctl(arguments)), 5, "{arguments:?}");
+    }
+}
+
 #[test]
 fn damage_is_reported_with_its_location() {
     let mut log = TestLog::new(0);
@@ -222,7 +240,7 @@ fn damage_is_reported_with_its_location() {
     let at = log.find(b"third");
     log.damage(|bytes| bytes[at] ^= 1);
     let output = dump(&log, &[]);
-    assert_eq!(code(&output), 3);
+    assert_eq!(code(&output), 2);
     assert_eq!(stdout(&output).lines().count(), 3, "valid records are printed");
     let message = stderr(&output);
     for part in [

@@ -188,7 +188,7 @@ fn an_incomplete_last_frame_is_damage_only_without_a_server() {
     let at = log.find(b"third");
     log.damage(|bytes| bytes[at] ^= 1);
     let output = dump(log.path(), &[]);
-    assert_eq!((code(&output), keys(&output).as_str()), (3, "firstsecond"));
+    assert_eq!((code(&output), keys(&output).as_str()), (2, "firstsecond"));
 
     let server = releasable_lock(log.path());
     let output = dump(log.path(), &[]);
@@ -263,8 +263,8 @@ fn a_sparse_segment_takes_no_memory() {
     file.set_len(512 << 20).unwrap();
     check(&["dump", dir, "--json"], 0);
     write_at(&path, used.next_multiple_of(8) + 8, b"junk");
-    check(&["dump", dir, "--json", "--past-damage"], 3);
-    check(&["verify", dir, "--json"], 3);
+    check(&["dump", dir, "--json", "--past-damage"], 2);
+    check(&["verify", dir, "--json"], 2);
 }
 
 /// A log that ends in a valid frame header which declares one record of `payload_bytes`. The file is sparse.
@@ -297,14 +297,14 @@ fn a_declared_length_allocates_nothing_and_low_memory_never_truncates() {
     let log = log_with_large_frame(junk, RECORD_BYTES);
     let dir = log.path().to_str().unwrap();
     for (arguments, expected) in [
-        (&["verify", dir][..], 3),
-        (&["dump", dir], 3),
-        (&["stat", dir], 3),
+        (&["verify", dir][..], 2),
+        (&["dump", dir], 2),
+        (&["stat", dir], 2),
     ] {
         let output = with_memory_limit(arguments);
         assert_eq!(code(&output), expected, "{arguments:?}: {}", stderr(&output));
     }
-    assert_eq!(code(&walctl(&["verify", dir])), 3);
+    assert_eq!(code(&walctl(&["verify", dir])), 2);
 
     // A valid record that exceeds the memory limit. The sparse file supplies its zeros.
     const VALUE_BYTES: usize = 96 << 20;

@@ -148,13 +148,23 @@ fn a_backup_does_not_prove_the_end_of_a_crashed_log() {
         let sandbox = with_backup("killed", "killed");
         let newest = sandbox.list("node/wal").pop().unwrap();
         lose(&sandbox, &newest);
-        if code(&sandbox.try_run("verify node")) >= 4 {
-            assert_changes_nothing(&sandbox, REPAIR, 1, "the end of the segment is unknown");
-        } else {
+        let was_refused = code(&sandbox.try_run("verify node")) >= 4;
+        if !was_refused {
             assert_changes_nothing(&sandbox, REPAIR, 1, "the backup has later records");
+            assert_contains(
+                &stdout(&sandbox.run(&format!("{REPAIR} --yes"), 0)),
+                "walctl merge data",
+            );
+            continue;
         }
-        let output = sandbox.run(&format!("{REPAIR} --yes"), 0);
-        assert_contains(&stdout(&output), "walctl merge data");
+        assert_contains(
+            &stderr(&sandbox.run(REPAIR, 1)),
+            "the next start sets the horizon",
+        );
+        sandbox.run("verify node", 5);
+        sandbox.run(&format!("{REPAIR} --yes"), 0);
+        assert_eq!(sandbox.json("replay node", 0), sandbox.json("replay data", 0));
+        assert!(sandbox.control("node").horizon_due.is_some());
     }
 }
 
@@ -232,10 +242,7 @@ fn every_fixture_can_start_after_a_repair_or_is_unchanged() {
             }
             _ => {
                 sandbox.run("repair node --yes", 0);
-                assert!(
-                    [0, 2, 3].contains(&code(&sandbox.try_run("verify node"))),
-                    "{name}"
-                );
+                assert!([0, 2].contains(&code(&sandbox.try_run("verify node"))), "{name}");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Runs every `console` block of the README, the runbook and the recovery guide, and compares the output.
+//! Runs every `console` block of the README, the runbook and the guides on logs and recovery, and compares the output.
 //!
 //! * `$ walctl …` is a command. Its stdout and then its stderr follow. A last line such as `[exit code 4]` reports a failure.
 //! * `[…]` matches any text in a line, and `...` matches any lines.
@@ -17,12 +17,17 @@ const DATA: &str = "/var/lib/idemd";
 
 #[test]
 fn every_runbook_command_prints_the_documented_output() {
-    check_text(&read("docs/guides/runbook.md"), 3);
+    check_text(&read("docs/guides/runbook.md"), 1);
 }
 
 #[test]
 fn every_recovery_command_prints_the_documented_output() {
     check_text(&read("docs/guides/recovery.md"), 1);
+}
+
+#[test]
+fn every_command_for_reading_a_log_prints_the_documented_output() {
+    check_text(&read("docs/guides/read-a-log.md"), 6);
 }
 
 #[test]
@@ -271,7 +276,7 @@ fn an_incorrect_page_fails() {
         blocks.iter().try_for_each(|block| run(block, &mut root))
     };
     let verify = "<!-- log: killed -->\n```console\n$ walctl verify /var/lib/idemd\n";
-    let good = format!("{verify}CLEAN (row B)[…]\n...\n```\n");
+    let good = format!("{verify}CLEAN: the log is valid[…]\n...\n```\n");
     assert_eq!(check(&good), Ok(()));
     for (text, words) in [
         ("```console\n```\n".to_owned(), "without a command"),
@@ -279,9 +284,12 @@ fn an_incorrect_page_fails() {
         ("```\n$ walctl --version\n```\n".to_owned(), "nothing tests"),
         ("```console\n$ walctl --version\n".to_owned(), "not closed"),
         ("```console\n$ rm -r /\n```\n".to_owned(), "rm is not run here"),
-        (format!("{verify}CLEAN (row A)[…]\n...\n```\n"), "CLEAN (row B)"),
         (
-            format!("{verify}CLEAN (row B)[…]\n...\n[exit code 4]\n```\n"),
+            format!("{verify}CLEAN: the log is complete[…]\n...\n```\n"),
+            "CLEAN: the log is valid",
+        ),
+        (
+            format!("{verify}CLEAN: the log is valid[…]\n...\n[exit code 4]\n```\n"),
             "exit code 0 instead of 4",
         ),
     ] {

@@ -40,7 +40,7 @@ fn every_fixture_is_repaired_with_the_expected_loss() {
         ("rot-in-a-snapshot", 16321, 7, None),
         ("begins-above-zero", 16321, 7, None),
         ("torn", 8724, 3, Some("lsn 8576 to 8650")),
-        ("unproven", 8576, 2, Some("lsn 8576 to 8650")),
+        ("half-written", 8576, 2, Some("lsn 8576 to 8650")),
         ("shorter-copy", 8492, 2, Some("truncated")),
         ("rot-at-the-end", 8492, 2, Some("lsn 8492 to 8576")),
         // The FLUSHDB comes after the damage and is not applied.

@@ -94,7 +94,7 @@ fn no_command_panics_hangs_or_changes_its_source() {
 
 #[test]
 fn a_copy_of_a_live_directory_is_reported_with_its_usable_lsn() {
-    for (name, exit) in [("killed", 0), ("torn", 2), ("unproven", 3)] {
+    for (name, exit) in [("killed", 0), ("torn", 2), ("half-written", 2)] {
         let text = stdout(&Sandbox::new(name).run("verify data", exit));
         assert_contains(&text, "live copy");
         assert_contains(&text, "usable up to lsn 8576");
@@ -212,7 +212,7 @@ fn a_live_directory_is_checked_up_to_its_synced_mark() {
         synced > 0 && synced < log.end().get(),
         "the mark is that of the last group's header"
     );
-    assert!(stdout(&verify(&log, &[])).starts_with("CLEAN (row B, live)"));
+    assert!(stdout(&verify(&log, &[])).starts_with("CLEAN (live)"));
 
     // Corruption before the mark is still reported.
     flip(&log, b"first");

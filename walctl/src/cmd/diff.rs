@@ -162,7 +162,7 @@ fn damage(source: &Source, gap: &Gap) -> Result<Option<Difference>> {
     }
     let message = format!("{}: {gap}", source.path().display());
     let exit = verdict::gap_exit(source, gap);
-    if matches!(exit, Exit::TornTail | Exit::UnprovenTail) {
+    if exit == Exit::TornTail {
         note!("{message}; recovery would truncate this tail, so it is not compared");
         return Ok(None);
     }

@@ -67,6 +67,7 @@ pub(super) fn is_truncated(offset: u64, error: Option<FrameError>, after_proof: 
 pub(super) fn missing_tail(control: &Control, segment: Option<Lsn>, end: Gap) -> Option<Gap> {
     let clean_end = control.clean_end.filter(|lsn| *lsn >= end.from);
     let continued = clean_end > Some(end.from)
+        || control.committed > end.from
         || control.newest_segment > segment
         || control.history.iter().any(|epoch| epoch.first_lsn > end.from);
     continued.then_some(Gap { to: clean_end, ..end })

@@ -218,11 +218,12 @@ impl Log {
             .header()
             .or(self.segment.as_ref())
             .map(|header| header.first_lsn);
-        if let Some(gap) = self
-            .control
-            .as_ref()
-            .and_then(|control| damage::missing_tail(control, segment, end))
-        {
+        let control = self.control.as_ref();
+        let is_at_clean_mark = control.is_some_and(|control| control.clean_end == Some(end.from));
+        let missing = control.and_then(|control| damage::missing_tail(control, segment, end));
+        // A single file may be a cut file, which ends anywhere.
+        let may_end_here = is_at_clean_mark || self.source.is_single_file();
+        if let Some(gap) = missing.or_else(|| self.truncated_at().filter(|_| !may_end_here)) {
             self.push_gap(gap);
         }
     }

@@ -35,17 +35,14 @@ pub(crate) fn build(source: &Source, target: Target) -> Result<Built> {
             (Verdict::Foreign, Target::Repair) => return Err(verdict::refusal(source, &report)),
             (_, Target::End) if report.row.refuses() => return Err(verdict::refusal(source, &report)),
             (Verdict::Clean, _) => {}
-            (other, _) => note!(
-                "the source has verdict {} (row {})",
-                other.word(),
-                report.letter()
-            ),
+            (other, _) => note!("the source has verdict {}", other.word()),
         }
         replay(source, target, &report)
     })
 }
 
-fn replay(source: &Source, target: Target, report: &LogReport) -> Result<Built> {
+/// Like [`build`], for a caller that has checked the source, and has reported its verdict.
+pub(crate) fn replay(source: &Source, target: Target, report: &LogReport) -> Result<Built> {
     let (synced, end) = if report.live {
         let live = verdict::await_sync(source, report)?;
         (live.synced, live.written)

@@ -31,7 +31,7 @@ mod replaced;
 mod target;
 
 pub(crate) use base::{Unusable, has_base, load_snapshot};
-pub(crate) use builder::{Built, build};
+pub(crate) use builder::{Built, build, replay};
 pub(crate) use data::{State, idem_record};
 pub(crate) use keys::{Totals, string};
 pub(crate) use loss::Loss;

@@ -25,7 +25,7 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 /// Name, constructor, verdict letter, and the exit code of `walctl verify`.
 type Fixture = (&'static str, fn() -> Files, &'static str, i32);
 
-pub const ALL: [Fixture; 22] = [
+pub const ALL: [Fixture; 23] = [
     ("clean", clean, "A", 0),
     ("every-record", every_record, "A", 0),
     ("two-snapshots", two_snapshots, "A", 0),
@@ -33,15 +33,16 @@ pub const ALL: [Fixture; 22] = [
     ("begins-above-zero", begins_above_zero, "A", 0),
     ("killed", killed, "B", 0),
     ("uninitialized-segment", uninitialized_segment, "B", 0),
-    ("shorter-copy", shorter_copy, "B", 0),
     ("new-empty", Files::new, "N", 0),
     ("new-half-made", new_half_made, "N", 0),
     ("clean-then-junk", clean_then_junk, "C", 2),
     ("torn", torn, "D", 2),
-    ("unproven", unproven, "E", 3),
+    ("half-written", half_written, "E", 2),
+    ("torn-completion", torn_completion, "E", 2),
     ("rot-in-the-middle", rot_in_the_middle, "F", 4),
     ("rot-at-the-end", rot_at_the_end, "F", 4),
     ("missing-segment", missing_segment, "G", 5),
+    ("shorter-copy", shorter_copy, "G", 5),
     ("missing-control", missing_control, "G", 5),
     ("damaged-control", damaged_control, "G", 5),
     ("foreign-node", foreign_node, "H", 6),
@@ -140,7 +141,7 @@ fn torn() -> Files {
 }
 
 /// Only half of the last write reached the disk.
-fn unproven() -> Files {
+fn half_written() -> Files {
     let mut log = shop();
     let at = clock(14, 7, 0, 0);
     log.write(&[(
@@ -152,6 +153,15 @@ fn unproven() -> Files {
     let segment = newest(&mut files);
     let (at, _) = find(segment, b"order:4716");
     segment[at..].fill(0);
+    files
+}
+
+/// The last write, which completes an order, has stopped inside its result.
+fn torn_completion() -> Files {
+    let mut files = killed();
+    let segment = newest(&mut files);
+    let (at, _) = find(segment, b"receipt 44");
+    segment[at + 4..].fill(0);
     files
 }
 

@@ -76,7 +76,9 @@ impl Generation {
                 Err(gap) => lost_tail.extend(gap.loses_records().then_some(gap)),
             }
         }
-        lost_tail.extend(log.truncated_at());
+        if lost_tail.is_empty() {
+            lost_tail.extend(log.truncated_at());
+        }
         if !lost_tail.is_empty() && is_tail_unsynced(&source) {
             lost_tail.clear();
         }
@@ -95,7 +97,6 @@ fn is_tail_unsynced(source: &Source) -> bool {
         // The log may have continued in a segment that is not pinned, so only a proof of damage counts.
         report.verdict != Verdict::Rot
     } else {
-        // An unproven tail may have been synced.
         report.verdict == Verdict::TornTail
     }
 }

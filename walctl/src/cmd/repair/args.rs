@@ -6,9 +6,12 @@ use crate::destination::argument;
 
 const HELP: &str = "\
 Repair first tries without loss. It writes each damaged segment and result file again, from the readable records of DIR \
-and from BACKUP, which may lag behind DIR. The server then keeps its deployment id, and its clients and its backup continue.
+and from SOURCE, which may lag behind DIR. The server then keeps its deployment id, and its clients and its backup continue.
 
-If damage remains, or BACKUP shows that DIR is an old copy, repair previews the loss and asks. It then begins a new log with every record before the damage, and every \
+After a crash, no file proves where a truncated or overwritten log ended. Repair then takes every later record that SOURCE has. If the \
+log reaches all that is known to be durable, repair asks, and the log continues with its deployment id and a new horizon.
+
+If damage remains, or SOURCE shows that DIR is an old copy, repair previews the loss and asks. It then begins a new log with every record before the damage, and every \
 readable IDEM record after it. That is a new deployment, and the output names the next steps. A node of a working cluster \
 needs only an empty directory, so a cluster node or a replica gets a new log only with --new-cluster.
 
@@ -20,10 +23,11 @@ Exit codes:
   1  DIR is in use, the disk is full, or a loss was not confirmed
   4  the server can start, but some results have no intact copy
   5  the start of the log is missing; use walctl restore
-  6  BACKUP belongs to another cluster, or DIR to another version
+  6  SOURCE belongs to another cluster, or DIR to another version
 
 Examples:
   walctl repair /var/lib/idemd --from /var/backups/idemd/payments
+  walctl repair /var/lib/idemd --from /mnt/replica
   walctl repair /var/lib/idemd --new-cluster";
 
 #[derive(Debug, clap::Args)]
@@ -31,8 +35,8 @@ Examples:
 pub(crate) struct Args {
     /// The data directory of a stopped server.
     pub(super) dir: PathBuf,
-    /// A backup, its folder, or the directory of another node. It is never changed.
-    #[arg(long, value_name = "BACKUP")]
+    /// A backup, its folder, or the directory of a replica or another node. It is never changed.
+    #[arg(long, value_name = "SOURCE")]
     pub(super) from: Option<PathBuf>,
     /// Begin a new cluster with this directory, even if it is intact. The other nodes must never return with their data.
     #[arg(long)]

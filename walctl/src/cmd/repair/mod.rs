@@ -1,8 +1,9 @@
 //! `walctl repair`: mends the data directory of a stopped server, in place.
 //!
 //! The first way replaces single [segments](segment) and [result files](results) with exact equivalents. It loses nothing,
-//! so it asks no question, and the log keeps its history. Only if the server would still refuse the directory does
-//! the command begin a [new log](new_log). The first way runs even then, because each mended file makes the loss smaller.
+//! so it asks no question, and the log keeps its history. If only the end of the log then lacks a proof, the second way
+//! [accepts that end](truncated_end). Only if records are known to be lost does the command begin a [new log](new_log).
+//! The first way runs even then, because each mended file makes the loss smaller.
 
 mod args;
 mod new_log;
@@ -10,6 +11,7 @@ mod old_copy;
 mod results;
 mod segment;
 mod site;
+mod truncated_end;
 
 use idem_protocol::control::PendingChange;
 use idem_protocol::names::NEXT_NAME;
@@ -46,13 +48,13 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     }
     let logs = if is_new_log { &[] } else { &backups[..] };
 
-    let could_start = can_start(&report);
+    let could_start = report.verdict.starts();
     let obstacles = segment::mend(&mut site, logs, &report)?;
     let has_mended_log = !site.replaced.is_empty();
     if has_mended_log && !args.dry_run {
         report = verdict::check(&own);
     }
-    let is_log_usable = can_start(&report) || (args.dry_run && has_mended_log && obstacles.is_empty());
+    let is_log_usable = report.verdict.starts() || (args.dry_run && has_mended_log && obstacles.is_empty());
 
     let search = if args.verify {
         Search::All
@@ -62,14 +64,25 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         Search::Suspects
     };
     let unmended = results::mend(&mut site, &backups, &report, search)?;
-    let is_behind = can_start(&report) && old_copy::is_behind(&report, logs)?;
-    if is_behind {
+    let lacks_only_proof = !args.new_cluster && truncated_end::can_accept(args, &site, &report)?;
+    let is_behind = (report.verdict.starts() || lacks_only_proof) && old_copy::is_behind(&report, logs)?;
+    if is_behind && logs.iter().any(old_copy::is_replica) {
+        return Err(Error::usage(format!(
+            "{} is an old copy or has lost its end, because its replica has later records. \
+             Leave this server stopped, and promote that replica with REPLICAOF NO ONE",
+            args.dir.display()
+        )));
+    } else if is_behind {
         note!(
             "{} is an old copy or has lost its end, because the backup has later records",
             args.dir.display()
         );
     }
-    if is_log_usable && !is_behind && !unmended.has_lost_keys && (is_new_log || !args.new_cluster) {
+    let keeps_log = !is_behind && !unmended.has_lost_keys && (is_new_log || !args.new_cluster);
+    if keeps_log && lacks_only_proof {
+        truncated_end::accept(args, &site, &report)?;
+    }
+    if keeps_log && (is_log_usable || lacks_only_proof) {
         return finish(args, &site, &report, &unmended, out);
     }
 
@@ -120,12 +133,6 @@ fn check_backup(own: &Source, backups: &[Source]) -> Result<()> {
     }
 }
 
-/// A cluster node also refuses a log that ends before its committed records.
-fn can_start(report: &LogReport) -> bool {
-    let committed = report.control.as_ref().map(|control| control.committed);
-    report.verdict.starts() && Some(report.end_lsn) >= committed
-}
-
 /// Whether a restore or a repair has written this log, and no server has opened it yet.
 fn is_unused_new_log(report: &LogReport) -> bool {
     let control = report.control.as_ref();
@@ -147,10 +154,11 @@ fn finish(
             file.id
         );
     }
-    if site.replaced.is_empty() && unmended.files.is_empty() {
+    let has_mended = !site.replaced.is_empty() || !report.verdict.starts();
+    if !has_mended && unmended.files.is_empty() {
         note!("{} needs no repair", args.dir.display());
     }
-    let next = if args.dry_run && !site.replaced.is_empty() {
+    let next = if args.dry_run && has_mended {
         "Next: repeat the command without --dry-run. It still asks before any loss.".to_owned()
     } else if !unmended.files.is_empty() {
         "Next: the server can start, but some keys get IOERR. Their operations do not run again.\n\
@@ -164,7 +172,7 @@ fn finish(
     } else if has_other_nodes(report, &args.dir) {
         "Next: start the server. Only if all other nodes are lost for good, first repeat the command with --new-cluster.".to_owned()
     } else {
-        "Next: start the server. It keeps its deployment id, so its clients and its backup continue."
+        "Next: start the server. It keeps its deployment id, so its clients, its replicas and its backup continue."
             .to_owned()
     };
     let summary = object! {

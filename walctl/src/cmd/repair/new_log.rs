@@ -1,4 +1,4 @@
-//! The second way of a repair: a new log with everything that is readable, beside the result files of the old one.
+//! The last way of a repair: a new log with everything that is readable, beside the result files of the old one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -31,6 +31,14 @@ pub(super) fn is_behind(report: &LogReport, backups: &[Source]) -> Result<bool> 
     Ok(false)
 }
 
+/// Whether `source` can simply take over, with its deployment id. A backup cannot serve.
+pub(super) fn is_replica(source: &Source) -> bool {
+    !source.is_backup()
+        && source
+            .control()
+            .is_some_and(|control| control.role == Role::Replica)
+}
+
 /// The end of the backup's log, and its last known epoch. A new backup has only the header of its first segment.
 ///
 /// Damage may hide the very records that the directory lacks. So corrupt records count if their end is known, and a failed

@@ -1,4 +1,4 @@
-//! Replaces damaged or missing segments, without a loss.
+//! Replaces damaged or missing segments, and loses no readable record.
 //!
 //! A backup has the same records as its node, but its own segments and frames, so its files do not fit. This module takes
 //! each record from the node or from a backup, and frames it again. The server then continues its old history, and sets no
@@ -9,10 +9,14 @@
 //! control file. If the next segment's header is readable, its checksum confirms the whole replacement.
 //!
 //! **The node's own files must prove the end,** because a backup may lag. The next segment or a clean shutdown gives that end.
-//! Otherwise, the segment must end with an intact frame, and no backup may continue after it. Lost blocks read as zeros, like
-//! the unused end of a segment, so damage in the last frame may be a longer loss.
+//! Otherwise, the segment must end with an intact frame at or above the committed floor, and no backup may continue after it.
+//! Lost blocks read as zeros, like the unused end of a segment, so damage in the last frame may be a longer loss.
 //!
-//! A segment that fails either rule is left as it is. To find that out before any change, the frames are first written to a sink.
+//! Without that proof, the newest segment still takes every record that the backups have. But its file then ends with the last
+//! record, like a truncated one, so the server refuses it until the operator has [accepted that end](super::truncated_end).
+//!
+//! A segment with a record that no source has is left as it is. To find that out before any change, the frames are first
+//! written to a sink.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -34,7 +38,15 @@ use crate::source::Source;
 /// Why a segment has no replacement.
 type Obstacle = String;
 
-/// Replaces each damaged segment that can be rebuilt without loss. Returns a sentence about each other one.
+/// Where the records of a segment end.
+#[derive(Clone, Copy)]
+enum End {
+    Proven(Lsn),
+    /// The node's last readable record ends here, but later ones may have existed.
+    AtLeast(Lsn),
+}
+
+/// Replaces each damaged segment that can be rebuilt. Returns a sentence about each one that the server still refuses.
 pub(super) fn mend(site: &mut Site, backups: &[Source], report: &LogReport) -> Result<Vec<String>> {
     let own = site.own.clone();
     let Some(control) = &report.control else {
@@ -134,14 +146,18 @@ impl Segment<'_> {
         Ok(found.is_some_and(|found| self.crc.is_none_or(|crc| crc == found)))
     }
 
+    /// An obstacle can also follow a replacement, if records below the committed floor are still missing.
     fn replace(&self, site: &mut Site) -> Result<Result<(), Obstacle>> {
-        let end = match self.end()? {
-            Ok(end) => end,
+        let end = self.end()?;
+        let salt = Salt(getrandom::u64().context("reading random bytes")?.to_le_bytes());
+        let reached = match self.write_frames(self.backups, end, salt, &mut io::sink())? {
+            Ok(reached) => reached,
             Err(obstacle) => return Ok(Err(obstacle)),
         };
-        let salt = Salt(getrandom::u64().context("reading random bytes")?.to_le_bytes());
-        if let Err(obstacle) = self.write_frames(end, salt, &mut io::sink())? {
-            return Ok(Err(obstacle));
+        let unknown_end = format!("its records reach lsn {reached}, but its end is unknown");
+        let is_proven = matches!(end, End::Proven(_));
+        if !is_proven && self.write_frames(&[], end, salt, &mut io::sink())? == Ok(reached) {
+            return Ok(Err(unknown_end));
         }
         let predecessor = match self.header {
             Some(header) => Ok(header.predecessor),
@@ -153,12 +169,25 @@ impl Segment<'_> {
         };
         site.replace(Dir::Wal, &segment_name(self.first), |new| {
             new.write_all(&header.encode_page()).context(WRITING)?;
-            self.write_frames(end, salt, new)?.map_err(Error::usage)
+            let written = self.write_frames(self.backups, end, salt, new)?;
+            written.map(drop).map_err(Error::usage)
         })?;
-        Ok(Ok(()))
+        let is_short = !is_proven && reached < self.control.committed;
+        Ok(if is_short { Err(unknown_end) } else { Ok(()) })
     }
 
-    fn write_frames(&self, end: Lsn, salt: Salt, file: &mut dyn Write) -> Result<Result<(), Obstacle>> {
+    /// Returns the end of the written records.
+    fn write_frames(
+        &self,
+        backups: &[Source],
+        end: End,
+        salt: Salt,
+        file: &mut dyn Write,
+    ) -> Result<Result<Lsn, Obstacle>> {
+        let (required, limit) = match end {
+            End::Proven(end) => (end, end),
+            End::AtLeast(end) => (end, Lsn::MAX),
+        };
         let mut new = Frames {
             file,
             salt,
@@ -166,48 +195,51 @@ impl Segment<'_> {
             crc: Hasher::new(),
         };
         // A backup can begin and end inside the segment, and can have damage of its own.
-        let backed_up_from = self.backups.iter().flat_map(Source::first_lsn).min();
-        new.extend(self.own, backed_up_from.unwrap_or(end).min(end), |_| true)?;
-        while new.end != end {
+        let backed_up_from = backups.iter().flat_map(Source::first_lsn).min();
+        new.extend(self.own, backed_up_from.unwrap_or(limit).min(limit), |_| true)?;
+        while new.end != limit {
             let before = new.end;
-            for backup in self.backups {
-                new.extend(backup, end, |entry| is_shared(self.control, entry))?;
+            for backup in backups {
+                new.extend(backup, limit, |entry| is_shared(self.control, entry))?;
             }
-            new.extend(self.own, end, |_| true)?;
+            new.extend(self.own, limit, |_| true)?;
             if new.end == before {
-                return Ok(Err(format!("no backup has the record at lsn {before}")));
+                break;
             }
+        }
+        let reached = new.end;
+        if reached < required {
+            return Ok(Err(format!("no backup has the record at lsn {reached}")));
         }
         if self.crc.is_some_and(|crc| crc != new.crc.clone().finalize()) {
             return Ok(Err("its records do not match the next segment".to_owned()));
         }
-        new.finish().context(WRITING)?;
-        Ok(Ok(()))
+        if let End::Proven(_) = end {
+            new.finish().context(WRITING)?;
+        }
+        Ok(Ok(reached))
     }
 
-    fn end(&self) -> Result<Result<Lsn, Obstacle>> {
+    fn end(&self) -> Result<End> {
         if let Some(end) = self.next.or(self.control.clean_end) {
-            return Ok(Ok(end));
+            return Ok(End::Proven(end));
         }
         let mut log = Log::open(self.own, self.first..Lsn::MAX)?.salvage(true);
         let mut is_last_frame_intact = self.header.is_some();
+        let mut readable_end = self.first;
         while let Some(event) = log.next()? {
             match event {
                 Event::Frame(_) => is_last_frame_intact = true,
                 Event::Gap(_) => is_last_frame_intact = false,
-                Event::Record(_) => {}
+                Event::Record(entry) => readable_end = entry.raw.end(),
             }
         }
         let end = log.lsn();
-        if !is_last_frame_intact || log.truncated_at().is_some() || end < self.first {
-            return Ok(Err("the end of the segment is unknown".to_owned()));
+        let looks_complete = is_last_frame_intact && log.truncated_at().is_none() && end >= self.first;
+        if looks_complete && !has_later_records(self.backups, self.control, end)? {
+            return Ok(End::Proven(end));
         }
-        if has_later_records(self.backups, self.control, end)? {
-            return Ok(Err(format!(
-                "it ends at lsn {end}, but the backup has later records"
-            )));
-        }
-        Ok(Ok(end))
+        Ok(End::AtLeast(readable_end))
     }
 
     /// The rest of the directory determines a lost header.
@@ -250,7 +282,8 @@ fn read_crc(own: &Source, first: Lsn, end: Option<Lsn>) -> Result<Option<u32>> {
             Err(_) => return Ok(None),
         }
     }
-    Ok(end.is_none_or(|end| log.lsn() == end).then(|| crc.finalize()))
+    let is_complete = end.map_or(log.truncated_at().is_none(), |end| log.lsn() == end);
+    Ok(is_complete.then(|| crc.finalize()))
 }
 
 const WRITING: &str = "writing the new segment";

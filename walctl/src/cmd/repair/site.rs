@@ -3,6 +3,7 @@
 use std::io::{self, BufWriter, Write};
 
 use idem_protocol::results::ListedFile;
+use idem_wal::recovery::LogReport;
 use idem_wal::recovery::unfinished::{self, Step};
 use idem_wal::storage::{Dir, DiskStorage, Staged, Storage, StorageFile};
 use jiff::Timestamp;
@@ -77,7 +78,7 @@ impl Site {
     ) -> Result<()> {
         let path = dir.join(name);
         if self.is_dry_run {
-            note!("{path} is damaged or missing, and can be replaced without loss");
+            note!("{path} is damaged or missing, and can be replaced");
         } else {
             // The second name is the mark of a damaged result file.
             let old = vec![(dir, name.to_owned()), (dir, format!("{name}.damaged"))];
@@ -88,7 +89,7 @@ impl Site {
                 write(&mut buffer)?;
                 buffer.flush().and_then(|()| file.sync_data()).context(&path)
             })?;
-            note!("replaced {path} without loss");
+            note!("replaced {path}, and lost no readable record");
         }
         self.replaced.push(path);
         Ok(())
@@ -120,6 +121,14 @@ impl Site {
             note!("nothing is lost; correct the following problem, and repeat the command");
         }
         result
+    }
+
+    /// Syncs the segment in which the log of `report` ends.
+    pub(super) fn sync_newest_segment(&self, report: &LogReport) -> Result<()> {
+        let name = &report.end.as_ref().expect("the scan has reached the end").segment;
+        let file = self.destination.storage.open_write(Dir::Wal, name);
+        file.and_then(|file| file.sync_data())
+            .context(Dir::Wal.join(name))
     }
 
     /// Makes the old log in the folder a whole directory, which walctl can read. The server removes the links when they expire.

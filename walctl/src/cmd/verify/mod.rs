@@ -19,13 +19,12 @@ use crate::{marker, parse, verdict};
 const HELP: &str = "\
 Verdicts and exit codes:
   0  CLEAN, or NEW if the directory has no log yet
-  2  TORN_TAIL      the last write is incomplete; the server truncates it
-  3  UNPROVEN_TAIL  invalid bytes end the log; the server truncates them and warns
-  4  ROT            synced data is corrupt; or only a result file is damaged, see below
-  5  HOLE           a required file is missing, too short or unusable
-  6  FOREIGN        a file has another format, or belongs to another node or cluster
-  8  BUG            checksums are valid, but the contents contradict each other
-  9  IO_ERROR       a read failed
+  2  TORN_TAIL  the last write is incomplete; the server truncates it
+  4  ROT        synced data is corrupt; or only a result file is damaged, see below
+  5  HOLE       a required file is missing, too short or unusable
+  6  FOREIGN    a file has another format, or belongs to another node or cluster
+  8  BUG        checksums are valid, but the contents contradict each other
+  9  IO_ERROR   a read failed
 The server refuses to start from code 4 up. The output then ends with the command that helps.
 
 verify also reads every live result file, and names the keys of damaged results. They give exit code 4, \

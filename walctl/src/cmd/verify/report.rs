@@ -26,7 +26,7 @@ pub(super) fn print_unfinished(source: &Source, reason: &str, out: &mut Output) 
         reason: reason.lines().next(),
         next_command: Journal::read(source).ok().flatten().map(|journal| journal.command),
     };
-    out.json_or_text(&json, format_args!("HOLE (row G): {reason}"))
+    out.json_or_text(&json, format_args!("HOLE: {reason}"))
 }
 
 pub(super) fn print_findings(
@@ -41,12 +41,8 @@ pub(super) fn print_findings(
         } else {
             meaning(report)
         };
-        let live = if source.is_live() { ", live" } else { "" };
-        out.text(format_args!(
-            "{} (row {}{live}): {meaning}",
-            report.verdict.word(),
-            report.letter()
-        ))?;
+        let live = if source.is_live() { " (live)" } else { "" };
+        out.text(format_args!("{}{live}: {meaning}", report.verdict.word()))?;
     }
     for finding in &report.findings {
         let letter = match finding.kind {
@@ -111,9 +107,8 @@ fn meaning(report: &LogReport) -> &'static str {
         Row::JunkAfterShutdown => {
             "stray bytes follow a cleanly closed log; the server saves and truncates them"
         }
-        Row::FramesAfterEnd => "the last write is incomplete; the server saves and truncates it",
-        Row::JunkWithoutShutdown => {
-            "the log ends in invalid bytes with no evidence of a sync; the server saves and truncates them"
+        Row::FramesAfterEnd | Row::JunkWithoutShutdown => {
+            "the last write is incomplete; the server saves and truncates it"
         }
         Row::DurableDataLost => "synced data is corrupt; the server refuses to start",
         Row::Incomplete => "a required file is missing, too short or unusable; the server refuses to start",
