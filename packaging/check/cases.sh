@@ -75,7 +75,7 @@ restarts() {
     wait_until has_the_record
     on 1 redis-cli -e SHUTDOWN
     wait_until unit_has ActiveState=inactive
-    prints "CLEAN (row A)" on 1 walctl verify /var/lib/idemd
+    prints "CLEAN: the log is complete" on 1 walctl verify /var/lib/idemd
 }
 
 # A unit that waits for its restart is `activating`, not `failed`.
@@ -197,6 +197,6 @@ static_binaries() {
     wait_until on 1 redis-cli -e -p 7001 SET greeting hello
     wait_until prints hello on 1 redis-cli -p 7002 GET greeting
     on 1 'redis-cli -p 7002 SHUTDOWN; redis-cli -p 7001 SHUTDOWN'
-    prints "CLEAN (row A)" "${run[@]}" /walctl verify /data/b
+    prints "CLEAN: the log is complete" "${run[@]}" /walctl verify /data/b
     prints idem-gateway "${run[@]}" /idem-gateway --version
 }

@@ -60,7 +60,7 @@ networkPolicy:
 # Each user's ACL rules: see docs/guides/security.md. The chart generates the passwords. A change restarts the nodes one by one.
 users:
   app: >-
-    ~* +idem +ping +echo +select +time +info +role +sentinel +client|id +client|setname +client|setinfo +client|durability
+    ~* +idem +ping +echo +select +time +info +role +sentinel +client|id +client|setname +client|setinfo
     +cluster|slots +cluster|shards +cluster|nodes +cluster|info +command
     +subscribe +psubscribe &+* &[-+]sdown &[-+]odown &switch-master &+slave &+sentinel &+slave-reconf-done &__Booksleeve_MasterChanged
   gateway: ~idem:http:* +idem +ping +info +select +sentinel +client|setinfo +cluster|slots

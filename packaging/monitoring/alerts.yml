@@ -34,7 +34,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has no ready primary."
-          description: Bring back a majority of a cluster; otherwise restart the primary or promote a replica.
+          description: Bring back a majority of a cluster, or the replicas that sync-replicas requires; otherwise restart the primary or promote a replica.
 
       - alert: IdemTwoPrimaries
         expr: count by (job) (idem_ready == 1 and on (job, instance) idem_role{role="primary"} == 1) > 1
@@ -235,6 +235,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not follow its primary."
           description: Fix the cause that master_link_error in INFO names.
+
+      - alert: IdemReplicaAhead
+        expr: idem_replica_ahead == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} is ahead of its primary, which has lost records. It keeps its data, and does not follow."
+          description: Unless you have restored the primary on purpose, stop it, and promote this replica with REPLICAOF NO ONE. Without sync-replicas, then merge the primary's directory into it. You can instead `walctl merge` this replica's directory into such a primary, and then send the replica REPLICAOF host port. See "A replica is ahead" in docs/guides/replication.md.
 
       - alert: IdemReplicaLagging
         expr: idem_replica_lag_seconds > 5 and idem_replica_link_up == 1

@@ -2,6 +2,7 @@
 
 mod differences;
 mod empty;
+mod pair;
 mod prefixes;
 mod problem;
 mod problems;

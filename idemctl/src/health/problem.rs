@@ -20,6 +20,7 @@ pub(crate) enum Severity {
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Kind {
     Abandoned,
+    Ahead,
     Backup,
     Certificate,
     ClientPause,
@@ -53,6 +54,7 @@ pub(crate) enum Kind {
     Recovering,
     Removed,
     Replaced,
+    Replicaof,
     SeveralPrimaries,
     ShardDown,
     ShardLink,
@@ -111,6 +113,7 @@ impl Problem {
         matches!(
             self.kind,
             Abandoned
+                | Ahead
                 | Clock
                 | Conflict
                 | Empty

@@ -7,14 +7,16 @@ use idem_protocol::clock;
 
 use super::Severity::{Critical, Notice, Warning};
 use super::differences::after_restart;
+use super::pair::OTHER_LOG_ADVICE;
+use super::pair::{self, LAG_MS_MAX};
 use super::problem::{Kind, Problem, problem};
 use super::resources::{of_health, of_resources};
+use crate::horizon::Horizon;
 use crate::output::{counted, duration, shell_word};
 use crate::survey::{Failure, FailureKind, Info, Node, Replica, Survey, UnreachablePrimary};
 
 /// An abandoned operation without KEEP that has less time left is critical.
 const TIME_LEFT_MS_MIN: u64 = 3_600_000;
-const LAG_MS_MAX: u64 = 5000;
 
 /// All problems, the most severe first. Nodes with the same problem share an entry.
 pub(super) fn find(survey: &Survey, arguments: &str) -> Vec<Problem> {
@@ -74,10 +76,16 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
         }
         several => {
             let addresses: Vec<&str> = several.iter().map(|(node, _)| &*node.address).collect();
-            let cause = format!(
+            let mut cause = format!(
                 "{} are all primaries, so an operation can run on each.",
                 addresses.join(" and ")
             );
+            // The epochs do not show which one is old, because each start of a primary begins one.
+            for (node, info) in several {
+                if let Some(horizon) = Horizon::of(info).filter(|horizon| horizon.cause == "promotion") {
+                    cause += &format!(" {} was promoted {} ago.", node.address, duration(horizon.age_ms));
+                }
+            }
             let next = "Check that ADDR names one deployment. If it does, stop the old primary, and `walctl merge` its directory into the new one. See recovery.md.";
             vec![problem(Critical, Kind::SeveralPrimaries, cause, next)]
         }
@@ -239,7 +247,15 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
                 return Vec::new();
             }
             let can_rejoin = survey.cluster.is_some() && survey.primary().is_some();
-            return vec![of_failure(failure, reported.is_some(), can_rejoin)];
+            let mut failed = of_failure(failure, reported.is_some(), can_rejoin);
+            // idemctl reads nothing from another deployment, so it cannot see whether that node is the other half of a pair.
+            if failed.kind == Kind::Foreign && survey.cluster.is_none() {
+                failed.next = format!(
+                    "First check whether these servers are a primary and its replica. {OTHER_LOG_ADVICE} Otherwise: {}",
+                    failed.next
+                );
+            }
+            return vec![failed];
         }
     };
     if info.is_loading() {
@@ -285,7 +301,8 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     problems.extend(removal);
     problems.extend(health.and_then(of_health));
     problems.extend(of_clock(node, survey));
-    problems.extend(of_link(info));
+    problems.extend(pair::of_primary(info));
+    problems.extend(pair::of_replica(info, survey.primary().map(|(_, info)| info)));
     problems.extend(after_restart(info));
     for problem in of_resources(info) {
         if !problems.iter().any(|known| known.kind == problem.kind) {
@@ -404,29 +421,5 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
         ),
         "removed" => problem(Warning, Kind::Removed, "The cluster has removed this node.", "Stop it. It can return only with an empty directory."),
         _ => return None,
-    })
-}
-
-/// The problem of a replica that is not a voter.
-fn of_link(info: &Info) -> Option<Problem> {
-    let primary = info.upstream()?;
-    let lag_ms = info.number("replica_lag_ms");
-    if let Some(error) = info.get("master_link_error") {
-        let cause = format!("The replica does not follow {primary}: {error}.");
-        return Some(problem(
-            Warning,
-            Kind::Disconnected,
-            cause,
-            "Fix that cause. The replica reconnects by itself.",
-        ));
-    }
-    let cause = format!("The replica's data is {} old.", duration(lag_ms));
-    (lag_ms > LAG_MS_MAX).then(|| {
-        problem(
-            Warning,
-            Kind::Lagging,
-            cause,
-            "Check its disk and its network, and do not promote it meanwhile.",
-        )
     })
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use idem_harness::nodes::{Node, options};
 use idem_harness::process::program::Output;
-use idem_harness::process::{Daemon, Policy};
+use idem_harness::process::{Daemon, IdemdOptions, Policy};
 use idem_harness::site::Site;
 use idem_harness::wait::TIMEOUT;
 use idem_harness::writers::Writers;
@@ -58,11 +58,17 @@ fn horizon(node: &Node) -> [String; 2] {
 
 impl Servers {
     fn start(policy: Policy) -> Servers {
+        Servers::with(options().policy(policy))
+    }
+
+    fn with(options: IdemdOptions) -> Servers {
         let site = Site::create();
-        let options = site.with_users_only(options().policy(policy));
+        let options = site.with_users_only(options);
         let primary = Node::primary(options.clone());
         let proxy = Proxy::to(primary.address);
-        let [second, third] = [(); 2].map(|()| Node::replica(proxy.address, options.clone()));
+        let [mut second, third] = [(); 2].map(|()| Node::replica(proxy.address, options.clone()));
+        // A test can restart this server at any moment after its promotion. Its directory stores its primary.
+        second.remove_replicaof();
         let proxies = [proxy, Proxy::to(second.address), Proxy::to(third.address)];
         let nodes = [primary, second, third];
         Servers {
@@ -79,10 +85,11 @@ impl Servers {
     /// The guide's command.
     fn command(&self, to: usize) -> Command {
         let guide = include_str!("../../../docs/guides/replication.md");
-        let line = guide
-            .lines()
-            .find(|line| line.starts_with("idemctl failover"))
-            .unwrap();
+        let mut lines = guide.lines().filter_map(|line| line.strip_prefix("$ "));
+        let line = lines.find(|line| line.starts_with("idemctl failover")).unwrap();
+        let line = line
+            .replace("127.0.0.1:7380", "$A")
+            .replace("127.0.0.1:7379", "$B");
         let mut command = shell(self.site.dir.path());
         command
             .arg(format!("exec {line} --user operator"))
@@ -157,6 +164,33 @@ fn a_second_run_finishes_after_idemctl_is_killed_at_any_step() {
         servers.finish_switch();
     }
     servers.check_writes();
+}
+
+/// The new primary needs both other servers, and the old one must not wait for them in vain.
+#[test]
+fn a_switch_with_sync_replicas_finishes_after_idemctl_is_killed_at_any_step() {
+    let mut servers = Servers::with(options().option("sync-replicas", "2"));
+    for (step, moment) in every_point() {
+        let (tool, fate) = servers.stop_at(step, moment);
+        drop(tool);
+        fate.send(Fate::Cut).unwrap();
+        servers.finish_switch();
+    }
+    servers.check_writes();
+}
+
+#[test]
+fn a_synchronous_pair_serves_as_soon_as_the_switch_returns() {
+    let options = options().option("sync-replicas", "1");
+    let first = Node::primary(options.clone());
+    let second = Node::replica(first.address, options);
+    first.wait_for("sync_replicas_missing", "0");
+    for (round, (old, new)) in [(&first, &second), (&second, &first)].into_iter().enumerate() {
+        assert_eq!(old.ask(&format!("IDEM k{round} BEGIN f a 600000")), "[acquired]");
+        let switch = format!("failover ADDR --to {}", new.address);
+        check(&idemctl(old, &switch), 0, "is the primary of epoch");
+        assert_eq!(new.ask(&format!("IDEM k{round} COMPLETE f a receipt")), ":1");
+    }
 }
 
 #[test]

@@ -14,6 +14,8 @@
 //! A checks P and stops being the primary in one step. P is thus the end of everything that A has acknowledged, and B
 //! has synced it. The pause only lets B reach that end. If the pause fails or runs out, A refuses step 2, and stays the primary.
 //!
+//! With `sync-replicas`, A also waits for the acks of P, because its demotion closes each connection whose reply still waits.
+//!
 //! The demotion cannot come first and the comparison later, because a replica serves no log: B could never get the rest.
 //!
 //! B has the whole log, including the record of the horizon, so a promotion with AT sets no new one. No step has to put
@@ -87,8 +89,14 @@ pub(super) async fn switch(deployment: &mut Deployment, to: &str, out: Output) -
         "point the clients and the backup at {to}, and send `REPLICAOF {} {}` to any other replica",
         successor.host, successor.port
     ));
+    if new.info.is("replicaof_is_set", "1") {
+        note(format!(
+            "remove --replicaof from the flags or the configuration file of {to}; a primary does not start with it"
+        ));
+    }
     if let Some(old) = &mut old {
         old.wait_until(deployment, follows).await?;
+        new.wait_until(deployment, counts_a_replica).await?;
     }
     Ok(Exit::Fine)
 }
@@ -239,6 +247,14 @@ fn follows(replica: &Info) -> std::result::Result<(), String> {
         _ if replica.is("master_link_status", "up") => Ok(()),
         None | Some("") => Err("has no link to its primary yet".to_owned()),
         Some(reason) => Err(format!("does not follow its primary: {reason}")),
+    }
+}
+
+/// With `sync-replicas 1`, the new primary accepts commands from then on. Further replicas need the operator.
+fn counts_a_replica(primary: &Info) -> std::result::Result<(), String> {
+    match primary.number("sync_replicas_missing") < primary.number("sync_replicas").max(1) {
+        true => Ok(()),
+        false => Err("has no ack from the old primary yet, so it answers NOREPLICAS".to_owned()),
     }
 }
 
