@@ -5,32 +5,44 @@
 //! 1. The server starts. Sometimes it is first killed during recovery.
 //! 2. A client reads the horizon, and each key of the last cycle.
 //! 3. Four clients send pipelines of the whole workload for a random time.
-//! 4. The server gets SIGKILL, or sometimes SIGTERM.
+//! 4. The server gets SIGKILL, or sometimes SIGTERM. Before every third kill, its next write is [torn](tear).
 //! 5. `walctl verify --deep` checks the directory, and each transition in its log.
 //!
-//! At the end, a client reads every key, and the [model](crate::model) judges all calls.
+//! At the end, a client reads every key, and the [model](crate::model) judges all calls. A run that has torn no write fails.
 //! With small segments and frequent snapshots, kills also hit rotations, snapshots and retention.
 //!
 //! SIGKILL loses no data that the kernel has, so every `appendfsync` policy must pass. On a [`LossyDisk`] the power is
-//! cut first, and only `always` can pass.
+//! cut first, and only `always` can pass. That cut would also discard a torn write, so such a run tears none.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
 
 use crate::env;
 use crate::ledger::{Ledger, Recorder};
 use crate::model::{self, Action, Call, Clocks, Keys, Outcome};
 use crate::process::loopfs::LossyDisk;
-use crate::process::{Idemd, IdemdOptions};
+use crate::process::{Idemd, IdemdOptions, tear};
 use crate::rng::Rng;
+use crate::wait::wait_until;
 use crate::walctl;
 
 const CLIENTS: u64 = 4;
 const PIPELINE_MAX: u64 = 8;
 /// The server refuses new operations of one prefix while this many are pending.
 const PENDING_MAX: u64 = 20;
-/// The exit codes of `walctl verify` that a kill can cause: clean, torn tail and unproven tail.
-const CRASH_EXIT_CODES: [i32; 3] = [0, 2, 3];
+/// The exit codes of `walctl verify` that a kill can cause: clean and torn tail.
+const CRASH_EXIT_CODES: [i32; 2] = [0, 2];
+const TEAR_EVERY_CYCLES: u64 = 3;
+/// A tear stops a write after at most this many bytes. Most frames are longer.
+const TORN_BYTES_MAX: u64 = 100;
+/// The limit also fails other files. The server may then refuse all writes, and never try its log.
+const TEAR_WITHIN: Duration = Duration::from_secs(2);
+/// A run gives up after this many tears that have missed.
+const TEARS_MAX: u64 = 20;
 
 /// The number of cycles: `IDEM_KILL_CYCLES` if set, otherwise `default`.
 pub fn cycles(default: u64) -> u64 {
@@ -89,6 +101,22 @@ impl Testbed<'_> {
         }
     }
 
+    /// Lets the server write only `bytes` of its next frame, and kills it. Returns the time at which that limit began.
+    fn tear_and_kill(&self, server: &Idemd, bytes: u64) -> Instant {
+        // The end of the log must not move before the limit is set.
+        server.pause();
+        let offset = tear::next_frame_offset(walctl::verify(&self.host_dir()).last());
+        tear::limit_writes(server.pid(), Some(offset + bytes))
+            .expect("the server is a child of this process");
+        let began = Instant::now();
+        server.signal(Signal::CONT);
+        wait_until("a write has failed, or the time is up", || {
+            server.stderr().contains(tear::WRITE_FAILED) || began.elapsed() >= TEAR_WITHIN
+        });
+        self.kill(server);
+        began
+    }
+
     /// Starts a server and kills it after the given time, whether or not it is ready.
     fn kill_during_start(&self, after: Duration) {
         let dying = Idemd::start_without_waiting(&self.dir, &self.options);
@@ -102,15 +130,15 @@ impl Testbed<'_> {
         }
     }
 
-    /// Checks that `walctl verify` gives a verdict that a kill can cause.
-    pub fn verify(&self) -> Result<(), String> {
+    /// Returns the verdict of `walctl verify`. Fails unless a kill can cause it.
+    pub fn verify(&self) -> Result<String, String> {
         // The server may have been killed before it created the directory.
         if !self.host_dir().exists() {
-            return Ok(());
+            return Ok("NEW".to_owned());
         }
         let verdict = walctl::verify_deep(&self.host_dir());
         if CRASH_EXIT_CODES.contains(&verdict.code) {
-            return Ok(());
+            return Ok(verdict.verdict().to_owned());
         }
         Err(format!(
             "walctl verify exits with {}: {:?} {}",
@@ -119,8 +147,40 @@ impl Testbed<'_> {
     }
 }
 
-/// Runs at least `cycles` cycles on a new data directory. Returns the calls, or a violation.
-pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Ledger, String> {
+/// What a run has done. It displays as one line.
+#[derive(Debug, Default)]
+pub struct Summary {
+    /// The calls of all clients.
+    pub ledger: Ledger,
+    /// How often each verdict has followed the end of a cycle.
+    pub verdicts: BTreeMap<String, u64>,
+    /// The attempts to tear a write.
+    pub tears: u64,
+    /// The attempts that have left a torn tail.
+    pub torn: u64,
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verdicts = Vec::from_iter(
+            self.verdicts
+                .iter()
+                .map(|(word, count)| format!("{count} {word}")),
+        );
+        write!(
+            f,
+            "verdicts {}; {} of {} tears hit a write; {} calls, {} without a reply",
+            verdicts.join(", "),
+            self.torn,
+            self.tears,
+            self.ledger.calls.len(),
+            self.ledger.unknown()
+        )
+    }
+}
+
+/// Runs at least `cycles` cycles on a new data directory. An error describes a violation.
+pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Summary, String> {
     let limit = format!("{}={PENDING_MAX}", Keys::Limited.prefix());
     let testbed = &Testbed {
         dir: testbed.dir.clone(),
@@ -132,10 +192,17 @@ pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Ledger, Stri
         recorder: Recorder::new(&Keys::ALL),
         rng: Rng::new(seed),
         unread: 0,
+        summary: Summary::default(),
     };
     let mut done = 0;
-    while needs_another_cycle(cycles, done, run.acknowledged(), 30) {
-        run.cycle().map_err(|error| format!("cycle {done}: {error}"))?;
+    let can_tear = testbed.lossy_disk.is_none();
+    while needs_another_cycle(cycles, done, run.acknowledged(), 30) || (can_tear && run.summary.torn == 0) {
+        if run.summary.torn == 0 && run.summary.tears == TEARS_MAX {
+            return Err(format!("the run has torn no write in {TEARS_MAX} attempts"));
+        }
+        let tears = can_tear && done % TEAR_EVERY_CYCLES == 1;
+        run.cycle(tears)
+            .map_err(|error| format!("cycle {done}: {error}"))?;
         done += 1;
     }
     // A final clean shutdown must leave a clean and complete log.
@@ -165,6 +232,8 @@ struct Run<'a> {
     rng: Rng,
     /// The index of the first call whose key was not read after a restart.
     unread: usize,
+    /// Its ledger is empty until the end.
+    summary: Summary,
 }
 
 impl Run<'_> {
@@ -172,17 +241,25 @@ impl Run<'_> {
         self.recorder.ledger().acknowledged() as u64
     }
 
-    fn cycle(&mut self) -> Result<(), String> {
+    fn cycle(&mut self, tears: bool) -> Result<(), String> {
         if self.rng.chance(25) {
             let after = Duration::from_micros(self.rng.below(40_000));
             self.testbed.kill_during_start(after);
             self.testbed.verify()?;
         }
         let server = self.start();
-        self.work_until_killed(&server)?;
+        let torn_at = self.work_until_killed(&server, tears)?;
         drop(server);
-        self.recorder.ledger().note_crash();
-        self.testbed.verify()
+        let mut ledger = self.recorder.ledger();
+        if let Some(torn_at) = torn_at {
+            excuse_failing_log(&mut ledger, torn_at);
+        }
+        ledger.note_crash();
+        let verdict = self.testbed.verify()?;
+        self.summary.tears += u64::from(tears);
+        self.summary.torn += u64::from(tears && verdict == "TORN_TAIL");
+        *self.summary.verdicts.entry(verdict).or_default() += 1;
+        Ok(())
     }
 
     /// Starts a server, and reads what the last one has left.
@@ -198,7 +275,8 @@ impl Run<'_> {
         server
     }
 
-    fn work_until_killed(&mut self, server: &Idemd) -> Result<(), String> {
+    /// Returns the time at which the writes of the server began to fail, if it `tears`.
+    fn work_until_killed(&mut self, server: &Idemd, tears: bool) -> Result<Option<Instant>, String> {
         let recorder = &self.recorder;
         std::thread::scope(|scope| {
             for id in 0..CLIENTS {
@@ -210,14 +288,18 @@ impl Run<'_> {
             if server.has_exited() {
                 return Err(format!("the server exited before the kill: {}", server.stderr()));
             }
+            if tears {
+                let bytes = self.rng.between(1, TORN_BYTES_MAX);
+                return Ok(Some(self.testbed.tear_and_kill(server, bytes)));
+            }
             if self.rng.below(8) > 0 {
                 self.testbed.kill(server);
-                return Ok(());
+                return Ok(None);
             }
             server.sigterm();
             let status = server.wait_exit(Duration::from_secs(20));
             match status.code() {
-                Some(0) => Ok(()),
+                Some(0) => Ok(None),
                 _ => Err(format!(
                     "a stop by SIGTERM ended with {status}: {}",
                     server.stderr()
@@ -226,13 +308,12 @@ impl Run<'_> {
         })
     }
 
-    fn judge(self) -> Result<Ledger, String> {
+    fn judge(self) -> Result<Summary, String> {
         let mut ledger = self.recorder.ledger().clone();
         let mut clocks = Clocks::Steady;
         // The server runs for a moment after its disk has lost power. Its time then stops, and its reads and writes fail.
         if self.testbed.lossy_disk.is_some() {
             clocks = Clocks::Lagging;
-            let is_disk_error = |call: &Call| call.has_error("MISCONF") || call.has_met_unreadable_key();
             ledger
                 .calls
                 .retain(|call| call.client >= CLIENTS || !is_disk_error(call));
@@ -246,7 +327,26 @@ impl Run<'_> {
         }
         match model::violations(&ledger.calls, clocks).into_iter().next() {
             Some(violation) => Err(violation),
-            None => Ok(ledger),
+            None => Ok(Summary {
+                ledger,
+                ..self.summary
+            }),
         }
+    }
+}
+
+fn is_disk_error(call: &Call) -> bool {
+    call.has_error("MISCONF") || call.has_met_unreadable_key()
+}
+
+/// A server whose log fails refuses writes, and its time stops. The model knows neither, so it gets only the acknowledged
+/// writes of that last moment. A refused command has not run, and every other one may have.
+fn excuse_failing_log(ledger: &mut Ledger, since: Instant) {
+    ledger
+        .calls
+        .retain(|call| call.ended < since || !is_disk_error(call));
+    let late = ledger.calls.iter_mut().filter(|call| call.ended >= since);
+    for call in late.filter(|call| call.reply().is_some() && !call.has_written()) {
+        call.outcome = Outcome::Unknown;
     }
 }

@@ -10,13 +10,15 @@ fn check(policy: Policy, seed: u64) {
     let dir = TestDir::new(&format!("kill-{}", policy.word()), seed);
     let options = IdemdOptions::default().policy(policy).small_files();
     let outcome = run(&Testbed::new(&dir.data(), options), dir.seed(), cycles(10));
-    let ledger = outcome.unwrap_or_else(|violation| panic!("{violation}"));
-    println!(
-        "{policy:?}: {} calls, {} unknown",
-        ledger.calls.len(),
-        ledger.unknown()
+    let summary = outcome.unwrap_or_else(|violation| panic!("{violation}"));
+    println!("{}: {summary}", policy.word());
+    assert!(
+        summary
+            .ledger
+            .calls
+            .iter()
+            .any(|call| call.word(0) == Some("abandoned"))
     );
-    assert!(ledger.calls.iter().any(|call| call.word(0) == Some("abandoned")));
 }
 
 #[test]

@@ -1,21 +1,19 @@
 //! Proves that the harness can fail. Each deliberate bug must fail a check that the normal build passes.
 //!
 //! `IDEM_SABOTAGE` selects the bug of `sabotaged-idemd`. That program must also pass
-//! without the variable, which shows that the bug causes the failure.
+//! without the variable, which shows that the bug causes the failure. `torn_completion.rs` catches the servers that
+//! separate a result from its deadline.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
-use idem_protocol::wal::Opcode;
-use idem_testsuite::invariants::{completed_has_deadline, directory_synced_before_use, reply_after_sync};
+use idem_testsuite::invariants::{directory_synced_before_use, reply_after_sync};
 use idem_testsuite::kill_loop::{self, Testbed};
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::process::binaries::sabotaged_idemd;
 use idem_testsuite::process::{Idemd, IdemdOptions, Strace};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::trace;
-use idem_testsuite::walctl;
 
 const SABOTAGE_VARIABLE: &str = "IDEM_SABOTAGE";
 /// Large enough for a rotation of segments of 1 MiB in a few steps.
@@ -91,60 +89,6 @@ fn a_missing_directory_sync_is_caught() {
         );
         directory_synced_before_use::check(&calls)
     });
-}
-
-/// Kills the server at each of its first writes. `check` gets the directory, the ledger and the restarted server.
-fn after_each_kill(
-    options: &IdemdOptions,
-    check: impl Fn(&Path, &mut Ledger, &Idemd) -> Vec<String>,
-) -> Vec<String> {
-    let mut violations = Vec::new();
-    for when in 2..=5 {
-        let dir = TestDir::new("second-record", 1);
-        let server = Idemd::start(&dir.data(), options);
-        let log = dir.path().join("strace.log");
-        let kill = format!("pwrite64:signal=SIGKILL:when={when}");
-        let strace = Strace::attach_thread(server.pid(), "wal", &log, &[&kill]);
-        let mut ledger = Ledger::default();
-        let outcome = ledger.steps(&mut server.client(), 10, 20);
-        assert!(outcome.is_err(), "the process dies at a write");
-        server.sigkill();
-        strace.finish();
-        let server = Idemd::start(&dir.data(), options);
-        violations.extend(check(&dir.data(), &mut ledger, &server));
-    }
-    violations
-}
-
-/// An IDEM record and its deadline must be one log record. The log and the recovered state must each reveal the bug.
-fn check_late_deadline_caught(sabotage: &str) {
-    check_caught(sabotage, |options| {
-        after_each_kill(options, |dir, _, _| {
-            let mut dump = walctl::dump(dir, &[]);
-            // The second record alone would reveal the bug, but a crash can prevent it.
-            dump.lines
-                .retain(|line| line["opcode"] != Opcode::DeadlinePut.to_byte());
-            completed_has_deadline::in_log(&dump.lines, |key| key.starts_with("ledger:"))
-        })
-    });
-    check_caught(sabotage, |options| {
-        after_each_kill(options, |_, ledger, server| {
-            ledger.violations(&mut server.client())
-        })
-    });
-}
-
-#[test]
-#[ignore = "needs strace"]
-fn a_deadline_in_a_second_record_is_caught() {
-    check_late_deadline_caught("deadline-in-second-record");
-}
-
-/// Only with KEEP does COMPLETE change the deadline, so only KEEP exposes this bug.
-#[test]
-#[ignore = "needs strace"]
-fn a_result_with_the_eternal_deadline_is_caught() {
-    check_late_deadline_caught("eternal-result");
 }
 
 #[test]

@@ -72,6 +72,13 @@ pub fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
         .expect("a file of the test is writable");
 }
 
+/// Shortens a file to `length`.
+pub fn truncate(path: &Path, length: u64) {
+    let file = fs::OpenOptions::new().write(true).open(path);
+    file.and_then(|file| file.set_len(length))
+        .expect("a file of the test is writable");
+}
+
 /// Flips the lowest bit of the byte at `offset`.
 pub fn flip(path: &Path, offset: u64) {
     let mut byte = [0];

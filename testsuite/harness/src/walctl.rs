@@ -27,6 +27,11 @@ impl Output {
             .unwrap_or_else(|| panic!("walctl printed nothing (exit {}): {}", self.code, self.stderr))
     }
 
+    /// The verdict's word, such as `TORN_TAIL`.
+    pub fn verdict(&self) -> &str {
+        self.last()["verdict"].as_str().unwrap_or_default()
+    }
+
     /// The verdict's letter.
     pub fn letter(&self) -> &str {
         self.last()["letter"].as_str().unwrap_or_default()

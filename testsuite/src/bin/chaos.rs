@@ -42,7 +42,7 @@ fn main() -> ExitCode {
             dir.path().display()
         );
         match run(&Testbed::new(&dir.data(), options), seed, flags.cycles) {
-            Ok(summary) => println!("{}: {summary:?}", policy.word()),
+            Ok(summary) => println!("{}: {summary}", policy.word()),
             Err(violation) => {
                 eprintln!("{violation}");
                 eprintln!("the data directory remains: {}", dir.keep().display());
@@ -57,7 +57,7 @@ fn main() -> ExitCode {
 
 fn policy(text: &str) -> Result<Policy, String> {
     let found = Policy::ALL.into_iter().find(|policy| policy.word() == text);
-    found.ok_or_else(|| "expected always, everysec or no".to_owned())
+    found.ok_or_else(|| "expected always or everysec".to_owned())
 }
 
 fn seed_from_clock() -> u64 {

@@ -1,6 +1,6 @@
 //! A program that runs in the background, with its output. Every server, gateway and example of the tests starts here.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::os::fd::OwnedFd;
 use std::process::{ChildStdin, Command, ExitStatus, Stdio};
@@ -12,7 +12,7 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::Signal;
 
 use super::kill::{Process, read_lines};
-use crate::wait::TIMEOUT;
+use crate::wait::{TIMEOUT, wait_until};
 
 /// A running program. Dropping it kills the program.
 #[derive(Debug)]
@@ -94,6 +94,18 @@ impl Daemon {
     pub fn signal(&self, signal: Signal) {
         crate::stall::stall();
         self.process.signal(signal);
+    }
+
+    /// Sends SIGSTOP and waits for its effect.
+    pub fn pause(&self) {
+        self.signal(Signal::STOP);
+        let tasks = format!("/proc/{}/task", self.pid());
+        wait_until("every thread has stopped", || {
+            let threads = fs::read_dir(&tasks).expect("the process runs").flatten();
+            threads
+                .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
+                .all(|stat| stat.contains(") T "))
+        });
     }
 
     /// Waits for the exit and the end of stderr. `None` when the program is still running after `timeout`.

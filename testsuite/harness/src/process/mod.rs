@@ -14,6 +14,7 @@ pub mod ready;
 mod redis;
 pub mod spawn;
 pub mod strace;
+pub mod tear;
 
 pub use client::{Client, ClientError};
 pub use daemon::Daemon;

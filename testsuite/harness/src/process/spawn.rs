@@ -120,6 +120,15 @@ impl IdemdOptions {
         self
     }
 
+    /// Removes `--name value`.
+    #[must_use]
+    pub fn without(mut self, name: &str) -> Self {
+        if let Some(at) = self.args.iter().position(|arg| *arg == *format!("--{name}")) {
+            self.args.drain(at..at + 2);
+        }
+        self
+    }
+
     /// Sets `--appendfsync`.
     #[must_use]
     pub fn policy(self, policy: Policy) -> Self {
@@ -337,6 +346,11 @@ impl Idemd {
     /// Sends a signal, unless the server has exited.
     pub fn signal(&self, signal: Signal) {
         self.process.signal(signal);
+    }
+
+    /// Sends SIGSTOP and waits for its effect.
+    pub fn pause(&self) {
+        self.process.pause();
     }
 
     /// Sends SIGTERM without waiting for the exit.
