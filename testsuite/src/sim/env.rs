@@ -132,6 +132,8 @@ pub(super) struct Env<'a> {
     pub(super) without: Option<Rule>,
     /// The cluster's index, if it is a shard.
     pub(super) shard: Option<usize>,
+    /// The option `sync-replicas`, if the nodes are a pair instead of a cluster.
+    pub(super) pair: Option<usize>,
     pub(super) network: Network,
     pub(super) timeouts: Timeouts,
     pub(super) slow_disks: [Slowness; MACHINES],
@@ -192,6 +194,7 @@ impl<'a> Env<'a> {
             mix,
             without,
             shard,
+            pair: None,
             network: Network::default(),
             timeouts: timeouts(seed),
             slow_disks: Default::default(),

@@ -164,7 +164,7 @@ impl Machine {
         process.lacks_space = env.now < self.full_until;
         process.is_unreadable = env.now < self.damaged_until;
         let result = process.step(env, has_disk);
-        self.is_rolled_back &= !process.overview().status().has_caught_up;
+        self.is_rolled_back = self.is_rolled_back && !process.overview().status().has_caught_up;
         self.topology_index = process.topology_index;
         if let Some((epoch, written)) = env.killed_before_write
             && process.engine.epoch() == epoch

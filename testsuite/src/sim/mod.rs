@@ -20,8 +20,8 @@
 //! The nodes have the server's default timeouts and detect slow members. Every third seed has slow disks and links.
 //! The exceptions are the [`EAGER`] seeds, and every seventh seed with the guide's short timeouts.
 //!
-//! A run with shards has two such clusters. `deployment` describes it. [`Single`] runs a primary outside a cluster.
-//! [`forgetting`] loses records on purpose.
+//! A run with shards has two such clusters. `deployment` describes it. [`simulate_pair`] runs a primary and its replica,
+//! and [`Single`] only their stores. [`forgetting`] loses records on purpose.
 //!
 //! # Real code
 //!
@@ -42,9 +42,6 @@
 //! * Full disks during moves.
 //!
 //! The process tests and the tests of `idem-wal` cover these parts.
-//!
-//! Only cluster nodes have a role here. `crates/cluster/tests/cluster/role.rs` drives the same state machine through the
-//! roles of REPLICAOF.
 
 mod clients;
 mod delays;
@@ -58,6 +55,7 @@ mod machine;
 mod mix;
 mod network;
 mod node;
+mod pair;
 mod proposal;
 mod register;
 mod rule;
@@ -73,6 +71,7 @@ pub use env::Coverage;
 use env::Env;
 pub use invariants::Violation;
 pub use mix::EAGER;
+pub use pair::{PairCoverage, simulate_pair};
 pub use rule::Rule;
 pub use single::Single;
 

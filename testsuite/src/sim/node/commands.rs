@@ -83,7 +83,8 @@ impl Process {
                 "the read index was confirmed before the request"
             );
             let epoch = self.engine.epoch().number;
-            env.coverage.deposed_requests += u64::from(epoch < env.topology().register.epoch);
+            let is_deposed = env.pair.is_none() && epoch < env.topology().register.epoch;
+            env.coverage.deposed_requests += u64::from(is_deposed);
             env.executed.push((request.id, command));
             let mut decoder = ReplyDecoder::new();
             decoder.push(&out);

@@ -18,6 +18,7 @@ use idem_wal::storage::{Dir, Storage};
 use super::files;
 use super::log::{DiskResult, SimLog, open_params, read_file};
 use crate::sim::env::Env;
+use crate::sim::mix::address;
 
 /// Neither node has this live file, so the attempt fails.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +91,7 @@ impl IncomingCopy {
             return Ok(None);
         };
         self.is_complete = true;
-        let control = Control {
+        let mut control = Control {
             node: self.node,
             cluster: primary.cluster,
             role: Role::ClusterNode,
@@ -98,6 +99,9 @@ impl IncomingCopy {
             clock_offset_ms,
             ..Control::default()
         };
+        if env.pair.is_some() {
+            (control.role, control.primary_address) = (Role::Replica, address(1 - self.machine).to_string());
+        }
         // The first copies of a cluster are small.
         let longest = env.mix.noise.copy_ms.min(primary.durable.get());
         let synced_at = env.now + env.rng.between(0, longest);

@@ -62,15 +62,18 @@ impl Process {
                 .as_ref()
                 .map_or(0, |receiver| receiver.inbox_bytes()),
             timeouts,
+            sync_replicas: env.pair.unwrap_or(0),
             max_downtime: std::time::Duration::ZERO,
         }
     }
 
     fn perform(&mut self, env: &mut Env<'_>, effect: Effect) -> DiskResult<Option<Event>> {
-        if let Effect::AppendEpochStart { .. } | Effect::Connect { .. } = effect {
+        if let Effect::AppendEpochStart { .. } | Effect::Connect { .. } = effect
+            && let Some(cluster) = self.role.cluster()
+        {
             let (stored, current) = (
                 self.log.control.read().newest_epoch,
-                self.overview().topology().register.epoch,
+                cluster.topology().register.epoch,
             );
             assert!(
                 stored.number >= current,
@@ -83,8 +86,11 @@ impl Process {
                 let stored = self.log.store(&change).map_err(|error| error.to_string());
                 return Ok(Some(Event::Stored(change, stored)));
             }
-            // After a failed write, the old floor is still true.
-            Effect::StoreCommitted(lsn) => _ = self.log.control.try_update(|control| control.committed = lsn),
+            Effect::StoreCommitted(lsn) => {
+                let stored = self.log.control.try_update(|control| control.committed = lsn);
+                let result = stored.map(|()| lsn).map_err(|error| error.to_string());
+                return Ok(Some(Event::FloorStored(result)));
+            }
             Effect::LimitWrites(is_limited) => self.log.tail.limit_to_completions(is_limited),
             Effect::SetClock(_) if env.lacks(Rule::VoteOnTime) && self.overview().status().is_primary => {}
             Effect::SetClock(time) => self.clock.set(time, env.wall_time(self.machine), env.boot_time()),
@@ -113,6 +119,7 @@ impl Process {
             },
             Effect::Close(link) => self.close(env, link),
 
+            Effect::HoldReplies => self.engine.await_replicas(),
             Effect::ReleaseReplies(lsn) => self.engine.set_replicated(lsn),
             Effect::ResumeClients => self.is_paused = false,
             Effect::DropWaitingClients(released) => self.waiting.retain(|reply| {
@@ -126,7 +133,7 @@ impl Process {
             Effect::Publish(status) => self.status = status,
             Effect::Log(_, text) | Effect::LogLink(_, text) => self.note(env, format_args!("logs: {text}")),
             // The simulated clients poll their replies, use no library, and ignore the outcome of FAILOVER.
-            Effect::WakeReplicaWaiters
+            Effect::ReadIndexConfirmed
             | Effect::DropStrandedClients { .. }
             | Effect::Announce(_)
             | Effect::Answer { .. } => {}

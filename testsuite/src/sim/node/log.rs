@@ -217,8 +217,14 @@ pub(super) fn open_params(env: &mut Env<'_>) -> OpenParams {
 
 /// A disk with the empty log of a cluster node that knows of `epoch`.
 pub(in crate::sim) fn empty_disk(env: &mut Env<'_>, node: NodeId, epoch: u64) -> SimDisk {
+    new_disk(env, |control| {
+        (control.node, control.newest_epoch.number) = (node, epoch)
+    })
+}
+
+/// A disk with an empty log. `prepare` can give it another role.
+pub(in crate::sim) fn new_disk(env: &mut Env<'_>, prepare: impl FnOnce(&mut Control)) -> SimDisk {
     let disk = SimDisk::with_page_bytes(env.mix.page_bytes);
-    let prepare = |control: &mut Control| (control.node, control.newest_epoch.number) = (node, epoch);
     recovery::create_cluster_log(&disk.storage(), open_params(env), prepare)
         .expect("a new disk has no faults");
     disk

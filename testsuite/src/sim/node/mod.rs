@@ -85,7 +85,7 @@ pub(super) struct Process {
     pub(super) proposal: Option<Proposal>,
     pub(super) restart: Option<Restart>,
     pub(super) sharding: Option<Sharding>,
-    role: RoleMachine,
+    pub(super) role: RoleMachine,
     machine: usize,
     id: NodeId,
     cluster: ClusterId,
@@ -147,7 +147,7 @@ impl Process {
             proposal: None,
             restart: None,
             sharding: env.shard.map(|shard| Sharding::new(env, shard, machine)),
-            role: RoleMachine::new(&control, Some(settings), boot)?,
+            role: RoleMachine::new(&control, env.pair.is_none().then_some(settings), boot)?,
             machine,
             id: control.node,
             cluster: control.cluster,
@@ -165,9 +165,20 @@ impl Process {
         };
         let (epoch, end) = (control.newest_epoch.number, process.engine.appended());
         process.note(env, format_args!("starts in epoch {epoch} at lsn {end}"));
-        process.learn(env, topology_index)?;
+        process.drive(env, Event::Start)?;
+        if env.pair.is_none() {
+            process.learn(env, topology_index)?;
+        }
         process.work(env)?;
         Ok(process)
+    }
+
+    /// The command REPLICAOF. `None` promotes the node.
+    pub(super) fn replica_of(&mut self, env: &mut Env<'_>, primary: Option<usize>) -> DiskResult {
+        let primary = primary.map(address);
+        self.log.store(&self.role.replica_of(primary.as_ref()))?;
+        self.drive(env, Event::ReplicaOf(primary))?;
+        self.work(env)
     }
 
     /// Handles the due events. After a pause they are many, and their order is random.
@@ -301,7 +312,7 @@ impl Process {
     fn timer(&mut self, env: &mut Env<'_>) -> DiskResult {
         self.timer_at = env.now + TIMER_MS;
         let (node, topology_index, status) = (self.id, self.topology_index, self.status);
-        for to in (0..MACHINES).filter(|to| *to != self.machine) {
+        for to in (0..MACHINES).filter(|to| *to != self.machine && self.role.is_cluster_node()) {
             if !env.rng.chance(env.mix.noise.lost_status_percent) {
                 env.send(
                     self.machine,
@@ -346,7 +357,7 @@ impl Process {
     pub(super) fn overview(&self) -> Overview<'_> {
         self.role
             .cluster()
-            .expect("every simulated node belongs to a cluster")
+            .expect("only the nodes of a pair belong to no cluster")
     }
 
     pub(super) fn note(&self, env: &mut Env<'_>, text: fmt::Arguments<'_>) {

@@ -82,10 +82,9 @@ impl Process {
     pub(super) fn close_receiver(&mut self, env: &mut Env<'_>) {
         let receiver = self.receiver.take().expect("the caller has checked it");
         env.send(self.machine, receiver.machine, Packet::Close(receiver.connection));
-        let is_replaced =
-            newest_epoch(receiver.follower.primary()).number < self.overview().topology().register.epoch;
-        self.finished_copy
-            .take_if(|_| !(is_replaced && env.lacks(Rule::DiscardOldCopy)));
+        let keeps_copy = env.lacks(Rule::DiscardOldCopy)
+            && newest_epoch(receiver.follower.primary()).number < self.overview().topology().register.epoch;
+        self.finished_copy.take_if(|_| !keeps_copy);
     }
 
     fn report(&mut self, env: &mut Env<'_>, event: LinkEvent) -> DiskResult {
@@ -103,7 +102,7 @@ impl Process {
             match receiver.follower.receive(&mut bytes) {
                 Ok(None) => break,
                 Ok(Some(step)) => self.take_step(env, step)?,
-                Err(error @ (LinkError::Fenced(_) | LinkError::Diverged(_))) => {
+                Err(error @ (LinkError::Fenced(_) | LinkError::Diverged(_) | LinkError::Ahead { .. })) => {
                     return self.report(env, LinkEvent::Ended(error));
                 }
                 // No simulated fault damages a message.

@@ -1,6 +1,7 @@
 //! A start: the verdict, the result files, and the replay.
 
 use idem_engine::Node;
+use idem_protocol::control::Role;
 use idem_protocol::results::ListedFile;
 use idem_protocol::wal::scan;
 use idem_results::Params;
@@ -18,7 +19,7 @@ use crate::sim::rule::Rule;
 #[error("the start is refused: {0:?}")]
 pub(in crate::sim) struct Refused(pub(in crate::sim) Vec<(ListedFile, idem_results::Fault)>);
 
-/// Opens `disk` in the order of the server. The node is a replica.
+/// Opens `disk` in the order of the server. The node is a replica, unless the disk is that of a pair's primary.
 pub(in crate::sim) fn open(
     env: &mut Env<'_>,
     machine: usize,
@@ -30,7 +31,7 @@ pub(in crate::sim) fn open(
     let (
         Replay {
             mut node,
-            bytes,
+            mut bytes,
             unapplied,
         },
         report,
@@ -57,8 +58,16 @@ pub(in crate::sim) fn open(
         }
     }
     let (results, found) = replay.finish(&mut node, limit_bytes)?;
+    if let Some(horizon) = opened.new_horizon {
+        node.recover_horizon(horizon);
+    }
     node.open(opened.end_lsn, opened.log_time, opened.epoch);
-    node.demote();
+    if opened.control.read().role == Role::Primary {
+        // The start has appended an EpochStart.
+        bytes = Replay::read(env, disk)?.0.bytes;
+    } else {
+        node.demote();
+    }
     node.set_sabotage(env.without.map(Rule::sabotage).unwrap_or_default());
     let log = SimLog::new(opened, storage, bytes);
     let workers = Workers::new(env, machine, &log, results, found);

@@ -1,6 +1,7 @@
 //! Passes the store its inputs, and performs the reads of requests.
 
-use idem_cluster::role::LinkState;
+use idem_cluster::role::{LinkState, Overview};
+use idem_protocol::Lsn;
 use idem_store::Inputs;
 
 use super::workers::read_reporting;
@@ -9,18 +10,18 @@ use crate::sim::env::Env;
 
 impl Process {
     pub(super) fn advance_store(&mut self, env: &mut Env<'_>) {
-        let (role, cluster) = (&self.role, self.overview());
+        let (role, cluster) = (&self.role, self.role.cluster());
         let inputs = Inputs {
             now: env.boot_time(),
             time: role.trusted_time(self.time(env), self.engine.log_time()),
             settings: env.mix.store.settings[self.machine],
             is_paused: role.is_paused(),
             is_stopping: self.restart.is_some() || matches!(self.shutdown, Some(Shutdown::Stopping(_))),
-            committed: cluster.floor(),
-            is_member: cluster.is_member(),
+            committed: cluster.map_or(Lsn::MAX, Overview::floor),
+            is_member: cluster.is_some_and(Overview::is_member),
             has_primary: role.upstream().is_some_and(|link| link.state() == LinkState::Up),
             has_replicas: role.has_incoming_links(),
-            peer_needs_seal: cluster.peer_needs_seal(),
+            peer_needs_seal: cluster.is_some_and(Overview::peer_needs_seal),
             is_log_unused: self.log.tail.batch.history().is_empty(),
         };
         self.workers
