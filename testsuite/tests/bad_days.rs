@@ -234,9 +234,8 @@ fn leftovers_of_every_temporary_name_are_removed() {
 }
 
 /// A power loss can leave junk after the last record. The server truncates it with a warning and saves it to a file.
-/// With `--strict-recovery` the server refuses to start.
 #[test]
-fn an_unproven_tail_is_truncated_with_a_warning_or_refused() {
+fn junk_after_the_last_record_is_truncated_with_a_warning() {
     let junk = |dir: &Path| {
         let newest = nth_newest_segment(dir, 0);
         let length = fs::metadata(&newest).expect("the file exists").len();
@@ -244,19 +243,14 @@ fn an_unproven_tail_is_truncated_with_a_warning_or_refused() {
     };
     let stderr = check_starts(junk);
     assert!(
-        stderr.contains("UNPROVEN_TAIL") && stderr.contains("WARN") && stderr.contains("walctl"),
+        stderr.contains("TORN_TAIL") && stderr.contains("WARN") && stderr.contains("walctl"),
         "{stderr}"
     );
 
-    let dir = TestDir::new("strict", 1);
+    let dir = TestDir::new("junk", 1);
     populate(&dir);
     junk(&dir.data());
-    assert_eq!(walctl::verify(&dir.data()).code, 3);
-    let before = files::tree(&dir.data());
-    let strict = options().option("strict-recovery", "yes");
-    let failure = Idemd::try_start(&dir.data(), &strict).expect_err("strict recovery refuses the tail");
-    assert_eq!(failure.code(), 3, "{}", failure.stderr);
-    assert!(files::tree(&dir.data()) == before, "a refusal changes no byte");
+    assert_eq!(walctl::verify(&dir.data()).code, 2);
     Idemd::start(&dir.data(), &options()).stop();
     let cut = fs::read_dir(dir.data().join("wal"))
         .expect("the path is readable")

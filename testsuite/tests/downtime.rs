@@ -270,10 +270,12 @@ fn an_offset_that_would_move_the_clock_ahead_is_dropped() {
         primary.kill();
         if is_promoted_before {
             node.promote();
+            node.remove_replicaof();
         }
         node.kill();
         calendar.start_on(0, &mut node);
         node.promote();
+        node.remove_replicaof();
         assert_eq!(node.ask(RETRY), "[completed receipt]");
         node.kill_and_start();
         assert_eq!(node.ask(RETRY), "[completed receipt]");

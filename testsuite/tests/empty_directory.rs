@@ -111,7 +111,7 @@ fn a_replica_needs_no_init_and_refuses_one() {
     assert_init_refuses(&replica.data, "already has a log");
     replica.wipe();
     init(&replica.data);
-    assert!(assert_start_fails(&replica, &replica.options, 2).contains("use an empty directory"));
+    assert!(assert_start_fails(&replica, &replica.options, 3).contains("belongs to a primary"));
     replica.wipe();
     replica.start();
     replica.catch_up(&primary);

@@ -96,6 +96,7 @@ fn the_promotion_of_a_replica_sets_the_horizon() {
     old.catch_up(&new);
     let promoted = horizon(&new);
     assert_eq!(horizon(&old), promoted);
+    new.remove_replicaof();
     new.kill_and_start();
     assert_eq!(horizon(&new), promoted);
 }

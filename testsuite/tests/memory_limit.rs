@@ -140,7 +140,7 @@ fn plain_keys_are_evicted_at_the_limit() {
     server.sigkill();
 
     let verdict = walctl::verify(&dir.data());
-    assert!([0, 2, 3].contains(&verdict.code), "{}", verdict.last());
+    assert!([0, 2].contains(&verdict.code), "{}", verdict.last());
     // The recovered data is four times this limit. Eviction starts only with the first write.
     let smaller = IdemdOptions::default()
         .policy(Policy::Everysec)

@@ -47,7 +47,6 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
     ("acl|deluser tips", "7.2 routes it to all nodes"),
     ("acl|save tips", "7.2 routes it to all nodes"),
     ("acl|setuser tips", "7.2 routes it to all nodes"),
-    ("client|durability entry", "only idemd has it"),
     ("client|setinfo entry", "added in 7.2"),
     ("client|setname tips", "7.2 routes it to all nodes"),
     ("cluster|myshardid entry", "added in 7.2"),
@@ -55,7 +54,6 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
     ("config|resetstat tips", "7.2 routes it to all nodes"),
     ("replicaof arity", "only idemd has AT"),
     ("scan tips", "7.2 says how answers are merged"),
-    ("waitaof entry", "added in 7.2"),
 ];
 
 #[test]

@@ -35,7 +35,7 @@ fn restarts_keep_results_and_deadlines() {
             } else {
                 server.sigkill();
                 let verdict = walctl::verify(&dir.data());
-                assert!([0, 2, 3].contains(&verdict.code), "{}", verdict.last());
+                assert!([0, 2].contains(&verdict.code), "{}", verdict.last());
             }
         }
         assert_eq!(ledger.acknowledged(), 80);
@@ -97,7 +97,7 @@ fn snapshots_replace_old_segments() {
     ledger.steps(&mut client, 1000, 5).expect("the writes succeed");
     server.sigkill();
     let verdict = walctl::verify(&dir.data());
-    assert!([0, 2, 3].contains(&verdict.code), "{}", verdict.last());
+    assert!([0, 2].contains(&verdict.code), "{}", verdict.last());
     let server = Idemd::start(&dir.data(), &options);
     ledger.check(&mut server.client());
     server.stop();
@@ -133,7 +133,7 @@ fn values_around_the_size_of_a_segment() {
     }
     server.sigkill();
     let verdict = walctl::verify(&dir.data());
-    assert!([0, 2, 3].contains(&verdict.code), "{}", verdict.last());
+    assert!([0, 2].contains(&verdict.code), "{}", verdict.last());
     let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
     for (key, value) in &values {

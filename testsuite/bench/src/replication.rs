@@ -254,7 +254,6 @@ impl Bench<'_> {
         let padding = vec![0; 64 << 10];
         poll(SAMPLE_POLL, || {
             call(&mut writer, &[b"SET", b"padding", &padding])?;
-            call(&mut writer, &[b"WAIT", b"1", b"100"])?;
             Ok(info_text(&mut reader, "master_link_error").is_ok_and(|error| error.contains("disk is full")))
         })?;
         Ok(replica)
@@ -346,7 +345,7 @@ fn sample_lag(
 }
 
 /// Waits until the replica of an idle primary has all data on disk.
-fn wait_until_durable(primary: &Server, replica: &Server) -> Result<(), Failure> {
+pub(crate) fn wait_until_durable(primary: &Server, replica: &Server) -> Result<(), Failure> {
     let (mut source, mut target) = (primary.client()?, replica.client()?);
     poll(COPY_POLL, || {
         if info_text(&mut target, "master_link_status")? != "up" {

@@ -28,6 +28,7 @@ pub(super) fn block(name: &str) -> String {
             "guides/gateway.md",
             "guides/recovery.md",
             "guides/region-loss.md",
+            "guides/replication.md",
         ]
         .iter()
         .filter_map(|page| {

@@ -126,6 +126,7 @@ fn each_promotion_that_loses_records_needs_its_own_flag() {
         primary.kill();
         replica.start();
         replica.promote();
+        replica.remove_replicaof();
 
         let refusal = Fetch::start(&addresses, &dir, &flag);
         refusal.assert_exits(7, "keep this backup");

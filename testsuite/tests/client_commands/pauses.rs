@@ -89,14 +89,11 @@ fn a_full_query_buffer_does_not_hide_the_disconnect_of_a_waiting_client() {
     let server = Idemd::start(&dir.data(), &options);
     let mut operator = server.client();
     assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS} WRITE")), ok());
-    let leavers = ["WAIT 1 0", "SET k v"].map(|command| {
-        let mut leaver = server.client();
-        send(&mut leaver, command);
-        leaver.send_raw(&vec![b'\n'; 1 << 20]).unwrap();
-        leaver
-    });
-    wait_for_info(&mut operator, "connected_clients", 3);
-    drop(leavers);
+    let mut leaver = server.client();
+    send(&mut leaver, "SET k v");
+    leaver.send_raw(&vec![b'\n'; 1 << 20]).unwrap();
+    wait_for_info(&mut operator, "connected_clients", 2);
+    drop(leaver);
     wait_for_info(&mut operator, "connected_clients", 1);
 }
 

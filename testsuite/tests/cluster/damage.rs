@@ -11,7 +11,7 @@ use idem_testsuite::site::Site;
 use idem_testsuite::wait::{wait_for_scrub, wait_until};
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{patient, wait_for_floor};
+use crate::cluster::support::patient;
 use crate::results::support::{assert_replays, fill, fill_file, save_twice, unreadable};
 
 const KINDS: [FileKind; 3] = [FileKind::Segment, FileKind::Snapshot, FileKind::Results];
@@ -418,7 +418,7 @@ fn a_log_that_ends_below_its_committed_floor_neither_leads_nor_proves() {
     let mut cluster = Cluster::three(&options());
     fill(&cluster[cluster.primary()], 0..20);
     let lsn = cluster[cluster.primary()].number("wal_lsn");
-    cluster.nodes.iter().for_each(|node| wait_for_floor(node, lsn));
+    cluster.nodes.iter().for_each(|node| node.wait_for_floor(lsn));
     cluster.wait_until_whole();
     cluster.kill_together(0..3);
     let _processes = [0, 1].map(|index| {
@@ -426,7 +426,7 @@ fn a_log_that_ends_below_its_committed_floor_neither_leads_nor_proves() {
             .write(true)
             .open(&files::segments(&cluster[index].data)[0]);
         segment.unwrap().set_len(8192).unwrap();
-        assert!(walctl::verify(&cluster[index].data).code < 4);
+        assert_eq!(walctl::verify(&cluster[index].data).verdict(), "HOLE");
         Idemd::start_without_waiting(&cluster[index].data, &cluster[index].options)
     });
     cluster[2].start();

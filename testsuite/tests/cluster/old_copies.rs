@@ -7,8 +7,6 @@ use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::wait_for_floor;
-
 const A: usize = 0;
 const B: usize = 1;
 
@@ -71,7 +69,7 @@ fn with_an_old_copy() -> Cluster {
     cluster.resume(B);
     cluster.freeze_roles();
     assert_eq!(begin(&cluster[A], "lost"), "[acquired]");
-    wait_for_floor(&cluster[A], cluster[A].number("wal_lsn"));
+    cluster[A].wait_for_floor(cluster[A].number("wal_lsn"));
     cluster.kill_together([A, B]);
     files::restore(&cluster[B].data, &copy);
     cluster[B].start();

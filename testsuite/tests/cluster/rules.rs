@@ -80,8 +80,12 @@ fn replies_without_a_joining_node(build: &Build) -> bool {
     network.heal_only(Traffic::Data);
     // The primary makes at most one proposal in 50 ms.
     for _ in 0..3 {
-        wait_until("the node acknowledges", || {
-            cluster[primary].ask("SET k v; WAIT 2 0") == "OK; :2"
+        wait_until("the primary accepts a write", || {
+            cluster[primary].ask("SET k v") == "OK"
+        });
+        let lsn = cluster[primary].number("wal_lsn");
+        wait_until("the node has synced the write", || {
+            cluster[joining].number("wal_synced_lsn") >= lsn
         });
         sleep(Duration::from_millis(60));
     }

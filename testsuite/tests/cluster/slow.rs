@@ -164,7 +164,8 @@ fn a_planned_stop_during_the_wait_of_another_node_refuses_no_command() {
         cluster.wait_for_members(2);
         with_long_wait(Timeouts::PATIENT).set_on(&cluster[primary]);
         cluster.resume(waiting);
-        assert_eq!(cluster[primary].ask("SET k v; WAIT 2 0"), "OK; :2");
+        assert_eq!(cluster[primary].ask("SET k v"), "OK");
+        cluster[waiting].catch_up(&cluster[primary]);
 
         let (stopped, survivor) = if stops_primary {
             (primary, member)

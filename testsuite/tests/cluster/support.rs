@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use idem_testsuite::cluster::{Cluster, Network, Timeouts};
 use idem_testsuite::nodes::{Node, options, send};
 use idem_testsuite::process::{Client, ClientError, IdemdOptions};
-use idem_testsuite::wait::wait_until;
 
 /// The primary removes late members, but no member replaces the primary.
 pub(crate) const REMOVALS_ONLY: Timeouts = Timeouts {
@@ -37,12 +36,4 @@ pub(crate) fn switches_in_time(primary: &Node, command: &str) -> bool {
 pub(crate) fn assert_closed(client: &mut Client) {
     let reply = client.receive();
     assert!(matches!(reply, Err(ClientError::Closed)), "{reply:?}");
-}
-
-#[track_caller]
-pub(crate) fn wait_for_floor(node: &Node, lsn: u64) {
-    wait_until("the node has stored its committed floor", || {
-        let control = std::fs::read(node.data.join("control")).unwrap();
-        idem_protocol::control::Control::decode(&control).is_ok_and(|control| control.committed.get() >= lsn)
-    });
 }

@@ -49,21 +49,16 @@ fn timeout_applies_to_clients_that_are_already_idle() {
     let dir = TestDir::new("config-timeout", 1);
     let server = Idemd::start(&dir.data(), &small_segments());
     let (mut idle, mut busy) = (server.client(), server.client());
-    let mut waiting = server.client();
-    waiting.send(&[b"WAIT", b"1", b"0"]).expect("the server reads");
-    wait_until("WAIT blocks", || busy.info("blocked_clients") == 1);
     idle.ask("PING");
     must_set(&mut busy, &[("timeout", "1")]);
     idle.set_timeout(TIMEOUT);
     let watcher = std::thread::spawn(move || idle.receive());
     wait_until("the idle client is dropped", || {
-        // Each sync wakes the blocked client, which must not look idle meanwhile.
         busy.ask("INCR counter");
         watcher.is_finished()
     });
     let ended = watcher.join().expect("the watcher does not panic");
     assert!(matches!(ended, Err(ClientError::Closed)), "{ended:?}");
-    wait_until("WAIT still blocks", || busy.info("blocked_clients") == 1);
     must_set(&mut busy, &[("timeout", "0")]);
     server.stop();
 }

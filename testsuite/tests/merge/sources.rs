@@ -194,6 +194,7 @@ fn a_source_that_may_have_lost_its_end_gets_no_all_clear() {
     write_kib(&source, 1500);
     fill(&source, 0..100);
     let flag = consent(&source);
+    source.wait_for_floor(source.number("wal_lsn"));
     source.kill();
     let losses: [fn(&Path, &Path); 3] = [
         |_, newest| fs::remove_file(newest).unwrap(),

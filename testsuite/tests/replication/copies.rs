@@ -31,7 +31,8 @@ pub(crate) struct Scenario {
 impl Scenario {
     pub(crate) fn full_resync() -> Scenario {
         let (primary, proxy, replica) = proxied_pair();
-        assert_eq!(primary.ask("SET version old; WAIT 1 0"), "OK; :1");
+        assert_eq!(primary.ask("SET version old"), "OK");
+        replica.catch_up(&primary);
         assert_eq!(replica.ask("SAVE"), "OK");
         replica.stop();
         primary.ask("SET version partial");
@@ -191,7 +192,10 @@ fn a_replica_that_was_away_too_long_resyncs_and_keeps_no_second_copy() {
     let (run_id, mut client) = (replica.info("run_id"), replica.client());
     assert_eq!(text(&client.ask("GET version")), "old");
     assert_eq!(replica.ask("CONFIG SET timeout 777"), "OK");
-    assert_eq!(primary.ask("SET during 1; WAIT 1 20"), "OK; :0");
+    assert_eq!(primary.ask("SET during 1"), "OK");
+    // A replica that makes a copy does not count.
+    let replies = primary.ask("CONFIG SET sync-replicas 1; GET during; CONFIG SET sync-replicas 0");
+    assert!(replies.starts_with("OK; -NOREPLICAS"), "{replies}");
 
     proxy.resume();
     replica.catch_up(primary);
@@ -218,6 +222,7 @@ fn a_promotion_abandons_an_unfinished_copy() {
     replica.promote();
     proxy.resume();
     assert_eq!(replica.ask("SET promoted 1"), "OK");
+    replica.remove_replicaof();
     replica.kill_and_start();
     assert_eq!(replica.ask("MGET version promoted"), "[old 1]");
     stop_and_compare(&replica, &Node::replica(replica.address, options()));

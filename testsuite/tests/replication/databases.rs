@@ -39,7 +39,8 @@ fn a_replica_with_fewer_databases_keeps_all_of_them_across_restarts() {
 fn a_promoted_replica_restarts_only_with_enough_databases() {
     let old = Node::primary(options());
     let mut new = Node::replica(old.address, options().option("databases", "2"));
-    assert_eq!(old.ask("SELECT 9; SET k v; WAIT 1 0"), "OK; OK; :1");
+    assert_eq!(old.ask("SELECT 9; SET k v"), "OK; OK");
+    new.catch_up(&old);
     new.promote();
     assert_eq!(
         new.ask("SET after 1; SELECT 9"),

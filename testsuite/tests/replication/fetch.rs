@@ -70,7 +70,8 @@ fn fetch_streams_without_being_counted_and_resumes_after_a_kill() {
             let lsn = primary.number("wal_lsn");
             wait_until("the copy has the write", || end_lsn(&copy) == Some(lsn));
         }
-        assert_eq!(client.ask("WAIT 1 50").as_int(), Some(0));
+        let replies = primary.ask("CONFIG SET sync-replicas 1; GET n; CONFIG SET sync-replicas 0");
+        assert!(replies.starts_with("OK; -NOREPLICAS"), "{replies}");
         assert_eq!(primary.ask("REPLICAS"), "[]");
         assert_eq!(primary.try_info("slave0"), None);
         assert_eq!(primary.number("connected_slaves"), 0);

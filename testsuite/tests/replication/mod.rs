@@ -3,22 +3,24 @@
 //! A test ends by comparing the nodes: the data that they serve, their logs, and the digests of their directories.
 //! `IDEM_LONG=1` selects more rounds and longer outages.
 
+mod ahead;
 mod commands;
 mod copies;
 mod cuts;
 mod databases;
-mod durability;
 mod epochs;
 mod fetch;
 mod fixture;
 mod kills;
 mod loading;
 mod outages;
+mod payments;
 mod power_loss;
 mod promotion;
 mod refusals;
 mod retention;
 mod sabotage;
 mod stream;
+mod sync_replicas;
 
 pub(crate) use self::fixture::Proxy;

@@ -107,8 +107,9 @@ fn a_replica_with_a_full_disk_serves_reads_and_catches_up() {
     fs::write(&filler, vec![0; 96 << 20]).unwrap_err();
     write_backlog(&primary, || {});
     assert_eq!(replica.ask("GET k"), "v");
-    assert_eq!(primary.ask("SET k w; WAIT 1 50"), "OK; :0");
+    assert_eq!(primary.ask("SET k w"), "OK");
     replica.wait_for("master_link_error", "the replica's log disk is full");
+    assert!(replica.number("wal_synced_lsn") < primary.number("wal_lsn"));
     assert_eq!(replica.number("slave_priority"), 0);
     assert!(replica.ask("REPLICAOF NO ONE").starts_with("-MISCONF"));
     fs::remove_file(filler).unwrap();

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::sync::mpsc::channel;
 
+use idem_protocol::resp::value::Value;
 use idem_testsuite::files;
 use idem_testsuite::process::Policy;
 use idem_testsuite::process::loopfs::LossyDisk;
@@ -13,7 +14,7 @@ use idem_testsuite::rng::Rng;
 use idem_testsuite::walctl;
 
 use crate::replication::copies::Scenario;
-use crate::replication::fixture::{Load, Node, Proxy, options, quick_or_long, stop_and_compare, text};
+use crate::replication::fixture::{Load, Node, Proxy, options, quick_or_long, stop_and_compare};
 
 /// Gives a stopped node an empty directory on a new disk.
 fn mount_disk(node: &mut Node) -> LossyDisk {
@@ -25,28 +26,25 @@ fn mount_disk(node: &mut Node) -> LossyDisk {
     disk
 }
 
-/// Increments the key `count` with `CLIENT DURABILITY REPLICAS 1` while `cut` runs.
-/// Returns the last acknowledged value.
+/// Increments the key `count` with `sync-replicas 1` while `cut` runs. Returns the last acknowledged value.
 fn count_during(primary: &Node, cut: impl FnOnce()) -> i64 {
+    assert_eq!(primary.ask("CONFIG SET sync-replicas 1"), "OK");
+    primary.wait_for("sync_replicas_missing", "0");
     let mut client = primary.client();
-    assert_eq!(text(&client.ask("CLIENT DURABILITY REPLICAS 1")), "OK");
     let id = client.ask("CLIENT ID").as_int().expect("an id");
     let (counts, acknowledged) = channel();
     std::thread::spawn(move || {
-        while let Ok(reply) = client.call(&[b"INCR", b"count"]) {
-            let _ = counts.send(reply);
+        while let Ok(Value::Int(count)) = client.call(&[b"INCR", b"count"]) {
+            let _ = counts.send(count);
         }
     });
     let first = acknowledged.recv().expect("the replica acknowledges");
     cut();
-    // The last INCR still waits for the replica.
+    // The last INCR may still wait for the replica.
     primary.ask(&format!("CLIENT KILL ID {id}"));
-    acknowledged
-        .iter()
-        .last()
-        .unwrap_or(first)
-        .as_int()
-        .expect("a counter")
+    let last = acknowledged.iter().last().unwrap_or(first);
+    assert_eq!(primary.ask("CONFIG SET sync-replicas 0"), "OK");
+    last
 }
 
 #[test]

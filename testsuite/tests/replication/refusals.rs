@@ -60,10 +60,10 @@ fn a_primary_from_an_old_backup_is_followed_only_after_replicaof() {
         primary.info("master_repl_offset"),
         replica.info("slave_repl_offset")
     );
-    replica.wait_for_link_error("REPLICAOF");
+    replica.wait_for_link_error("is ahead");
     // The option `--replicaof` is not a permission.
     replica.kill_and_start();
-    replica.wait_for_link_error("REPLICAOF");
+    replica.wait_for_link_error("is ahead");
     assert_eq!(replica.ask("GET k"), "old");
 
     // The permission survives a restart.
@@ -80,7 +80,7 @@ fn a_primary_from_an_old_backup_is_followed_only_after_replicaof() {
     files::restore(&primary.data, &backup);
     primary.start();
     replica.start();
-    replica.wait_for_link_error("REPLICAOF");
+    replica.wait_for_link_error("is ahead");
     assert_eq!(replica.ask("GET k"), "new");
 }
 

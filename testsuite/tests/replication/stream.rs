@@ -58,7 +58,8 @@ fn expired_keys_disappear_without_a_read_on_the_primary() {
         replica.ask("GET k; EXISTS k h op; TTL k; TYPE h; KEYS *; SCAN 0 COUNT 10000; IDEM op INSPECT"),
         "nil; :0; :-2; none; []; [0 []]; nil"
     );
-    assert_eq!(primary.ask("HSET h new v; WAIT 1 0"), ":1; :1");
+    assert_eq!(primary.ask("HSET h new v"), ":1");
+    replica.catch_up(&primary);
     assert_eq!(replica.ask("HGETALL h; TTL h"), "[new v]; :-1");
     stop_and_compare(&primary, &replica);
 }
@@ -90,7 +91,8 @@ fn a_replicated_write_aborts_a_transaction_that_watches_its_key() {
     let (primary, replica) = pair();
     let mut client = replica.client();
     client.ask("WATCH k");
-    assert_eq!(primary.ask("SET k v; WAIT 1 0"), "OK; :1");
+    assert_eq!(primary.ask("SET k v"), "OK");
+    replica.catch_up(&primary);
     send(&mut client, "MULTI; GET k; EXEC");
     assert_eq!(receive(&mut client, 3), "OK; QUEUED; nil");
     stop_and_compare(&primary, &replica);
@@ -113,7 +115,8 @@ fn the_limits_of_a_replica_do_not_apply_to_the_stream() {
         .call(&[b"SET", b"large", &vec![7; 16 << 20]])
         .unwrap();
     assert_eq!(text(&reply), "OK");
-    assert_eq!(primary.ask("SET small v; WAIT 1 0"), "OK; :1");
+    assert_eq!(primary.ask("SET small v"), "OK");
+    replica.catch_up(&primary);
     assert_eq!(primary.number("sync_partial_ok"), links);
     assert_eq!(primary.ask("CONFIG SET client-output-buffer-limit 64mb"), "OK");
     stop_and_compare(&primary, &replica);

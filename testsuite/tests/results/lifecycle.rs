@@ -101,7 +101,7 @@ fn a_refused_start_writes_and_removes_nothing() {
     fs::remove_file(node.data.join("control")).unwrap();
     let refused = idem_testsuite::process::Idemd::try_start(&node.data, &node.options).unwrap_err();
     assert!(
-        refused.stderr.contains("G HOLE"),
+        refused.stderr.contains("refused: HOLE"),
         "result files are no new directory: {}",
         refused.stderr
     );

@@ -71,11 +71,13 @@ fn commands_that_arrive_during_a_read_start_their_own() {
 
 #[test]
 fn an_early_answer_is_judged_when_its_command_runs() {
-    let node = Node::primary(all_on_disk());
-    let file = node.data.join(fill_file(&node, 0..20));
+    let node = Node::primary(all_on_disk().option("client-output-buffer-limit", "1mb"));
     let mut client = node.client();
-    // WAIT blocks the pipeline until a replica exists.
-    let pipeline = format!("EXISTS op:0\nWAIT 1 0\n{}\n", [1, 2, 3].map(begin).join("\n"));
+    let large = vec![b'v'; 16 << 20];
+    client.call(&[b"SET", b"large", &large]).unwrap();
+    let file = node.data.join(fill_file(&node, 0..20));
+    // The large reply fills the socket, which blocks the pipeline until the client reads.
+    let pipeline = format!("EXISTS op:0\nGET large\n{}\n", [1, 2, 3].map(begin).join("\n"));
     client.send_raw(pipeline.as_bytes()).unwrap();
     node.wait_for("result_reads", "4");
 
@@ -86,8 +88,9 @@ fn an_early_answer_is_judged_when_its_command_runs() {
     wait_until("the old file is removed", || !file.exists());
     node.wait_for("results_in_memory_bytes", "0");
 
-    let _replica = Node::replica(node.address, all_on_disk());
-    assert_eq!(receive(&mut client, 3), ":1; :1; [acquired]");
+    assert_eq!(receive(&mut client, 1), ":1");
+    assert_eq!(receive(&mut client, 1).len(), large.len());
+    assert_eq!(receive(&mut client, 1), "[acquired]");
     assert_replay(&mut client, 99);
     assert_replay(&mut client, 3);
 }

@@ -36,6 +36,11 @@ fn check_failing_attempts(operations: u32) {
         node.wait_for("tombstones", &(operations - 1).to_string());
         node.wait_for("results_in_memory_bytes", "0");
     }
+    // A store of the floor reads the control file.
+    replica.catch_up(&primary);
+    nodes
+        .iter()
+        .for_each(|node| node.wait_for_floor(primary.number("wal_lsn")));
 
     // The first mark is old, and the third one proves that a whole attempt has ended.
     let read_bytes = || nodes.map(|node| IoBytes::of(node.server().pid()).read);

@@ -161,7 +161,9 @@ fn a_replica_without_space_stops_reading_until_it_has_some() {
     });
     disk.leave(0);
     fill(&primary, 10..20);
-    assert_eq!(primary.ask("INCR n; WAIT 1 200"), ":1; :0");
+    assert_eq!(primary.ask("INCR n"), ":1");
+    primary.wait_for_contacts("REPLICAS", &replica, 2);
+    assert!(replica.number("wal_synced_lsn") < primary.number("wal_lsn"));
     assert_eq!(replica.number("idem_records"), 10);
     disk.remove_filler();
     replica.wait_for("results_on_disk", "20");

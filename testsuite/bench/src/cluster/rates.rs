@@ -12,6 +12,7 @@ use crate::load::{Connections, Measurement, Numbers, Plan, Shape, Stop};
 use crate::million::rate;
 use crate::options::Options;
 use crate::pin::on_server_core;
+use crate::replication::wait_until_durable;
 use crate::server::{Server, System, Testbed};
 use crate::wire::Phase;
 
@@ -269,18 +270,26 @@ impl Subject {
 
     /// Waits for a lagging replica and for background work. Both would slow down the next set-up.
     fn settle(&self, options: &Options) -> Result<(), Failure> {
-        if self.servers.len() > 1 {
-            let mut client = self.servers[0].client()?;
-            let reply = client
-                .call(&[b"INCR", b"marker"])
-                .and_then(|_| client.call(&[b"WAIT", b"1", b"0"]));
-            if !matches!(reply, Ok(Value::Int(1..))) {
-                return Err(Failure::new(format!("WAIT was answered with {reply:?}")));
+        if let [primary, replica, ..] = &self.servers[..] {
+            match primary.system() {
+                System::Idemd => wait_until_durable(primary, replica)?,
+                System::Redis => wait_for_redis_replica(primary)?,
             }
         }
         if options.wait_for_idle {
             self.servers.iter().try_for_each(Server::wait_for_idle)?;
         }
         Ok(())
+    }
+}
+
+fn wait_for_redis_replica(primary: &Server) -> Result<(), Failure> {
+    let mut client = primary.client()?;
+    let reply = client
+        .call(&[b"INCR", b"marker"])
+        .and_then(|_| client.call(&[b"WAIT", b"1", b"0"]));
+    match reply {
+        Ok(Value::Int(1..)) => Ok(()),
+        _ => Err(Failure::new(format!("WAIT was answered with {reply:?}"))),
     }
 }

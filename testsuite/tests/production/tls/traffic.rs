@@ -44,13 +44,11 @@ fn large_values_and_long_pipelines_arrive_intact() {
 #[test]
 fn a_held_reply_is_never_sent() {
     let setup = Setup::new();
-    let server = setup.start(&[]);
+    let server = setup.start(&[("member-timeout-ms", "200"), ("failover-timeout-ms", "300")]);
     let mut client = setup.connect(&server);
-    assert_eq!(client.ask("CLIENT DURABILITY REPLICAS 1 TIMEOUT 100"), ok());
-    assert!(matches!(
-        client.call(&[b"SET", b"k", b"v"]),
-        Err(ClientError::Closed)
-    ));
+    // The option takes effect before the sync of the write, whose reply then waits for a replica in vain.
+    client.send_raw(b"SET k v\nCONFIG SET sync-replicas 1\n").unwrap();
+    assert!(matches!(client.receive(), Err(ClientError::Closed)));
 }
 
 #[test]
