@@ -46,8 +46,8 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Show a crash and its recovery, a failover, and dead workers whose operations get finished. Takes seconds after
-    /// the build.
+    /// Show a primary and a replica, a torn completion and its recovery, a failover, and dead workers. Takes seconds
+    /// after the build.
     Demo,
     /// Compare the performance of idemd and redis-server. `cargo xtask bench --help` lists the options.
     #[command(disable_help_flag = true)]

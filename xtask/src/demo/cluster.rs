@@ -27,7 +27,7 @@ struct Cluster<'a> {
 }
 
 pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> Result<(), Failure> {
-    title("6. Start a cluster of three nodes")?;
+    title("5. Three nodes fail over by themselves, and lose no acknowledged write")?;
     let (cluster, mut nodes) = Cluster::start(idemd, idemctl, root)?;
     let any = nodes.iter().map(Server::address).collect::<Vec<_>>().join(",");
     say(&format!(
@@ -37,7 +37,7 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> 
     let idemctl = |arguments: &str, code| cluster.show(&any, arguments, code);
     idemctl("status $ADDR --wait", 0)?;
 
-    title("7. Kill the primary. Its successor has every acknowledged write")?;
+    say("")?;
     let index = cluster.primary(&any, &nodes)?;
     let (old, begin) = (nodes.remove(index), |key, owner| {
         [
@@ -77,12 +77,13 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> 
         &begin("order:2001", "attempt-07c9"),
         &bulks(&["completed", RECEIPT]),
     )?;
-    idemctl("status $ADDR", 2)?;
-    say("\nThe node is started again, and catches up:")?;
+    say("\nThe dead node is started again, and catches up.")?;
     nodes.push(cluster.start_node(&old_address)?);
-    idemctl("status $ADDR --wait", 0)?;
+    if cluster.run(&any, "status $ADDR --wait")?.0 != Some(0) {
+        return Err(Failure::new("the cluster has not become healthy again"));
+    }
 
-    title("8. A worker charges the card and dies before COMPLETE")?;
+    title("6. A worker charges the card and dies before COMPLETE, so an operator stores the receipt")?;
     let mut dying = nodes[cluster.primary(&any, &nodes)?].connect()?;
     expect(
         &mut dying,
@@ -94,10 +95,9 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> 
     cluster.wait_for(&any, "the abandoned operation", |status| {
         (status["operations"]["abandoned"] == 1).then_some(())
     })?;
-    idemctl("status $ADDR", 2)?;
     idemctl("pending $ADDR --abandoned", 0)?;
 
-    title("9. The provider confirms the charge, so the operator stores its receipt")?;
+    say("\nThe provider confirms the charge:")?;
     say(&format!("$ echo -n '{FOUND_RECEIPT}' > receipt.json"))?;
     std::fs::write(root.join("receipt.json"), FOUND_RECEIPT).map_err(Failure::io("writing receipt.json"))?;
     idemctl("resolve $ADDR order:2002 --completed receipt.json", 0)?;

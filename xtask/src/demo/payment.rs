@@ -9,11 +9,11 @@ use crate::failure::Failure;
 
 /// `worker` is the example `payment` of the Rust client.
 pub(super) fn show(worker: &Path, address: &str) -> Result<(), Failure> {
-    title("10. A worker dies between two steps of a payment")?;
+    title("7. A worker dies between two steps of a payment, and its successor finishes it")?;
     let first = ["the bank authorizes", "the ledger accepts", "the worker hangs"];
     run(worker, address, &["order-2003", "--hang"], &first)?;
 
-    title("11. Its successor waits for the end of the hold, and runs only the missing step")?;
+    say("\nThe successor waits for the end of the hold, and runs only the missing step:")?;
     let second = ["the receipt is sent", "order-2003 is paid"];
     run(worker, address, &["order-2003"], &second)
 }

@@ -116,10 +116,14 @@ impl Server {
         self.child.wait().map_err(Failure::io("waiting for idemd"))
     }
 
+    /// The stderr of all servers of the demo.
+    pub(super) fn log(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap_or_default()
+    }
+
     /// A failure that includes the server's last log line.
     fn failure_with_log(&self, what: &str) -> Failure {
-        let log = std::fs::read_to_string(&self.log).unwrap_or_default();
-        match log.lines().last() {
+        match self.log().lines().last() {
             Some(last) => Failure::new(format!("{what}; last log line: {last}")),
             None => Failure::new(what),
         }

@@ -1,0 +1,183 @@
+//! The promise on a primary and its replica: a completion is one record in both logs, and is never recovered in halves.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use idem_harness::process::tear;
+use idem_protocol::resp::value::Value;
+
+use super::client::{TIMEOUT, bulks, call, expect, format_command};
+use super::output::{say, title};
+use super::server::Server;
+use super::walctl::Walctl;
+use crate::failure::Failure;
+
+const FINGERPRINT: &str = "sha256:9f86d081";
+const DAY_MS: &str = "86400000";
+/// The torn write stops after this many bytes, which is in the middle of its record.
+const TORN_BYTES: u64 = 80;
+
+struct Pair<'a> {
+    idemd: &'a Path,
+    walctl: Walctl<'a>,
+}
+
+pub(super) fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failure> {
+    let pair = Pair {
+        idemd,
+        walctl: Walctl { binary: walctl, root },
+    };
+    title("1. A primary and a replica run one operation once")?;
+    let primary = pair.start("--dir primary --port 0 --sync-replicas 1")?;
+    let address = primary.address().to_owned();
+    let replica = pair.start(&format!(
+        "--dir replica --port 0 --sync-replicas 1 --replicaof {address}"
+    ))?;
+    wait_for_replica(&primary)?;
+    one_operation(&primary)?;
+
+    title("2. Each transition is one record with opcode 53, and both logs have the same bytes")?;
+    pair.compare_logs()?;
+
+    title("3. The primary dies in the middle of a completion")?;
+    pair.tear_completion(primary)?;
+
+    title("4. The restart drops the torn record whole, and the worker repeats its COMPLETE")?;
+    let port = address.rsplit(':').next().unwrap_or_default();
+    let primary = pair.start(&format!("--dir primary --port {port} --sync-replicas 1"))?;
+    wait_for_replica(&primary)?;
+    pair.repeat_completion(&primary)?;
+    primary.stop()?;
+    replica.stop()
+}
+
+fn begin<'a>(key: &'a str, owner: &'a str) -> [&'a str; 6] {
+    ["IDEM", key, "BEGIN", FINGERPRINT, owner, DAY_MS]
+}
+
+fn complete<'a>(key: &'a str, owner: &'a str, result: &'a str) -> [&'a str; 6] {
+    ["IDEM", key, "COMPLETE", FINGERPRINT, owner, result]
+}
+
+fn one_operation(primary: &Server) -> Result<(), Failure> {
+    let client = &mut primary.connect()?;
+    say("\nA worker begins an operation. Only the worker that gets `acquired` may run it:")?;
+    expect(client, &begin("order:1001", "7c4a8d09"), &bulks(&["acquired"]))?;
+    say("\nA duplicate arrives while that worker is busy:")?;
+    expect(client, &begin("order:1001", "e5f1a2b3"), &bulks(&["pending"]))?;
+    say("\nThe worker stores its result, and later duplicates get it:")?;
+    expect(
+        client,
+        &complete("order:1001", "7c4a8d09", "receipt 42"),
+        &Value::Int(1),
+    )?;
+    expect(
+        client,
+        &begin("order:1001", "0b91c6d4"),
+        &bulks(&["completed", "receipt 42"]),
+    )
+}
+
+impl Pair<'_> {
+    fn start(&self, flags: &str) -> Result<Server, Failure> {
+        say(&format!("$ idemd {flags}"))?;
+        let server = Server::start(self.idemd, self.walctl.root, &Vec::from_iter(flags.split(' ')))?;
+        say(server.ready_line())?;
+        Ok(server)
+    }
+
+    fn compare_logs(&self) -> Result<(), Failure> {
+        say("The completion has the result and the deadline (`until`) under one checksum.")?;
+        let on_primary = self.walctl.show("dump primary --opcode 53", 0)?;
+        let on_replica = self.walctl.show("dump replica --opcode 53", 0)?;
+        require(
+            on_primary.lines().count() == 2 && on_primary == on_replica,
+            "both logs should have the BEGIN and the COMPLETE",
+        )?;
+        self.walctl.show("diff primary replica", 0).map(drop)
+    }
+
+    fn tear_completion(&self, primary: Server) -> Result<(), Failure> {
+        let mut client = primary.connect()?;
+        expect(
+            &mut client,
+            &begin("order:1002", "5be207c9"),
+            &bulks(&["acquired"]),
+        )?;
+        // The start of the next frame is known only after the proof frame, which the server writes when it becomes idle.
+        wait_until("the primary's proof frame", || {
+            Ok(self.walctl.json("dump primary --frames")?["frame"] == "proof")
+        })?;
+        let offset = tear::next_frame_offset(&self.walctl.json("verify primary")?);
+        tear::wait_for_spares(&self.walctl.root.join("primary"));
+        let (pid, limit) = (primary.id(), offset + TORN_BYTES);
+        say(&format!(
+            "\nA limit on the size of files stops the next write after {TORN_BYTES} bytes, as a power loss could:\n\
+             $ prlimit --pid {pid} --fsize={limit}"
+        ))?;
+        tear::limit_writes(pid, Some(limit)).map_err(Failure::io("limiting the primary's writes"))?;
+        let command = complete("order:1002", "5be207c9", "receipt 43");
+        say(&format!("{}> {}", primary.address(), format_command(&command)))?;
+        client
+            .send(&command.map(str::as_bytes))
+            .map_err(|error| Failure::new(format!("talking to idemd: {error}")))?;
+        wait_until("the failure of the write", || {
+            Ok(primary.log().contains(tear::WRITE_FAILED))
+        })?;
+        primary.kill()?;
+        require(client.receive().is_err(), "a torn completion should get no reply")?;
+        say(&format!("(no reply)\n$ kill -9 {pid}\n"))?;
+        self.walctl.show("verify primary", 2).map(drop)
+    }
+
+    fn repeat_completion(&self, primary: &Server) -> Result<(), Failure> {
+        let deadline =
+            || Ok::<_, Failure>(self.walctl.json("dump primary --key order:1002")?["deadline_ms"].as_u64());
+        let of_begin = deadline()?;
+        say("\nThe operation is still pending, with the deadline of its BEGIN and no part of the result:")?;
+        let recovered = self.walctl.show("replay primary --key order:1002 --values", 0)?;
+        require(
+            recovered.contains("pending") && !recovered.contains("receipt"),
+            "the operation should be pending",
+        )?;
+        say("")?;
+        let client = &mut primary.connect()?;
+        expect(
+            client,
+            &complete("order:1002", "5be207c9", "receipt 43"),
+            &Value::Int(1),
+        )?;
+        require(
+            of_begin.is_some() && deadline()? == of_begin,
+            "the completion should have the deadline of its BEGIN",
+        )?;
+        say("\nA replay of either log gives the same state:")?;
+        let on_primary = self.walctl.show("replay primary", 0)?;
+        let on_replica = self.walctl.show("replay replica", 0)?;
+        require(on_primary == on_replica, "both replays should be equal")
+    }
+}
+
+/// With `sync-replicas 1`, a primary refuses data commands until its replica has caught up.
+fn wait_for_replica(primary: &Server) -> Result<(), Failure> {
+    let mut client = primary.connect()?;
+    wait_until("the replica", || {
+        Ok(call(&mut client, &["EXISTS", "order:1001"])?.as_error().is_none())
+    })
+}
+
+fn wait_until(what: &str, mut holds: impl FnMut() -> Result<bool, Failure>) -> Result<(), Failure> {
+    let began = Instant::now();
+    while !holds()? {
+        require(
+            began.elapsed() < TIMEOUT,
+            &format!("timed out waiting for {what}"),
+        )?;
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(())
+}
+
+fn require(holds: bool, expectation: &str) -> Result<(), Failure> {
+    holds.then_some(()).ok_or_else(|| Failure::new(expectation))
+}
