@@ -112,6 +112,12 @@ impl Ledger {
                 _ => return Err(StepError::Lost),
             }
             let call = self.call(client, read);
+            // A primary without its replicas refuses reads too.
+            if let Outcome::Refused(error) = &call.outcome
+                && error.starts_with("NOREPLICAS")
+            {
+                return Err(StepError::Refused(error.clone()));
+            }
             assert!(!call.has_error(""), "a read has failed: {call:?}");
             call.reply().ok_or(StepError::Lost)?;
         }
