@@ -347,6 +347,7 @@ fn excuse_failing_log(ledger: &mut Ledger, since: Instant) {
         .retain(|call| call.ended < since || !is_disk_error(call));
     let late = ledger.calls.iter_mut().filter(|call| call.ended >= since);
     for call in late.filter(|call| call.reply().is_some() && !call.has_written()) {
-        call.outcome = Outcome::Unknown;
+        // `Unknown` would last until the crash, and the model would then order this call after the rest of its pipeline.
+        call.outcome = Outcome::Interrupted;
     }
 }
