@@ -209,6 +209,7 @@ fn help_version_and_generated_files() {
         help.stdout
     );
     let short = run(&["-h"]).stdout;
+    assert!(short.contains("--dir"), "{short}");
     assert!(
         short.contains("--replicaof") && short.matches("\n      --").count() == 14,
         "{short}"

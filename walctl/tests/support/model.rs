@@ -236,7 +236,7 @@ pub fn random_log(seed: u64, groups: u64) -> TestLog {
                 .all(|(_, _, record)| matches!(record, Record::Clock)) => {}
             0 => log.write_proof(),
             1 => log.reopen(),
-            2 if in_progress.is_none() => {
+            2 | 3 if in_progress.is_none() => {
                 let seal = Record::Seal { nonce: seed };
                 state.apply(log.end(), UnixMs::new(START_MS + ms), 0, &seal);
                 log.group(&[(ms, 0, seal)]);

@@ -256,7 +256,6 @@ impl Node {
         Ok(())
     }
 
-    /// Creates a spare if the batch wants one.
     /// Stores the committed floor, as a server does once a second.
     pub(crate) fn store_floor(&mut self) -> Result<(), StepError> {
         let synced = self.writer.synced();
@@ -264,6 +263,7 @@ impl Node {
         stored.map_err(step_error)
     }
 
+    /// Creates a spare if the batch wants one.
     pub(crate) fn spare(&mut self) -> Result<(), StepError> {
         self.batch
             .wants_spare()
