@@ -85,7 +85,6 @@ pub enum CommandId {
     Role,
     Save,
     Shutdown,
-    Slowlog,
     Time,
     Idemrepl,
     Replicaof,
@@ -173,10 +172,6 @@ pub enum SubcommandId {
     ShardsMerge,
     ShardsMove,
     ShardsState,
-    SlowlogGet,
-    SlowlogHelp,
-    SlowlogLen,
-    SlowlogReset,
 }
 
 /// The positions of a command's keys.

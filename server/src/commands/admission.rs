@@ -101,7 +101,7 @@ fn access_of(request: Request<'_>) -> Option<Access> {
     if request.route.spec.id == CommandId::Exec {
         Some(Access::Transaction)
     } else if !uses_data(request) {
-        (request.subcommand() == Some(SubcommandId::SlowlogGet)).then_some(Access::History)
+        None
     } else if request.may_write() {
         Some(Access::Write)
     } else {

@@ -9,8 +9,8 @@ use idem_protocol::names::TOOL_NAME;
 use super::context::Context;
 use crate::acl::Users;
 use crate::clients::{Action, Actor, Client};
+use crate::config::table::{Kind, OPTIONS};
 use crate::core::State;
-use crate::stats::slowlog;
 
 /// A line shows this much of each argument or key. A limit on the whole line would let one argument hide the next.
 const ARGUMENT_BYTES_MAX: usize = 256;
@@ -20,13 +20,9 @@ const ARGUMENTS_MAX: usize = 1027;
 
 /// Whether a server command belongs in the trail. The list names the exceptions, so that a new admin command is audited.
 fn is_audited(request: Request<'_>) -> bool {
-    use SubcommandId::{
-        AclDryrun, AclGetuser, AclList, AclLog, AclUsers, ClientList, ConfigGet, SlowlogGet, SlowlogLen,
-    };
+    use SubcommandId::{AclDryrun, AclGetuser, AclList, AclLog, AclUsers, ClientList, ConfigGet};
     let only_reads = match request.subcommand() {
-        Some(
-            AclDryrun | AclGetuser | AclList | AclUsers | ClientList | ConfigGet | SlowlogGet | SlowlogLen,
-        ) => true,
+        Some(AclDryrun | AclGetuser | AclList | AclUsers | ClientList | ConfigGet) => true,
         Some(AclLog) => !is(request.arg(2), "RESET"),
         Some(_) => false,
         None => matches!(
@@ -125,14 +121,18 @@ fn arguments(request: Request<'_>) -> String {
     Vec::from_iter(words).join(" ")
 }
 
-/// The slow log hides all arguments of ACL, because a mistyped call can have a password anywhere. The trail has only
-/// accepted calls, and must show which rights a user has got. A call that lacks the name has its password in that place.
+/// Whether an argument may be a password. The trail has only accepted calls, so each password is in a known place. ACL SETUSER
+/// must show which rights a user has got, but a call that lacks the user's name has its password in that place.
 fn is_secret(request: Request<'_>, index: usize) -> bool {
     match request.subcommand() {
         Some(SubcommandId::AclSetuser) => {
             matches!(request.arg(index), [b'>' | b'<' | b'#' | b'!', ..])
         }
-        Some(SubcommandId::ConfigSet) => slowlog::is_secret(request.args, index),
+        Some(SubcommandId::ConfigSet) => {
+            let is_value = index % 2 == 1;
+            let mut secrets = OPTIONS.iter().filter(|row| row.kind == Kind::Secret);
+            is_value && secrets.any(|row| is(request.arg(index - 1), row.name))
+        }
         _ => false,
     }
 }

@@ -31,7 +31,6 @@ mod save;
 mod sentinel;
 mod shards;
 mod shutdown;
-mod slowlog;
 mod timing;
 
 use idem_engine::{AuditedWrite, Host, Log, Node, Request, Retry, Session};
@@ -74,15 +73,16 @@ pub fn execute<L: Log>(
                 node.reject(session, args, error, out);
             } else {
                 let sample = Sample::begin(node.command_stats_mut().row(request.route));
-                depends_on = if request.is_for_engine() {
-                    node.execute(session, request, log, context, out)
+                if request.is_for_engine() {
+                    depends_on = node
+                        .execute(session, request, log, context, out)
                         .map_err(|retry| match retry {
                             Retry::Later => Wait::LogSpace,
                             Retry::LoadFirst => Wait::Load,
-                        })?
+                        })?;
                 } else {
-                    run_server_command(request, context, session, node, out)
-                };
+                    run_server_command(request, context, session, node, out);
+                }
                 if let Some(sample) = sample {
                     sample.end(node.command_stats_mut().row(request.route));
                 }
@@ -121,14 +121,14 @@ impl Host for Context<'_> {
     }
 }
 
-/// Returns the lsn that the reply depends on.
+/// No server command reveals a key or a value, so its reply waits for no record.
 fn run_server_command(
     request: Request<'_>,
     context: &mut Context<'_>,
     session: &mut Session,
     node: &mut Node,
     out: &mut Vec<u8>,
-) -> Lsn {
+) {
     match request.route.spec.id {
         // The reported peak must never be below a reported `used_memory`.
         CommandId::Info => node.note_peak(),
@@ -147,11 +147,6 @@ fn run_server_command(
         audit::log_command(&before, request, context);
     }
     session.is_tool = audit::is_tool(context.client);
-    // Only the slow log reveals keys and values. It can list a write that is not on disk yet.
-    match request.subcommand() {
-        Some(SubcommandId::SlowlogGet) => node.appended(),
-        _ => Lsn::ZERO,
-    }
 }
 
 fn dispatch<'a>(
@@ -195,7 +190,6 @@ fn dispatch<'a>(
         CommandId::Sentinel => sentinel::execute(request, context, node),
         CommandId::Shards => shards::execute(request, context, node),
         CommandId::Shutdown => shutdown::execute(request, context),
-        CommandId::Slowlog => slowlog::execute(request, &mut context.state.slowlog),
         CommandId::Subscribe => pubsub::subscribe(request, context.client, Topic::Channel),
         CommandId::Time => Ok(introspect::time(request.now)),
         CommandId::Unsubscribe => pubsub::unsubscribe(request, context.client, Topic::Channel),

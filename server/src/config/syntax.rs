@@ -13,7 +13,7 @@ use jiff::civil::Date;
 use super::secret::Secret;
 use super::size::{format_size, parse_size};
 
-/// The types of values that the flags, CONFIG GET and the slow log treat differently.
+/// The types of values that the flags, CONFIG GET and the audit trail treat differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Any other value, such as a number, a size, a path or one of a few choices.

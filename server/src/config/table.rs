@@ -37,9 +37,6 @@ const MB: u64 = 1 << 20;
 /// A bound for sums of buffer sizes, so that they never overflow.
 const BUFFER_BYTES_MAX: u64 = 1 << 40;
 
-/// Redis stores the slow log's threshold as a signed integer.
-const THRESHOLD_MAX: u64 = i64::MAX as u64;
-
 /// A timeout must span at least two heartbeats.
 const CLUSTER_TIMEOUT_MS: Number<u64> = Number(200, 600_000);
 
@@ -317,10 +314,6 @@ options! {
         /// Format of log lines on stderr
         "log-format" "FORMAT", default "text", IMMUTABLE
             => log_format: LogFormat as Choice(LogFormat::ALL);
-
-        /// Record commands that take at least this long in SLOWLOG; 0 records all, -1 disables it
-        "slowlog-log-slower-than" "MICROSECONDS", default "10000", MUTABLE
-            => slowlog_usec: Option<u64> as Or("-1", Number(0, THRESHOLD_MAX));
     }
 }
 

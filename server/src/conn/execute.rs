@@ -4,7 +4,6 @@
 
 use std::convert::Infallible;
 use std::rc::Rc;
-use std::time::Duration;
 
 use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::decode::DecodeStep;
@@ -17,7 +16,6 @@ use crate::clients::{DropReason, Wait};
 use crate::commands::{self, Context};
 use crate::core::Core;
 use crate::os::clock::boot_time;
-use crate::stats::stopwatch::Stopwatch;
 
 impl Connection {
     /// Runs complete commands, and stores the reason for stopping in `self.stopped`.
@@ -72,7 +70,6 @@ impl Connection {
         let boot = boot_time();
         let now = core.state.clock.at(boot);
         let mut batch = CommandBatch::begin(boot);
-        let mut stopwatch = Stopwatch::begin(boot, self.shared.tick_length);
         let unsent_before = self.output.unsent_bytes();
         let retried = self.blocked.take();
         if let Some(wait) = retried {
@@ -101,8 +98,7 @@ impl Connection {
             } else {
                 self.perform_actions(core)
             };
-            let measured = self.time_command(core, &mut stopwatch);
-            self.slice.note_command(&mut batch, measured);
+            self.slice.note_command(&mut batch);
             self.consume(length);
             next?;
         }
@@ -190,26 +186,6 @@ impl Connection {
             self.shared.wake_core();
         }
         Stopped::Blocked
-    }
-
-    /// Records the last command if it was slow. Returns the [`boot_time`] if the stopwatch has read it.
-    fn time_command(&self, core: &mut Core, stopwatch: &mut Stopwatch) -> Option<Duration> {
-        let options = core.state.config.options();
-        let args = self.decoder.args(self.input.bytes());
-        let lap = stopwatch.lap(Duration::from_micros(options.slowlog_usec?));
-        // As in Redis, an unknown command gets no entry. Any of its words can be a password.
-        if let Some(took) = lap.took
-            && command::resolve(args).is_ok()
-        {
-            core.state.slowlog.push(
-                args,
-                u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
-                core.state.clock.now().get() / 1000,
-                self.client.address.to_string(),
-                self.client.state.borrow().name.as_bytes(),
-            );
-        }
-        lap.ended
     }
 
     /// Removes a command from the query buffer and restarts the timeout for incomplete commands.

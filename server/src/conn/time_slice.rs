@@ -13,9 +13,8 @@ const COMMANDS_MAX: usize = 128;
 const READ_BYTES_MAX: usize = 64 << 10;
 /// A batch ends after the reply that exceeds this many bytes.
 const REPLY_BYTES_MAX: usize = 128 << 10;
-/// Maximum duration of a batch, checked every few commands. One SCAN step can cost as much as ten thousand GETs.
+/// Maximum duration of a batch. One SCAN step can cost as much as ten thousand GETs.
 const TIME_MAX: Duration = Duration::from_millis(1);
-const TIME_EVERY: usize = 4;
 
 /// A connection's work since it last yielded.
 #[derive(Debug, Default)]
@@ -30,8 +29,6 @@ pub(super) struct CommandBatch {
     /// The [`boot_time`] at the start of the batch.
     began: Duration,
     executed: usize,
-    /// The [`boot_time`] after the last command, if it was measured.
-    measured: Option<Duration>,
 }
 
 impl TimeSlice {
@@ -48,21 +45,16 @@ impl TimeSlice {
         self.read_bytes >= READ_BYTES_MAX
     }
 
-    /// Counts a command. `measured` is the [`boot_time`] after it, if the stopwatch read the clock.
-    pub(super) fn note_command(&mut self, batch: &mut CommandBatch, measured: Option<Duration>) {
-        batch.measured = measured;
+    pub(super) fn note_command(&mut self, batch: &mut CommandBatch) {
         self.commands += 1;
         batch.executed += 1;
     }
 
     /// Whether the connection must yield before its next command. `reply_bytes` is the output of this batch.
     pub(super) fn is_over(&self, batch: &CommandBatch, reply_bytes: usize) -> bool {
-        let is_measured = batch.measured.is_some();
-        let checks_time = is_measured || (!batch.is_first() && batch.executed.is_multiple_of(TIME_EVERY));
-        let now = || batch.measured.unwrap_or_else(boot_time);
         self.commands >= COMMANDS_MAX
             || reply_bytes > REPLY_BYTES_MAX
-            || (checks_time && now().saturating_sub(batch.began) > TIME_MAX)
+            || (!batch.is_first() && boot_time().saturating_sub(batch.began) > TIME_MAX)
     }
 }
 
@@ -72,7 +64,6 @@ impl CommandBatch {
         CommandBatch {
             began: boot,
             executed: 0,
-            measured: None,
         }
     }
 
@@ -92,20 +83,13 @@ mod tests {
         let mut batch = CommandBatch::begin(boot_time());
         assert!(!slice.is_over(&batch, REPLY_BYTES_MAX));
         assert!(slice.is_over(&batch, REPLY_BYTES_MAX + 1));
-        (0..COMMANDS_MAX).for_each(|_| slice.note_command(&mut batch, None));
+        (0..COMMANDS_MAX).for_each(|_| slice.note_command(&mut batch));
         assert!(slice.is_over(&batch, 0));
         slice.begin();
-        let late = CommandBatch {
-            began: batch.began.saturating_sub(TIME_MAX * 2),
-            executed: TIME_EVERY,
-            ..CommandBatch::begin(batch.began)
-        };
+        let mut late = CommandBatch::begin(batch.began.saturating_sub(TIME_MAX * 2));
+        assert!(!slice.is_over(&late, 0), "each batch runs at least one command");
+        slice.note_command(&mut late);
         assert!(slice.is_over(&late, 0));
-        let mut measured = CommandBatch::begin(batch.began);
-        slice.note_command(&mut measured, Some(batch.began + TIME_MAX));
-        assert!(!slice.is_over(&measured, 0));
-        slice.note_command(&mut measured, Some(batch.began + TIME_MAX * 2));
-        assert!(slice.is_over(&measured, 0));
         slice.note_read(READ_BYTES_MAX - 1);
         assert!(!slice.has_read_enough());
         slice.note_read(1);

@@ -14,7 +14,7 @@
 //! | `wal-segment-bytes` | for new spare segments; existing spares are still used |
 //! | `wal-keep-bytes` | within 100 ms; old segments are deleted |
 //! | `snapshot-wal-bytes`, `result-memory-bytes` | with the next core event |
-//! | `log-level`, `slowlog-log-slower-than` | immediately |
+//! | `log-level` | immediately |
 //!
 //! Nothing here can fail, because [`Configuration::set`](crate::config::Configuration::set) has validated the
 //! values.

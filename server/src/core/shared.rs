@@ -2,22 +2,18 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use super::Core;
 use crate::clients::Permits;
 use crate::os::tasks::Tasks;
-use crate::stats::stopwatch::tick_length;
 
 /// The core, and the few things that a task uses without borrowing it.
 pub(crate) struct Shared {
     /// Never borrowed across an await.
     pub(crate) core: RefCell<Core>,
     pub(crate) permits: Rc<Permits>,
-    /// The resolution of the kernel's coarse clock.
-    pub(crate) tick_length: Duration,
     /// Every task that holds this handle.
     pub(crate) tasks: Tasks,
     pub(super) work: Notify,
@@ -30,7 +26,6 @@ impl Shared {
         Rc::new(Shared {
             permits: Rc::clone(&core.state.permits),
             core: RefCell::new(core),
-            tick_length: tick_length(),
             tasks: Tasks::default(),
             work: Notify::new(),
             stop: Notify::new(),

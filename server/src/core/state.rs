@@ -18,7 +18,6 @@ use crate::os::logging::Levels;
 use crate::replication::ControlStore;
 use crate::scrub::Scrubber;
 use crate::snapshot::Snapshots;
-use crate::stats::slowlog::SlowLog;
 use crate::stats::{Identity, Stats};
 
 /// The part of its life that a run is in.
@@ -102,8 +101,6 @@ pub struct State {
     pub pause: Pause,
     /// `SHUTDOWN`.
     pub shutdown: ShutdownState,
-    /// `SLOWLOG`.
-    pub slowlog: SlowLog,
     /// Statistics for INFO and `/metrics`.
     pub stats: Stats,
     /// The decisions about Seals, snapshots, result files and space.
@@ -139,7 +136,6 @@ impl State {
             control: ControlStore::default(),
             pause: Pause::default(),
             shutdown: ShutdownState::default(),
-            slowlog: SlowLog::default(),
             stats: Stats::new(identity),
             store: Store::default(),
             index: None,

@@ -2,7 +2,7 @@
 //! process statistics, and a shutdown's wait for untransmitted replies.
 
 pub(crate) use self::system::{
-    BOOT_CLOCK, COARSE_CLOCK, PEER_HUNG_UP, block_writes_until_transmitted, lower_thread_priority, read_proc,
+    BOOT_CLOCK, PEER_HUNG_UP, block_writes_until_transmitted, lower_thread_priority, read_proc,
     use_small_pages,
 };
 
@@ -17,9 +17,6 @@ mod system {
 
     /// A monotonic clock that also advances while the machine sleeps.
     pub(crate) const BOOT_CLOCK: ClockId = ClockId::Boottime;
-
-    /// The monotonic clock that is cheapest to read.
-    pub(crate) const COARSE_CLOCK: ClockId = ClockId::MonotonicCoarse;
 
     /// The event of a socket whose peer has closed its sending side, even behind unread input.
     pub(crate) const PEER_HUNG_UP: PollFlags = PollFlags::RDHUP;
@@ -59,8 +56,6 @@ mod system {
 
     /// Unlike on Linux, `CLOCK_MONOTONIC` counts sleep. `Instant` reads another clock, which does not.
     pub(crate) const BOOT_CLOCK: ClockId = ClockId::Monotonic;
-
-    pub(crate) const COARSE_CLOCK: ClockId = ClockId::Monotonic;
 
     pub(crate) const PEER_HUNG_UP: PollFlags = PollFlags::HUP;
 

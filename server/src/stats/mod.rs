@@ -4,8 +4,6 @@ mod figures;
 mod histograms;
 mod page;
 mod result_reads;
-pub mod slowlog;
-pub(crate) mod stopwatch;
 
 use std::collections::VecDeque;
 use std::io;

@@ -10,7 +10,6 @@ mod defaults;
 mod generic;
 mod hash;
 mod idem;
-mod monitoring;
 mod nodes;
 mod pubsub;
 mod replication;
@@ -100,7 +99,6 @@ static TABLE: [CommandSpec; COUNT] = [
     server::ROLE,
     server::SAVE,
     server::SHUTDOWN,
-    monitoring::SLOWLOG,
     server::TIME,
     replication::IDEMREPL,
     replication::REPLICAOF,

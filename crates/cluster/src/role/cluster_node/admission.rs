@@ -22,8 +22,6 @@ pub enum Access {
     Write,
     /// EXEC.
     Transaction,
-    /// The command lists earlier commands, so its reply waits for their records.
-    History,
 }
 
 /// The treatment of one command.
@@ -43,9 +41,7 @@ impl Overview<'_> {
             (Some(Service::Open), _) => Admission::Run,
             (Some(Service::Paused), _) => Admission::Pause,
             (Some(Service::Refusing | Service::TimedOut), _) => Admission::Refuse(TOO_FEW_MEMBERS),
-            (None, Access::Read | Access::Write | Access::Transaction) if self.has_conflict => {
-                Admission::Refuse(CONFLICT)
-            }
+            (None, _) if self.has_conflict => Admission::Refuse(CONFLICT),
             (None, Access::Read) if self.is_witness() => Admission::Refuse(WITNESS),
             (None, Access::Read) if appended == Lsn::ZERO => Admission::Refuse(NO_COPY),
             (None, Access::Read | Access::Transaction) if self.may_be_outdated => {
