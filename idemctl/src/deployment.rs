@@ -22,7 +22,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, clap::Args)]
 #[command(about = None, long_about = None)]
 pub(crate) struct Target {
-    /// Any node as HOST:PORT, several with commas, or the path of a Unix socket.
+    /// Any node as HOST:PORT, or several with commas.
     addr: String,
     #[command(flatten)]
     connection: Connection,

@@ -125,7 +125,6 @@ impl Dialer {
 
     fn client(&self, address: &str) -> RedisResult<Client> {
         let address = match parse(address) {
-            _ if address.starts_with('/') => ConnectionAddr::Unix(address.into()),
             Some(Address { host, port }) if self.tls.is_some() => ConnectionAddr::TcpTls {
                 host,
                 port,

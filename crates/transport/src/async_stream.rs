@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 
 use crate::certificates::Tls;
 use crate::handshake_thread;
@@ -17,35 +17,22 @@ use crate::stream::Stream;
 /// The largest TLS record. A session can hold one that is incomplete.
 const RECORD_BYTES_MAX: usize = 18 << 10;
 
-/// A TCP connection with or without TLS, or a connection on a Unix socket.
+/// A TCP connection with or without TLS.
 #[derive(Debug)]
-pub struct AsyncStream(Kind);
-
-#[derive(Debug)]
-enum Kind {
-    Tcp(TcpStream),
-    Tls(TcpStream, Box<Session>),
-    Unix(UnixStream),
+pub struct AsyncStream {
+    socket: TcpStream,
+    session: Option<Box<Session>>,
 }
 
 impl From<TcpStream> for AsyncStream {
     fn from(socket: TcpStream) -> AsyncStream {
-        AsyncStream(Kind::Tcp(socket))
-    }
-}
-
-impl From<UnixStream> for AsyncStream {
-    fn from(socket: UnixStream) -> AsyncStream {
-        AsyncStream(Kind::Unix(socket))
+        AsyncStream::new(socket, None)
     }
 }
 
 impl AsyncStream {
     fn new(socket: TcpStream, session: Option<Box<Session>>) -> AsyncStream {
-        match session {
-            Some(session) => AsyncStream(Kind::Tls(socket, session)),
-            None => socket.into(),
-        }
+        AsyncStream { socket, session }
     }
 
     /// Wraps an accepted socket. [`AsyncStream::handshake`] must follow. Fails if `tls` has no certificate.
@@ -65,8 +52,9 @@ impl AsyncStream {
     /// Like [`AsyncStream::handshake`], but another thread does the computation. After an error, the stream can only
     /// be closed.
     pub async fn handshake_elsewhere(self) -> (AsyncStream, io::Result<()>) {
-        let Kind::Tls(mut socket, mut session) = self.0 else {
-            return (self, Ok(()));
+        let mut socket = self.socket;
+        let Some(mut session) = self.session else {
+            return (socket.into(), Ok(()));
         };
         let result = loop {
             match poll_fn(|context| to_poll(session.exchange_handshake(&mut Polled(&mut socket, context))))
@@ -84,15 +72,15 @@ impl AsyncStream {
                 break Err(error);
             }
         };
-        (AsyncStream(Kind::Tls(socket, session)), result)
+        (AsyncStream::new(socket, Some(session)), result)
     }
 
     /// Completes the TLS handshake, if any. The call has no timeout, and can be cancelled and repeated.
     pub async fn handshake(&mut self) -> io::Result<()> {
-        let Kind::Tls(socket, session) = &mut self.0 else {
+        let Some(session) = &mut self.session else {
             return Ok(());
         };
-        poll_fn(|context| to_poll(session.handshake(&mut Polled(socket, context)))).await
+        poll_fn(|context| to_poll(session.handshake(&mut Polled(&mut self.socket, context)))).await
     }
 
     /// Registers `stream` with the current runtime.
@@ -104,132 +92,114 @@ impl AsyncStream {
         ))
     }
 
-    /// Detaches the stream from the runtime. It stays non-blocking. Fails for a Unix socket.
+    /// Detaches the stream from the runtime. It stays non-blocking.
     pub fn into_std(self) -> io::Result<Stream> {
-        match self.0 {
-            Kind::Tcp(socket) => Ok(socket.into_std()?.into()),
-            Kind::Tls(socket, session) => Ok(Stream {
-                socket: socket.into_std()?,
-                session: Some(session),
-            }),
-            Kind::Unix(_) => Err(io::Error::other("a link cannot use a Unix socket")),
-        }
+        Ok(Stream {
+            socket: self.socket.into_std()?,
+            session: self.session,
+        })
     }
 
     /// The TCP socket, for its options and addresses.
-    pub fn tcp(&self) -> Option<&TcpStream> {
-        match &self.0 {
-            Kind::Tcp(socket) | Kind::Tls(socket, _) => Some(socket),
-            Kind::Unix(_) => None,
-        }
+    pub fn tcp(&self) -> &TcpStream {
+        &self.socket
     }
 
     /// Whether the stream is encrypted.
     pub fn is_tls(&self) -> bool {
-        matches!(self.0, Kind::Tls(..))
+        self.session.is_some()
     }
 
     /// The bytes in the TLS session's queues, without an incomplete record.
     pub fn buffered_bytes(&self) -> usize {
-        match &self.0 {
-            Kind::Tls(_, session) => session.plaintext_bytes + session.unreported_bytes,
-            Kind::Tcp(_) | Kind::Unix(_) => 0,
+        match &self.session {
+            Some(session) => session.plaintext_bytes + session.unreported_bytes,
+            None => 0,
         }
     }
 
     /// The bytes that have arrived and are not read yet. With TLS, this is an upper bound.
     pub fn arrived_bytes(&self) -> io::Result<usize> {
         let queued = usize::try_from(rustix::io::ioctl_fionread(self)?).map_err(io::Error::other)?;
-        Ok(match &self.0 {
-            Kind::Tls(_, session) if queued == 0 => session.plaintext_bytes,
-            Kind::Tls(_, session) => session.plaintext_bytes + RECORD_BYTES_MAX + queued,
-            Kind::Tcp(_) | Kind::Unix(_) => queued,
+        Ok(match &self.session {
+            Some(session) if queued == 0 => session.plaintext_bytes,
+            Some(session) => session.plaintext_bytes + RECORD_BYTES_MAX + queued,
+            None => queued,
         })
     }
 
     /// Ready when a read may make progress.
     pub fn poll_read_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &self.0 {
-            Kind::Tls(_, session) if session.has_buffered_input() => Poll::Ready(Ok(())),
-            Kind::Tcp(socket) | Kind::Tls(socket, _) => socket.poll_read_ready(context),
-            Kind::Unix(socket) => socket.poll_read_ready(context),
+        match &self.session {
+            Some(session) if session.has_buffered_input() => Poll::Ready(Ok(())),
+            _ => self.socket.poll_read_ready(context),
         }
     }
 
     /// Ready when a write may make progress.
     pub fn poll_write_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &self.0 {
-            Kind::Tcp(socket) | Kind::Tls(socket, _) => socket.poll_write_ready(context),
-            Kind::Unix(socket) => socket.poll_write_ready(context),
-        }
+        self.socket.poll_write_ready(context)
     }
 
     /// Writes without waiting, if the runtime considers the socket writable.
     pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match &mut self.0 {
-            Kind::Tcp(socket) => socket.try_write(bytes),
-            Kind::Tls(socket, session) => socket.try_io(tokio::io::Interest::WRITABLE, || {
+        let AsyncStream { socket, session } = self;
+        match session {
+            Some(session) => socket.try_io(tokio::io::Interest::WRITABLE, || {
                 session.write(&mut Direct(socket.as_fd()), bytes)
             }),
-            Kind::Unix(socket) => socket.try_write(bytes),
+            None => socket.try_write(bytes),
         }
     }
 
     /// Writes without waiting, even if the runtime considers the socket full.
     pub fn force_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match &mut self.0 {
-            Kind::Tls(socket, session) => session.write(&mut Direct(socket.as_fd()), bytes),
-            Kind::Tcp(_) | Kind::Unix(_) => Direct(self.as_fd()).write(bytes),
+        let mut socket = Direct(self.socket.as_fd());
+        match &mut self.session {
+            Some(session) => session.write(&mut socket, bytes),
+            None => socket.write(bytes),
         }
     }
 
     /// Ends the TLS session, if any, and returns the bare socket. Sends `close_notify` if the socket has room for it.
     pub fn end_tls(self) -> AsyncStream {
-        let Kind::Tls(socket, mut session) = self.0 else {
-            return self;
-        };
-        let _ = session.close(&mut Direct(socket.as_fd()));
-        socket.into()
+        if let Some(mut session) = self.session {
+            let _ = session.close(&mut Direct(self.socket.as_fd()));
+        }
+        self.socket.into()
     }
 }
 
 impl AsFd for AsyncStream {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        match &self.0 {
-            Kind::Tcp(socket) | Kind::Tls(socket, _) => socket.as_fd(),
-            Kind::Unix(socket) => socket.as_fd(),
-        }
+        self.socket.as_fd()
     }
 }
 
 impl AsyncRead for AsyncStream {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match &mut self.0 {
-            Kind::Tcp(socket) => Pin::new(socket).poll_read(context, buffer),
-            Kind::Tls(socket, session) => {
+        let AsyncStream { socket, session } = self.get_mut();
+        match session {
+            Some(session) => {
                 let socket = &mut Polled(socket, context);
                 to_poll(session.read(socket, buffer.remaining(), |bytes| buffer.put_slice(bytes)))
                     .map_ok(drop)
             }
-            Kind::Unix(socket) => Pin::new(socket).poll_read(context, buffer),
+            None => Pin::new(socket).poll_read(context, buffer),
         }
     }
 }
 
 impl AsyncWrite for AsyncStream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        match &mut self.0 {
-            Kind::Tcp(socket) => Pin::new(socket).poll_write(context, bytes),
-            Kind::Tls(socket, session) => to_poll(session.write(&mut Polled(socket, context), bytes)),
-            Kind::Unix(socket) => Pin::new(socket).poll_write(context, bytes),
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let AsyncStream { socket, session } = self.get_mut();
+        match session {
+            Some(session) => to_poll(session.write(&mut Polled(socket, context), bytes)),
+            None => Pin::new(socket).poll_write(context, bytes),
         }
     }
 
@@ -237,15 +207,12 @@ impl AsyncWrite for AsyncStream {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.0 {
-            Kind::Tcp(socket) => Pin::new(socket).poll_shutdown(context),
-            Kind::Tls(socket, session) => {
-                ready!(to_poll(session.close(&mut Polled(socket, context))))?;
-                Pin::new(socket).poll_shutdown(context)
-            }
-            Kind::Unix(socket) => Pin::new(socket).poll_shutdown(context),
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let AsyncStream { socket, session } = self.get_mut();
+        if let Some(session) = session {
+            ready!(to_poll(session.close(&mut Polled(socket, context))))?;
         }
+        Pin::new(socket).poll_shutdown(context)
     }
 }
 

@@ -4,7 +4,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
@@ -88,9 +88,6 @@ impl fmt::Display for DropReason {
 
 /// The outcome of a command that replies later, such as SAVE or FAILOVER: `OK`, or the text after `ERR`.
 pub type BackgroundResult = Result<(), String>;
-
-/// The address of all clients on the Unix socket. They are local, and no TCP client has port 0.
-pub const UNIX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// The socket details that `CLIENT LIST` shows.
 #[derive(Clone, Copy, Debug)]

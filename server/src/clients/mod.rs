@@ -31,7 +31,6 @@ use idem_protocol::lsn::Lsn;
 pub(crate) use self::audit::{Action, Actor, AuditLog};
 pub use self::client::{
     BackgroundResult, Client, ClientState, DropReason, Endpoint, FULL_AFTER, PARTIAL_AFTER, STUCK_AFTER,
-    UNIX_ADDRESS,
 };
 pub use self::log::{ClientLine, ClientLog};
 pub(crate) use self::login::LOGIN_LIMITS;

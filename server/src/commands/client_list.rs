@@ -15,7 +15,7 @@ use idem_protocol::resp::encode::Reply;
 use super::context::Context;
 use super::reply::CommandResult;
 use crate::acl::Users;
-use crate::clients::{Client, DropReason, UNIX_ADDRESS};
+use crate::clients::{Client, DropReason};
 use crate::core::ServerAction;
 use crate::pubsub::Topic;
 
@@ -206,7 +206,6 @@ fn flags(client: &Client, session: &Session) -> String {
         (Kind::of(client) == Kind::PubSub, 'P'),
         (session.queued().is_some(), 'x'),
         (client.is_blocked(), 'b'),
-        (client.address == UNIX_ADDRESS, 'U'),
     ];
     let set: String = letters
         .into_iter()

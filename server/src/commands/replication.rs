@@ -32,8 +32,6 @@ pub(super) fn replicaof<'a>(
     }
     let primary = if is(request.arg(1), "NO") && is(request.arg(2), "ONE") {
         None
-    } else if !context.state.config.options().has_tcp_port() {
-        return Err("ERR A replica needs port or tls-port".into());
     } else {
         let [host, port] = [1, 2].map(|index| String::from_utf8_lossy(request.arg(index)));
         let address = Address::new(&host, &port).map_err(|error| format!("ERR {error}"))?;

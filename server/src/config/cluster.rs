@@ -136,8 +136,6 @@ pub(super) fn check_shard(options: &Options) -> Result<(), ConfigError> {
         "appendfsync must be always on a shard, because everysec can undo the move of a slot"
     } else if options.replicaof.is_some() {
         "replicaof is not allowed on a shard; use cluster-nodes for replicas"
-    } else if !options.has_tcp_port() {
-        "a shard needs port or tls-port, because it redirects clients"
     } else if options.bind.is_unspecified() && options.announce.is_none() && options.cluster_nodes.is_empty()
     {
         "a shard that listens on all addresses needs announce, because it tells clients its address"

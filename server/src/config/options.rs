@@ -5,11 +5,6 @@ use idem_transport::{ClientAuth, Login};
 use super::table::Options;
 
 impl Options {
-    /// Whether clients can connect over TCP. A replica needs that, because its address identifies it.
-    pub fn has_tcp_port(&self) -> bool {
-        self.port.is_some() || self.tls_port.is_some()
-    }
-
     /// The mode in INFO and HELLO. Some clients choose their behavior by it.
     pub fn redis_mode(&self) -> &'static str {
         if self.cluster_enabled {

@@ -150,22 +150,6 @@ impl Syntax<Duration> for Seconds {
     }
 }
 
-/// A file's permission bits, in octal.
-pub(super) struct Permissions;
-
-impl Syntax<u32> for Permissions {
-    fn parse(&self, text: &str) -> Result<u32, String> {
-        u32::from_str_radix(text, 8)
-            .ok()
-            .filter(|mode| *mode <= 0o777 && !text.starts_with('+'))
-            .ok_or_else(|| format!("`{text}` is not an octal mode from 0 to 777"))
-    }
-
-    fn format(&self, mode: &u32) -> String {
-        format!("{mode:o}")
-    }
-}
-
 /// A password.
 pub(super) struct Password;
 

@@ -26,8 +26,8 @@ use super::row::{IMMUTABLE, MUTABLE, Row, choices, kind, options};
 use super::secret::Secret;
 pub use super::syntax::Kind;
 use super::syntax::{
-    Choice, List, NormalClass, Number, Or, Password, Path, Permissions, Seconds, Size, Switch, Syntax, Text,
-    address, date, host, ip_address, not_empty, printable, user_name,
+    Choice, List, NormalClass, Number, Or, Password, Path, Seconds, Size, Switch, Syntax, Text, address,
+    date, host, ip_address, not_empty, printable, user_name,
 };
 use super::values::{Announced, CLIENT_AUTHS, DURABILITIES, LOG_LEVELS, LogFormat, parse_name, parse_nodes};
 
@@ -59,14 +59,6 @@ options! {
         /// Plaintext TCP port, or off; 0 picks a free port and prints it in the ready line
         "port" "PORT", default "6379", IMMUTABLE
             => port: Option<u16> as Or("off", Number(0, u16::MAX));
-
-        /// Also listen on a Unix socket at this path
-        "unixsocket" "PATH", default "", IMMUTABLE
-            => unixsocket: Option<PathBuf> as Or("", Path(printable));
-
-        /// Octal permissions of the Unix socket
-        "unixsocketperm" "MODE", default "700", IMMUTABLE
-            => unixsocket_mode: u32 as Permissions;
     }
 
     group "Storage" {

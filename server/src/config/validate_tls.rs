@@ -12,10 +12,8 @@ pub(super) fn check(options: &Options) -> Result<(), ConfigError> {
     let files = &options.tls_files;
     let listens = options.tls_port.is_some();
     let verifies_clients = (listens || options.tls_metrics) && options.tls_auth_clients != ClientAuth::Off;
-    let problem = if !options.has_tcp_port() && options.unixsocket.is_none() {
-        "port and tls-port are both off; set one of them, or unixsocket"
-    } else if !options.has_tcp_port() && (options.replicaof.is_some() || !options.cluster_nodes.is_empty()) {
-        "a replica or cluster node needs port or tls-port"
+    let problem = if options.port.is_none() && !listens {
+        "port and tls-port are both off; set one of them"
     } else if listens && options.port == options.tls_port && options.port != Some(0) {
         "port and tls-port are equal; change one of them, or set port to off"
     } else if options.metrics_port.is_some_and(|port| port != 0)
@@ -48,8 +46,7 @@ pub(super) fn warning(options: &Options) -> Option<&'static str> {
             "the tls-*-file options have no effect without tls-port or tls-replication: nothing is encrypted",
         );
     }
-    let means_socket_only = options.port == Some(0) && options.unixsocket.is_some();
-    (means_port_off(options) || means_socket_only).then_some(PORT_ZERO)
+    means_port_off(options).then_some(PORT_ZERO)
 }
 
 /// Whether the ports are written as for a Redis server without a plaintext port.

@@ -9,15 +9,13 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use idem_transport::{AsyncStream, Tls};
-use socket2::{SockRef, Socket, TcpKeepalive};
-use tokio::net::{TcpListener, UnixListener};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpListener;
 
 use super::{socket, tls};
 use crate::clients;
-use crate::clients::{DropReason, Endpoint, UNIX_ADDRESS};
+use crate::clients::{DropReason, Endpoint};
 use crate::core::{Shared, State};
-use crate::os::tcp::BACKLOG;
-use crate::os::unix_socket::SocketFile;
 
 /// The delay after a failed `accept`, usually for lack of file descriptors. The connection stays queued, so the loop
 /// would otherwise spin.
@@ -34,41 +32,22 @@ const PERMIT_CHECK_EVERY: Duration = Duration::from_millis(1);
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(300);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(100);
 
-/// A listening socket.
-pub(crate) enum Listener {
-    Tcp(TcpListener, Option<Tls>),
-    Unix {
-        _file: SocketFile,
-        listener: UnixListener,
-    },
+/// A listening socket, with its certificates if it serves TLS.
+pub(crate) struct Listener {
+    pub(crate) socket: TcpListener,
+    pub(crate) tls: Option<Tls>,
 }
 
 impl Listener {
-    /// Starts listening on a bound Unix socket.
-    pub(crate) fn unix(file: SocketFile, socket: Socket) -> io::Result<Listener> {
-        socket.listen(BACKLOG)?;
-        Ok(Listener::Unix {
-            _file: file,
-            listener: UnixListener::from_std(socket.into())?,
-        })
-    }
-
     fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<(AsyncStream, SocketAddr)>> {
-        match self {
-            Listener::Tcp(listener, tls) => {
-                let (stream, address) = ready!(listener.poll_accept(context))?;
-                // Both options are optimizations, so a failure does not close the connection.
-                let _ = stream.set_nodelay(true);
-                let keepalive = TcpKeepalive::new()
-                    .with_time(KEEPALIVE_AFTER)
-                    .with_interval(KEEPALIVE_EVERY);
-                let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
-                Poll::Ready(Ok((AsyncStream::accept(stream, tls.as_ref())?, address)))
-            }
-            Listener::Unix { listener, .. } => listener
-                .poll_accept(context)
-                .map_ok(|(stream, _)| (stream.into(), UNIX_ADDRESS)),
-        }
+        let (stream, address) = ready!(self.socket.poll_accept(context))?;
+        // Both options are optimizations, so a failure does not close the connection.
+        let _ = stream.set_nodelay(true);
+        let keepalive = TcpKeepalive::new()
+            .with_time(KEEPALIVE_AFTER)
+            .with_interval(KEEPALIVE_EVERY);
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+        Poll::Ready(Ok((AsyncStream::accept(stream, self.tls.as_ref())?, address)))
     }
 }
 
@@ -173,7 +152,7 @@ fn admit(shared: &Rc<Shared>, socket: clients::Socket, address: SocketAddr, pool
     core.state.stats.count_accepted();
     let endpoint = Endpoint {
         address,
-        local: socket.stream.tcp().and_then(|tcp| tcp.local_addr().ok()),
+        local: socket.stream.tcp().local_addr().ok(),
         descriptor: socket.stream.as_fd().as_raw_fd(),
     };
     let client = core.state.clients.add(endpoint, Instant::now());

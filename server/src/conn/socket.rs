@@ -64,8 +64,7 @@ fn send_with(
 /// Whether the kernel holds bytes that it has not transmitted. Call it only after the last reply: it slows down writes.
 pub(super) fn has_untransmitted(stream: &AsyncStream) -> bool {
     // With this option, a socket is writable only without such bytes. The direct query, an ioctl, needs `unsafe`.
-    stream.tcp().is_some()
-        && platform::block_writes_until_transmitted(&SockRef::from(stream)).is_ok()
+    platform::block_writes_until_transmitted(&SockRef::from(stream)).is_ok()
         && !has_event(stream, PollFlags::OUT)
 }
 

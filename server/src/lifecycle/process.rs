@@ -175,7 +175,6 @@ impl Process {
         let ready = Ready {
             address: self.addresses.first(),
             tls: self.addresses.tls,
-            unixsocket: options.unixsocket.clone(),
             role: role_name,
             epoch: opened.epoch,
             lsn: opened.end_lsn,

@@ -2,7 +2,6 @@
 
 use std::io::Write;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use idem_protocol::{Epoch, Lsn};
@@ -10,10 +9,9 @@ use idem_protocol::{Epoch, Lsn};
 /// The line that the server prints on stdout when its log is open.
 #[derive(Clone, Debug)]
 pub(super) struct Ready {
-    /// The plaintext address, or the TLS address with `port off`. Without either, its port is 0.
+    /// The plaintext address, or the TLS address with `port off`.
     pub(super) address: SocketAddr,
     pub(super) tls: Option<SocketAddr>,
-    pub(super) unixsocket: Option<PathBuf>,
     /// `primary`, `replica` or `witness`. A data node of a cluster always starts as a replica.
     pub(super) role: &'static str,
     /// The epoch of the last EpochStart.
@@ -40,7 +38,6 @@ impl std::fmt::Display for Ready {
         let Ready {
             address,
             tls,
-            unixsocket,
             role,
             epoch,
             lsn,
@@ -60,9 +57,6 @@ impl std::fmt::Display for Ready {
         }
         if let Some(address) = tls {
             write!(out, " tls={address}")?;
-        }
-        if let Some(path) = unixsocket {
-            write!(out, " unixsocket={}", path.display())?;
         }
         // The directory comes last because it may contain spaces.
         write!(out, " dir={dir}")

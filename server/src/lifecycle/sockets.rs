@@ -8,12 +8,10 @@ use idem_options::watch::Watch;
 use idem_transport::{ClientAuth, Tls, Uses};
 
 use super::error::StartError;
-use crate::clients::UNIX_ADDRESS;
 use crate::config::Options;
 use crate::conn::Listener;
 use crate::os::reload;
 use crate::os::tcp::{self, Bound};
-use crate::os::unix_socket::{self, SocketFile};
 
 /// Loads the certificates if the server uses TLS, and watches their files.
 pub(super) fn load_tls(options: &Options) -> Result<Option<Tls>, StartError> {
@@ -57,9 +55,11 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    /// The plaintext address, or else the TLS address, or else [`UNIX_ADDRESS`].
+    /// The plaintext address, or else the TLS address.
     pub(super) fn first(self) -> SocketAddr {
-        self.plain.or(self.tls).unwrap_or(UNIX_ADDRESS)
+        self.plain
+            .or(self.tls)
+            .expect("the options have at least one port")
     }
 
     /// The address that other nodes connect to.
@@ -74,7 +74,6 @@ impl Addresses {
 pub(super) struct Sockets {
     plain: Option<(Bound, SocketAddr)>,
     tls: Option<(Bound, SocketAddr)>,
-    unix: Option<(SocketFile, socket2::Socket)>,
 }
 
 impl Sockets {
@@ -82,18 +81,9 @@ impl Sockets {
         let bind = |port: Option<u16>, option| {
             port.map(|port| bind_tcp(SocketAddr::new(options.bind, port), option))
         };
-        let (plain, tls) = (
-            bind(options.port, "port").transpose()?,
-            bind(options.tls_port, "tls-port").transpose()?,
-        );
-        let unix = options.unixsocket.as_ref().map(|path| {
-            unix_socket::bind(path, options.unixsocket_mode)
-                .map_err(|error| cannot_listen(format!("unixsocket {}", path.display()), error))
-        });
         Ok(Sockets {
-            plain,
-            tls,
-            unix: unix.transpose()?,
+            plain: bind(options.port, "port").transpose()?,
+            tls: bind(options.tls_port, "tls-port").transpose()?,
         })
     }
 
@@ -111,12 +101,11 @@ impl Sockets {
         let mut listeners = Vec::new();
         for (socket, tls) in [(self.plain, None), (self.tls, certificates)] {
             if let Some((bound, address)) = socket {
-                let listener = bound.listen().map_err(|error| cannot_listen(address, error))?;
-                listeners.push(Listener::Tcp(listener, tls.cloned()));
+                listeners.push(Listener {
+                    socket: bound.listen().map_err(|error| cannot_listen(address, error))?,
+                    tls: tls.cloned(),
+                });
             }
-        }
-        if let Some((file, socket)) = self.unix {
-            listeners.push(Listener::unix(file, socket).map_err(|error| cannot_listen("unixsocket", error))?);
         }
         Ok(listeners)
     }

@@ -39,17 +39,11 @@ pub(super) fn check_primary(report: &LogReport, options: &Options) -> Result<(),
     })
 }
 
-/// Fails if a replica cannot connect. Warns if it follows another primary than the option names.
+/// Warns if a replica follows another primary than the option names.
 pub(super) fn check_replica(role: &RoleMachine, options: &Options) -> Result<(), StartError> {
     let Some(stored) = role.upstream() else {
         return Ok(());
     };
-    if !options.has_tcp_port() {
-        let dir = options.dir.display();
-        return Err(StartError::usage(format!(
-            "the replica in {dir} needs port or tls-port"
-        )));
-    }
     if let Some(option) = &options.replicaof
         && stored.address() != option
         && stored.nodes_with(option).is_empty()

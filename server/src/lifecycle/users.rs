@@ -11,7 +11,7 @@ use idem_protocol::escape::escape;
 use tokio::task::spawn_blocking;
 
 use crate::acl::{self, Users};
-use crate::clients::{Action, Actor, UNIX_ADDRESS};
+use crate::clients::{Action, Actor};
 use crate::commands::update_clients;
 use crate::core::{Core, Phase, Shared};
 use crate::os::reload;
@@ -49,7 +49,8 @@ fn replace(core: &mut Core, users: Users) {
     let changed = users.changed_since(&state.acl.users).join(" ");
     let actor = Actor {
         user: "(server)".to_owned(),
-        address: UNIX_ADDRESS,
+        // No client has port 0.
+        address: (std::net::Ipv4Addr::LOCALHOST, 0).into(),
     };
     let action = Action {
         name: "acl|load",

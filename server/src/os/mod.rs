@@ -14,4 +14,3 @@ pub(crate) mod signals;
 pub(crate) mod systemd;
 pub(crate) mod tasks;
 pub(crate) mod tcp;
-pub(crate) mod unix_socket;
