@@ -12,15 +12,12 @@
 //!
 //! # IDEM records are protected
 //!
-//! Evicting an IDEM record lets its operation run twice. No policy evicts a completed one, because a Seal frees its memory.
+//! Evicting an IDEM record lets its operation run twice. The node never evicts a completed one, because a Seal frees its memory.
 //! Only `idem-evictable` allows evicting a pending one. When only
 //! IDEM records remain, the node rejects writes as with `noeviction`. ONCE markers and LIMIT counters are ordinary
 //! strings and can be evicted.
 
 use crate::keyspace::EntryRef;
-
-/// `volatile-ttl` compares this many keys per eviction, as Redis does by default.
-const TTL_CANDIDATES: usize = 5;
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,32 +25,21 @@ pub enum EvictionPolicy {
     /// Rejects writes instead of evicting.
     #[default]
     NoEviction,
-    /// Evicts the key with the earliest deadline.
+    /// Evicts the key with the earliest deadline. A key without a deadline stays.
     VolatileTtl,
-    /// Evicts a random key.
-    AllkeysRandom,
-    /// Evicts a random key that has a deadline.
-    VolatileRandom,
 }
 
 impl EvictionPolicy {
     /// Every policy by its name.
-    pub const ALL: [(&'static str, EvictionPolicy); 4] = [
+    pub const ALL: [(&'static str, EvictionPolicy); 2] = [
         ("noeviction", EvictionPolicy::NoEviction),
         ("volatile-ttl", EvictionPolicy::VolatileTtl),
-        ("allkeys-random", EvictionPolicy::AllkeysRandom),
-        ("volatile-random", EvictionPolicy::VolatileRandom),
     ];
 
     /// The name in the configuration.
     pub fn name(self) -> &'static str {
         let named = Self::ALL.iter().find(|(_, policy)| *policy == self);
         named.map_or("noeviction", |(name, _)| name)
-    }
-
-    /// Whether the policy evicts only keys with a deadline.
-    pub(crate) const fn is_volatile(self) -> bool {
-        matches!(self, EvictionPolicy::VolatileTtl | EvictionPolicy::VolatileRandom)
     }
 }
 
@@ -74,19 +60,10 @@ impl MemoryLimit {
         self.bytes != 0 && used > self.bytes
     }
 
-    /// The number of keys to sample per eviction. The node evicts the one with the earliest deadline.
-    pub(crate) fn candidates(&self) -> usize {
-        match self.policy {
-            EvictionPolicy::VolatileTtl => TTL_CANDIDATES,
-            _ => 1,
-        }
-    }
-
-    /// Whether the settings allow evicting this entry. Expired entries get no special treatment.
+    /// Whether `volatile-ttl` may evict this entry. Expired entries get no special treatment.
     pub(crate) fn is_evictable(&self, entry: &EntryRef<'_>) -> bool {
-        self.policy != EvictionPolicy::NoEviction
-            && ((self.idem_evictable && entry.is_pending_without_keep()) || !entry.is_idem())
-            && (!self.policy.is_volatile() || entry.deadline().is_some())
+        let is_unprotected = !entry.is_idem() || (self.idem_evictable && entry.is_pending_without_keep());
+        entry.deadline().is_some() && is_unprotected
     }
 }
 
@@ -95,10 +72,9 @@ mod tests {
     use super::{EvictionPolicy, MemoryLimit};
 
     #[test]
-    fn names_and_kinds() {
+    fn each_policy_has_its_name() {
         for (name, policy) in EvictionPolicy::ALL {
             assert_eq!(policy.name(), name);
-            assert_eq!(policy.is_volatile(), name.starts_with("volatile"), "{name}");
         }
     }
 

@@ -125,7 +125,7 @@ options! {
         "result-memory-bytes" "SIZE", default "256mb", MUTABLE
             => result_memory_bytes: u64 as Size(0, 1 << 50);
 
-        /// Behaviour at maxmemory: noeviction rejects writes; the other policies evict keys
+        /// Behaviour at maxmemory: noeviction rejects writes; volatile-ttl evicts the keys that expire first
         "maxmemory-policy" "POLICY", default "noeviction", MUTABLE
             => maxmemory_policy: EvictionPolicy as Choice(&EvictionPolicy::ALL);
 

@@ -27,6 +27,8 @@ use crate::space::Write;
 
 /// Maximum evictions per call. Each takes two to three microseconds.
 const EVICTIONS_MAX: usize = 128;
+/// An eviction compares the deadlines of this many keys, as Redis does by default.
+const CANDIDATES: usize = 5;
 /// Maximum expired entries removed per call.
 const EXPIRY_BUDGET: usize = 256;
 /// Maximum entries sampled per call. Each takes tens of nanoseconds.
@@ -152,7 +154,7 @@ impl Node {
             }
             let at = self.random.next();
             let mut left = SAMPLES_PER_DATABASE.min(*samples_left);
-            let mut candidates = limit.candidates();
+            let mut candidates = CANDIDATES;
             let mut best: Option<(u64, &[u8])> = None;
             *samples_left -= left;
             self.keyspace.sample(db, at, &mut |entry| {
@@ -201,9 +203,9 @@ impl Node {
         None
     }
 
-    /// The number of keys in `db` that the policy considers.
+    /// The number of keys in `db` that have a deadline and are not items.
     fn weight(&self, db: u8) -> u64 {
-        self.keyspace.others(db, self.memory_limit.policy.is_volatile())
+        self.keyspace.others(db, true)
     }
 }
 
