@@ -123,8 +123,6 @@ pub struct Control {
     /// The log may have lost records, so the next EpochStart must set the horizon. The cause is stored before the node
     /// can become a primary, and cleared after that record is synced. No crash can therefore skip the horizon.
     pub horizon_due: Option<HorizonCause>,
-    /// The present run uses or has used `appendfsync everysec`. Without a clean mark, it may have lost replied writes.
-    pub replies_before_sync: bool,
     /// A full replica has removed result files that had expired by this time of its primary. Its log can end earlier, and a
     /// start would otherwise take those files for lost ones.
     pub expired_until: UnixMs,
@@ -193,7 +191,6 @@ impl ControlCopy {
         put_string(&mut body, control.pending_detail.as_bytes());
         body.extend_from_slice(&control.committed.get().to_le_bytes());
         body.push(HorizonCause::encode(control.horizon_due));
-        body.push(control.replies_before_sync.into());
         if control.expired_until.get() > 0 {
             body.extend_from_slice(&control.expired_until.get().to_le_bytes());
         }
@@ -255,10 +252,6 @@ impl ControlCopy {
         } else {
             control.committed = cursor.lsn()?;
             control.horizon_due = HorizonCause::decode(cursor.u8()?)?;
-            control.replies_before_sync = match cursor.u8()? {
-                flag @ (0 | 1) => flag == 1,
-                other => return Err(BodyError::Reason(other)),
-            };
             control.expired_until = UnixMs::new(read_unless_zero(&mut cursor)?);
         }
         if cursor.is_at_end() {

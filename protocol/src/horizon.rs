@@ -126,26 +126,23 @@ pub enum HorizonCause {
     Promotion = 5,
     /// `FLUSHALL` or `FLUSHDB` has removed IDEM records.
     Flush = 6,
-    /// The server ran with `appendfsync everysec`, and did not shut down cleanly.
-    UncleanStop = 7,
     /// An operator has sent `HORIZON SET`.
-    Operator = 8,
+    Operator = 7,
     /// `walctl merge` has sent `HORIZON RAISE`, because it has found records that the log lacks.
-    Merge = 9,
+    Merge = 8,
     /// A cluster has resumed more than `max-downtime-seconds` after its log's time. Its clocks may have jumped.
-    LongStop = 10,
+    LongStop = 9,
 }
 
 impl HorizonCause {
     /// All causes in ascending order.
-    pub const ALL: [HorizonCause; 10] = [
+    pub const ALL: [HorizonCause; 9] = [
         HorizonCause::NewDeployment,
         HorizonCause::Restore,
         HorizonCause::Adoption,
         HorizonCause::ForcedFailover,
         HorizonCause::Promotion,
         HorizonCause::Flush,
-        HorizonCause::UncleanStop,
         HorizonCause::Operator,
         HorizonCause::Merge,
         HorizonCause::LongStop,
@@ -160,7 +157,6 @@ impl HorizonCause {
             HorizonCause::ForcedFailover => "forced_failover",
             HorizonCause::Promotion => "promotion",
             HorizonCause::Flush => "flush",
-            HorizonCause::UncleanStop => "unclean_stop",
             HorizonCause::Operator => "operator",
             HorizonCause::Merge => "merge",
             HorizonCause::LongStop => "long_stop",

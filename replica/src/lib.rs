@@ -12,7 +12,7 @@
 //!
 //! # Invariants
 //!
-//! * `replica durable ≤ sent ≤ the primary's barrier`. A replica never holds a record that the sync policy has not released.
+//! * `replica durable ≤ sent ≤ the primary's barrier`. Outside a cluster, a replica never holds a record that its primary has not synced.
 //!   Only the nodes of a cluster receive records earlier, because the barrier waits for them.
 //! * A slow replica reads from the log on disk. It costs the primary one frame and one message of memory.
 //! * A copy is committed only if it has every result file that is live at its end.

@@ -10,7 +10,7 @@
 //! * **run**: one load of the log, and the service until the next restart inside the process or the exit.
 //! * **core**: the mutable state of a run. One task at a time borrows it briefly.
 //! * **client**: the state of a connection that the core can see. The socket and buffers stay in `conn`.
-//! * **barrier**: the lsn up to which the log is as durable as `appendfsync` promises.
+//! * **barrier**: the lsn up to which the log is synced, on this node and on all nodes that replies wait for.
 //!
 //! # Invariants
 //!

@@ -1,6 +1,6 @@
 //! A node and its log on the simulated disk.
 
-use idem_engine::{Durability, Log, Node, NodeConfig, Reservation, Write};
+use idem_engine::{Log, Node, NodeConfig, Reservation, Write};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
@@ -70,7 +70,6 @@ pub(crate) fn node() -> Node {
     Node::new(NodeConfig {
         databases: 16,
         hash_seed: [1, 2, 3, 4],
-        policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
         is_shard: false,
     })

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use idem_engine::digest::digest;
 use idem_engine::snapshot::SnapshotCursor;
-use idem_engine::{Durability, Log, Node, NodeConfig};
+use idem_engine::{Log, Node, NodeConfig};
 use idem_harness::contract::{Connection, Target};
 use idem_protocol::command::{self, CommandSpec};
 use idem_protocol::resp::Args;
@@ -85,7 +85,6 @@ fn new_node(start: u64) -> Node {
         databases: 16,
         // Each restart uses a new seed, because no reply may depend on it.
         hash_seed: [start, 1, 2, 3],
-        policy: Durability::Always,
         bulk_bytes_max: 16 << 20,
         is_shard: false,
     })
@@ -172,7 +171,7 @@ impl Server {
         };
         node.progress(log.appended(), log.appended());
         assert!(
-            depends_on <= node.barrier(now),
+            depends_on <= node.barrier(),
             "a reply depends only on appended records"
         );
         for action in std::mem::take(&mut self.state.actions) {

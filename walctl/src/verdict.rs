@@ -15,7 +15,7 @@ use crate::log::{Cause, Event, Gap, Log, Part};
 use crate::output::note;
 use crate::source::Source;
 
-/// Long enough for a sync under `appendfsync everysec` and the proof frame after it.
+/// Long enough for a slow sync and the proof frame after it.
 const SYNC_WAIT: Duration = Duration::from_secs(2);
 const SYNC_POLL: Duration = Duration::from_millis(25);
 

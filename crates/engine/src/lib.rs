@@ -8,7 +8,7 @@
 //! * **decide**: compute a command's reply and record without changing anything.
 //! * **apply**: change the keyspace according to a record. Commands, recovery and replay use the same function.
 //! * **lsn**: a byte position in the stream of records.
-//! * **barrier**: the lsn up to which the log is as durable as `appendfsync` promises.
+//! * **barrier**: the lsn up to which the log is synced, on this node and on all nodes that replies wait for.
 //! * **stable**: last changed at or below the barrier. Reads of stable keys do not wait.
 //! * **log time**: the time of the newest record. The server's clock is never behind it.
 //! * **expired**: past its deadline. An expired entry is invisible, but stays in memory until a tick removes it.
@@ -67,8 +67,7 @@ pub use eviction::{EvictionPolicy, MemoryLimit};
 pub use keyspace::Keyspace;
 pub use log::{Log, Reservation};
 pub use node::{
-    AuditedWrite, Durability, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, PrefixFigures,
-    Retry,
+    AuditedWrite, Host, NoHost, Node, NodeConfig, NotImported, NotReplicated, PrefixFigures, Retry,
 };
 pub use request::Request;
 #[cfg(feature = "sabotage")]

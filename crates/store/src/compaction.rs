@@ -256,7 +256,7 @@ impl Compaction {
     fn request_blocks<L>(&mut self, turn: &mut Turn<'_, L>) {
         let commands = turn.node.counters().commands;
         if let Some(step) = self.step {
-            if step.end > turn.node.barrier(turn.inputs.time) {
+            if step.end > turn.node.barrier() {
                 return;
             }
             self.step = None;

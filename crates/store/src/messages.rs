@@ -121,8 +121,6 @@ pub enum Effect {
     WriteSnapshot(Lsn, SnapshotCursor),
     /// The snapshot with this start is published, or a snapshot has failed.
     SnapshotEnded(Result<Lsn, String>),
-    /// Sync the log now, whatever `appendfsync` says.
-    SyncLog,
     /// Read these blocks with all their values.
     Read(Read),
     /// Mark a file as damaged, and get it from another node unless it is intact again. Skip these copies.

@@ -48,11 +48,8 @@ enum Phase {
     /// The snapshot with this start waits for the files below it.
     Chosen(Lsn),
     Writing,
-    /// The snapshot waits for the log.
-    Written {
-        file: FinishedSnapshot,
-        is_sync_requested: bool,
-    },
+    /// The snapshot waits for the sync of the log.
+    Written(FinishedSnapshot),
     /// Housekeeping publishes the snapshot.
     Publishing {
         end: Lsn,
@@ -185,7 +182,7 @@ impl Snapshots {
             Phase::Chosen(_) if self.is_requested && write_failure.is_some() => {
                 return self.fail(write_failure.unwrap_or_default().to_owned(), turn);
             }
-            Phase::Written { file, .. } if file.end <= turn.node.synced() => {
+            Phase::Written(file) if file.end <= turn.node.synced() => {
                 let FinishedSnapshot {
                     temporary,
                     start,
@@ -198,16 +195,6 @@ impl Snapshots {
                     end,
                 }));
                 Phase::Publishing { end, bytes }
-            }
-            Phase::Written {
-                file,
-                is_sync_requested: false,
-            } if file.end <= turn.node.written() => {
-                turn.emit(Effect::SyncLog);
-                Phase::Written {
-                    file,
-                    is_sync_requested: true,
-                }
             }
             waiting => waiting,
         };
@@ -264,10 +251,7 @@ impl Snapshots {
                     turn.node.catalog().is_indexed_below(file.start),
                     "a snapshot lists only synced files"
                 );
-                self.phase = Phase::Written {
-                    file,
-                    is_sync_requested: false,
-                };
+                self.phase = Phase::Written(file);
             }
             Err(reason) => self.fail(reason, turn),
         }

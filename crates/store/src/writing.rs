@@ -152,7 +152,7 @@ impl Writing {
 mod tests {
     use std::collections::VecDeque;
 
-    use idem_engine::{Durability, NodeConfig};
+    use idem_engine::NodeConfig;
     use idem_results::{Params, Results, inspect};
     use idem_wal::storage::sim::SimDisk;
 
@@ -169,7 +169,6 @@ mod tests {
             node: &mut Node::new(NodeConfig {
                 databases: 1,
                 hash_seed: [0; 4],
-                policy: Durability::Always,
                 bulk_bytes_max: 1 << 20,
                 is_shard: false,
             }),

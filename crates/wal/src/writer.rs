@@ -7,7 +7,7 @@
 //! * A proof frame is synced before the next frame is written. Recovery therefore treats a missing proof frame before a frame as
 //!   damage.
 //! * The clean mark is durably cleared before the next frame is written.
-//! * An EpochStart is synced under every policy. Only then does its epoch enter the control file.
+//! * An EpochStart is synced at once. Only then does its epoch enter the control file.
 //! * A failed write does not advance the position, so the same group can be written again.
 //! * After a failed sync, every call returns a [`FatalError`] without touching the disk.
 //!
@@ -216,16 +216,6 @@ impl<S: Storage> LogWriter<S> {
         assert!(self.synced <= called_at, "the synced position never goes back");
         self.synced = called_at;
         Ok(())
-    }
-
-    /// Fails if the newest segment was removed, replaced or truncated. Call it before acknowledging unsynced writes; a
-    /// sync includes this check.
-    pub fn check_still_linked(&mut self) -> Result<(), FatalError> {
-        let result = self
-            .check_not_poisoned()
-            .and_then(|()| self.segment.check_still_linked());
-        self.poisoned |= result.is_err();
-        result
     }
 
     /// Writes a proof frame at the end, unless the last frame is one or there is no room for it. Not synced by this call.

@@ -4,7 +4,7 @@
 //! of the last EpochStart below the first lsn); 80 predecessor's first lsn; 88 its end lsn; 96 CRC-32 of all its record
 //! bytes (80–99 zero when there is none); 100 CRC-32 of 0–99.`
 //!
-//! Under every policy, the server syncs the predecessor before it writes this header. A segment with a successor is
+//! The server syncs the predecessor before it writes this header. A segment with a successor is
 //! therefore complete, and the successor's header holds its checksum.
 
 use crate::cursor::{Cursor, u32_at};

@@ -14,8 +14,7 @@ use crate::stats::Page;
 pub(super) const SECTION: &str = "Comparison";
 
 /// If one of these differs between nodes, a failover or a move changes what clients get.
-const DATA_OPTIONS: [&str; 14] = [
-    "appendfsync",
+const DATA_OPTIONS: [&str; 13] = [
     "client-output-buffer-limit",
     "client-query-buffer-limit",
     "cluster-enabled",

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use idem_cluster::failover::Timeouts;
-use idem_engine::Durability;
 use idem_transport::{Address, NodeAddress};
 
 use super::Options;
@@ -130,11 +129,9 @@ pub(super) fn check_node_list(options: &Options) -> Result<(), ConfigError> {
     Err(ConfigError::new(format!("cluster-nodes: {problem}")))
 }
 
-/// Every node of a shard has a peer port and never undoes a commit, like a cluster node.
+/// Every node of a shard has a peer port, like a cluster node.
 pub(super) fn check_shard(options: &Options) -> Result<(), ConfigError> {
-    let problem = if options.appendfsync != Durability::Always {
-        "appendfsync must be always on a shard, because everysec can undo the move of a slot"
-    } else if options.replicaof.is_some() {
+    let problem = if options.replicaof.is_some() {
         "replicaof is not allowed on a shard; use cluster-nodes for replicas"
     } else if options.bind.is_unspecified() && options.announce.is_none() && options.cluster_nodes.is_empty()
     {
@@ -151,9 +148,7 @@ pub(super) fn check_shard(options: &Options) -> Result<(), ConfigError> {
 /// # Errors
 /// The message names the option that a cluster does not allow.
 pub fn check_cluster_node(options: &Options) -> Result<(), ConfigError> {
-    let problem = if options.appendfsync != Durability::Always {
-        "appendfsync must be always on a cluster node, because everysec can lose acknowledged writes"
-    } else if options.replicaof.is_some() {
+    let problem = if options.replicaof.is_some() {
         "replicaof is not allowed on a cluster node, because the cluster chooses the primary; remove the option"
     } else if options.sync_replicas > 0 {
         "sync-replicas is not allowed on a cluster node, because a cluster chooses the members that replies wait for; remove the option"

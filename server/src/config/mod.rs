@@ -30,7 +30,6 @@ pub use secret::Secret;
 pub use settings::settings;
 pub use table::Options;
 pub use validate::{check, warnings};
-pub(crate) use values::sync_policy;
 pub use values::{Announced, LogFormat};
 
 /// Builds the options from the flags and the `--config` file.

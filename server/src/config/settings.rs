@@ -4,7 +4,9 @@ use super::Options;
 use super::table::OPTIONS;
 
 /// Redis options with a fixed value here. Clients and monitoring tools read them to learn whether data is persistent.
-const FIXED: [(&str, &str); 2] = [
+const FIXED: [(&str, &str); 3] = [
+    // Every reply waits for the sync of what it reveals.
+    ("appendfsync", "always"),
     // The log cannot be disabled.
     ("appendonly", "yes"),
     // Log growth triggers snapshots, not a number of changes per interval.

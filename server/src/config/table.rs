@@ -15,8 +15,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use idem_cluster::role::LINKS_MAX;
+use idem_engine::EvictionPolicy;
 use idem_engine::prefixes::KeyPrefixes;
-use idem_engine::{Durability, EvictionPolicy};
 use idem_protocol::idem::TTL_MS_CEILING;
 use idem_transport::{Address, ClientAuth, NodeAddress, TlsFiles};
 use jiff::civil::Date;
@@ -29,7 +29,7 @@ use super::syntax::{
     Choice, List, NormalClass, Number, Or, Password, Path, Seconds, Size, Switch, Syntax, Text, address,
     date, host, ip_address, not_empty, printable, user_name,
 };
-use super::values::{Announced, CLIENT_AUTHS, DURABILITIES, LOG_LEVELS, LogFormat, parse_name, parse_nodes};
+use super::values::{Announced, CLIENT_AUTHS, LOG_LEVELS, LogFormat, parse_name, parse_nodes};
 
 const KB: u64 = 1 << 10;
 const MB: u64 = 1 << 20;
@@ -70,10 +70,6 @@ options! {
         /// not mounted cannot pass for a new deployment; `walctl init` then begins the first log
         "auto-init" "YES|NO", default "yes", IMMUTABLE
             => auto_init: bool as Switch;
-
-        /// When to sync the log: always (before every reply) or everysec (a power loss can lose the last second)
-        "appendfsync" "POLICY", default "always", MUTABLE
-            => appendfsync: Durability as Choice(DURABILITIES);
 
         /// Size of new log segments, including the header (1mb to 4gb)
         "wal-segment-bytes" "SIZE", default "64mb", MUTABLE
@@ -349,7 +345,7 @@ mod tests {
                 row.default,
                 "yes",
                 "no",
-                "everysec",
+                "volatile-ttl",
                 "debug",
                 "json",
                 "::1",

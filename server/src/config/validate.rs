@@ -1,6 +1,6 @@
 //! Checks that involve more than one option.
 
-use idem_engine::{Durability, EvictionPolicy};
+use idem_engine::EvictionPolicy;
 use idem_protocol::idem::TTL_MS_CEILING;
 use idem_protocol::option_limits::{MAX_TTL_MS_MIN, MAXMEMORY_MIN};
 
@@ -47,12 +47,6 @@ pub fn check(options: &Options) -> Result<(), ConfigError> {
             "failover-timeout-ms ({}) must be above member-timeout-ms ({}); raise the first or lower the second",
             options.failover_timeout_ms, options.member_timeout_ms,
         )));
-    }
-    if options.sync_replicas > 0 && options.appendfsync != Durability::Always {
-        return Err(ConfigError::new(
-            "sync-replicas needs appendfsync always, because a replica gets only the records that its primary has synced"
-                .to_owned(),
-        ));
     }
     if !options.cluster_nodes.is_empty() {
         check_node_list(options)?;

@@ -2,23 +2,9 @@
 
 use std::fmt;
 
-use idem_engine::Durability;
 use idem_options::shown;
 use idem_transport::{Address, ClientAuth, NodeAddress};
-use idem_wal::thread::Policy;
 use tracing::level_filters::LevelFilter;
-
-/// The values of `appendfsync`. `docs/reference/durability.md` states the guarantee of each one.
-pub(super) const DURABILITIES: &[(&str, Durability)] =
-    &[("always", Durability::Always), ("everysec", Durability::Everysec)];
-
-/// The wal thread's policy for an `appendfsync`.
-pub(crate) fn sync_policy(appendfsync: Durability) -> Policy {
-    match appendfsync {
-        Durability::Always => Policy::Always,
-        Durability::Everysec => Policy::Everysec,
-    }
-}
 
 /// The lowest severity that is logged to stderr. `debug` adds each connection.
 pub(super) const LOG_LEVELS: &[(&str, LevelFilter)] = &[

@@ -297,8 +297,7 @@ impl Connection {
     fn send(&mut self) -> io::Result<()> {
         if !self.output.is_empty() {
             let mut core = self.shared.core.borrow_mut();
-            let barrier = core.node.barrier_at(|| core.state.clock.now());
-            self.output.release(barrier);
+            self.output.release(core.node.barrier());
             if let Some(lsn) = self.output.waits_for() {
                 core.state.clients.wait_for_barrier(&self.client, lsn);
             }

@@ -18,7 +18,6 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::commit::Commit;
 use super::events::Event;
 use crate::config::Options;
-use crate::config::sync_policy;
 use crate::os::clock::boot_time;
 use crate::os::exit::end_at_once;
 use crate::replication::{Links, PeerPort};
@@ -91,9 +90,8 @@ impl Backend {
             report,
             |reason| end_at_once(&reason),
         )?;
-        let policy = sync_policy(options.appendfsync);
         let report = move |event| for_wal(Event::Wal(event));
-        let wal = WalThread::spawn(opened.writer, policy, report, |reason| end_at_once(&reason))?;
+        let wal = WalThread::spawn(opened.writer, report, |reason| end_at_once(&reason))?;
         if let Some(peers) = &peers {
             let for_peers = send.clone();
             peers.subscribe(move |event| for_peers(Event::Peer(event)));

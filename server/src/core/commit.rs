@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::lsn::Lsn;
 use idem_wal::batch::Group;
-use idem_wal::thread::{Job, Policy, WalThread};
+use idem_wal::thread::{Job, WalThread};
 
 use idem_store::StoreLog;
 
@@ -86,7 +86,7 @@ impl Commit {
         }
     }
 
-    /// Submits the closed groups and then the open one. Under `always`, one sync covers them all. Returns false if
+    /// Submits the closed groups and then the open one. One sync covers them all. Returns false if
     /// there is no group or the thread is busy. `before_write` gets each group before the thread does.
     pub(super) fn submit(
         &mut self,
@@ -151,20 +151,6 @@ impl Commit {
     /// The next time to call [`Commit::write_proof_if_due`]. It must also be called after every wal event.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.proof_at
-    }
-
-    /// Changes the sync policy for later groups. The wal thread syncs the earlier groups immediately.
-    pub(super) fn set_policy(&self, policy: Policy) {
-        if !self.closing {
-            self.wal.send(Job::Policy(policy));
-        }
-    }
-
-    /// Requests a sync of all submitted groups, regardless of the policy.
-    pub(super) fn sync(&self) {
-        if !self.closing {
-            self.wal.send(Job::Sync);
-        }
     }
 
     /// Closes the log: sync, proof frame, sync, clean mark. All groups must be finished.

@@ -3,7 +3,6 @@
 //! | option | takes effect |
 //! |---|---|
 //! | `maxmemory`, `-policy`, `idem-evictable` | with the next write |
-//! | `appendfsync` | for all unsent replies, and from the next commit group |
 //! | `sync-replicas` | for all replies that are not released yet |
 //! | `proto-max-bulk-len`, `client-query-buffer-limit`, `idem-max-ttl-ms`, `key-prefixes` | with each client's next command |
 //! | `client-output-buffer-limit` | immediately |
@@ -21,15 +20,14 @@
 
 use std::time::Instant;
 
-use idem_cluster::role::{ControlChange, Event as RoleEvent};
-use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Node};
+use idem_cluster::role::Event as RoleEvent;
+use idem_engine::{EvictionPolicy, MemoryLimit, Node};
 use idem_protocol::command::{self, CommandId, Route};
 
 use super::serving::Serving;
 use super::state::State;
 use crate::clients::{ClientLine, client_bounds, clients_allowed};
 use crate::config::{Options, warnings};
-use crate::os::exit::end_at_once;
 
 impl Serving<'_> {
     /// Puts the current options into effect, in place of `old`. The caller must wake the core loop afterwards.
@@ -49,15 +47,6 @@ impl Serving<'_> {
             limit_memory(self.node, self.state);
         }
         configure_node(self.node, &new);
-        if new.appendfsync != old.appendfsync {
-            self.state.note_sync_policy();
-            self.node.set_policy(new.appendfsync);
-            self.update_sync_policy();
-            // A weaker policy may release waiting replies.
-            self.state
-                .clients
-                .barrier_moved(self.node.barrier(self.state.clock.now()));
-        }
         if new.maxclients != old.maxclients {
             clients_allowed(&new);
             self.state.permits.set_bounds(client_bounds(&new));
@@ -102,16 +91,6 @@ impl State {
         let keyspace = node.keyspace();
         let free_bytes = keyspace.held_bytes().saturating_sub(keyspace.memory_bytes());
         self.config.options().memory_limit(filter_bytes, free_bytes)
-    }
-
-    /// Must precede the first reply under `appendfsync everysec`. A start after a crash then knows that the end of the log
-    /// may be lost, and sets the horizon.
-    pub(crate) fn note_sync_policy(&self) {
-        if self.config.options().appendfsync != Durability::Always
-            && let Err(error) = self.control.store(&ControlChange::RepliesBeforeSync)
-        {
-            end_at_once(&format!("cannot update the control file: {error}"));
-        }
     }
 }
 

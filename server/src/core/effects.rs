@@ -15,7 +15,6 @@ use idem_raft::Consensus;
 use idem_replica::sender::{Source, SourceRole};
 use idem_replica::{Address, Inbox, LinkError, LinkEvent, NodeList, Progress, history};
 use idem_transport::Stream;
-use idem_wal::thread::Policy;
 
 use super::discovery;
 use super::events::Event;
@@ -23,7 +22,6 @@ use super::serving::{Ending, Serving};
 use super::state::Phase;
 use crate::clients::{Action, Actor};
 use crate::clients::{ClientLine, DropReason, Wait};
-use crate::config::sync_policy;
 use crate::os::clock::{boot_time, wall_time};
 use crate::os::entropy::random;
 use crate::os::exit::end_at_once;
@@ -88,7 +86,7 @@ impl Serving<'_> {
             },
             epoch: node.epoch(),
             log_time: node.log_time(),
-            barrier: node.barrier(time),
+            barrier: node.barrier(),
             inbox_bytes: self.backend.links.inbox().map_or(0, Inbox::bytes),
             timeouts: options.cluster_timeouts(),
             sync_replicas: options.sync_replicas,
@@ -119,10 +117,7 @@ impl Serving<'_> {
                 let is_appended = self.promote(number, awaits_members, horizon_due);
                 return is_appended.then_some(RoleEvent::EpochStarted);
             }
-            Effect::Demote => {
-                self.node.demote();
-                self.update_sync_policy();
-            }
+            Effect::Demote => self.node.demote(),
             Effect::LimitWrites(is_limited) => self.log.limit_to_completions(is_limited),
             Effect::CommitCopy(link) => {
                 let committed = self
@@ -144,9 +139,7 @@ impl Serving<'_> {
             Effect::HoldReplies => self.node.await_replicas(),
             Effect::ReleaseReplies(lsn) => {
                 self.node.set_replicated(lsn);
-                state
-                    .clients
-                    .barrier_moved(self.node.barrier_at(|| state.clock.now()));
+                state.clients.barrier_moved(self.node.barrier());
             }
             Effect::ReadIndexConfirmed => state.clients.waits.wake(Wait::ReadIndex),
             Effect::ResumeClients => state.clients.waits.wake(Wait::Pause),
@@ -189,17 +182,7 @@ impl Serving<'_> {
                 "remove --replicaof from this server's flags or configuration file; a primary does not start with it"
             );
         }
-        self.update_sync_policy();
         true
-    }
-
-    /// A replica syncs every group, so that its acks do not depend on `appendfsync`.
-    pub(super) fn update_sync_policy(&mut self) {
-        let policy = match self.node.is_replica() {
-            true => Policy::Always,
-            false => sync_policy(self.state.config.options().appendfsync),
-        };
-        self.backend.commit.set_policy(policy);
     }
 
     fn drop_waiting_clients(&self, released: Progress) {

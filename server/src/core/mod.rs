@@ -177,10 +177,7 @@ impl Core {
             .as_ref()
             .filter(|_| self.state.role.is_cluster_node())?;
         let delay = backend.commit.delay()?;
-        delay.until(
-            self.log.batch.open_records(),
-            self.node.barrier(self.state.clock.now()),
-        )
+        delay.until(self.log.batch.open_records(), self.node.barrier())
     }
 
     fn poll_links(&mut self, context: &mut Context<'_>) -> Poll<()> {

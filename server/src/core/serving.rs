@@ -127,9 +127,8 @@ impl Serving<'_> {
     }
 
     fn progress(&mut self, written: Lsn, synced: Lsn) {
-        let now = self.state.clock.now();
         self.node.progress(written, synced);
-        self.state.clients.barrier_moved(self.node.barrier(now));
+        self.state.clients.barrier_moved(self.node.barrier());
     }
 
     fn task_event(&mut self, event: TaskEvent, now: Instant) {
@@ -208,8 +207,6 @@ impl Serving<'_> {
             self.state.stats.sample(now, self.node.counters().commands);
         }
         self.timers.role_ticked(now);
-        // Under `everysec`, the barrier also depends on the time.
-        self.state.clients.barrier_moved(self.node.barrier(time));
     }
 
     /// Starts the work that any event can make due: replication, moves, the store and proof frames.

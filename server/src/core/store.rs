@@ -83,7 +83,6 @@ impl Serving<'_> {
                 // A scheduled snapshot can follow.
                 let _ = backend.events.send(Event::Work);
             }
-            Effect::SyncLog => backend.commit.sync(),
             Effect::Read(read) => self.read_for_store(read),
             Effect::Repair(file, bad) => self.repair(file, bad),
             Effect::CheckPins => {

@@ -437,7 +437,6 @@ pub(super) fn node_config(options: &Options) -> NodeConfig {
     NodeConfig {
         databases: options.databases,
         hash_seed: std::array::from_fn(|_| u64::from_le_bytes(random())),
-        policy: options.appendfsync,
         bulk_bytes_max: options.proto_max_bulk_len,
         is_shard: options.cluster_enabled,
     }

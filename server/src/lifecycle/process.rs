@@ -189,7 +189,6 @@ impl Process {
         }
         state.role = role;
         state.control = ControlStore::new(opened.control.clone());
-        state.note_sync_policy();
         state.clock = clock;
         state.snapshots = Snapshots::new();
         state.store = idem_store::Store::new(found);

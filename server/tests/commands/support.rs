@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use idem_engine::{Durability, Log, Node, NodeConfig, Reservation, Write};
+use idem_engine::{Log, Node, NodeConfig, Reservation, Write};
 use idem_protocol::resp::decode::{Decoder, Limits};
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::resp::{Args, Protocol};
@@ -86,7 +86,6 @@ impl World {
         let mut node = Node::new(NodeConfig {
             databases: 16,
             hash_seed: [1, 2, 3, 4],
-            policy: Durability::Always,
             bulk_bytes_max: 16 << 20,
             is_shard: false,
         });

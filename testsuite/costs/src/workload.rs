@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::hint::black_box;
 
-use idem_engine::{Durability, NoHost, Node, NodeConfig, Request, Session};
+use idem_engine::{NoHost, Node, NodeConfig, Request, Session};
 use idem_protocol::UnixMs;
 use idem_protocol::resp::decode::{DecodeStep, Decoder, Limits};
 use idem_protocol::resp::encode::{Protocol, Reply, encode};
@@ -98,7 +98,6 @@ fn new_node(prefixes: &str) -> Result<Node> {
     let mut node = Node::new(NodeConfig {
         databases: 16,
         hash_seed: [1, 2, 3, 4],
-        policy: Durability::Always,
         bulk_bytes_max: BULK_BYTES_MAX,
         is_shard: false,
     });

@@ -28,8 +28,6 @@ pub enum ControlChange {
     ClockOffset(i64),
     /// FAILOVER FORCE: this node's next epoch may lack acknowledged records, even if a restart comes first.
     ForcedFailover,
-    /// The server is about to use `appendfsync everysec`.
-    RepliesBeforeSync,
 }
 
 impl ControlChange {
@@ -69,7 +67,6 @@ impl ControlChange {
                 control.horizon_due = None;
             }
             ControlChange::ForcedFailover => control.horizon_due = Some(HorizonCause::ForcedFailover),
-            ControlChange::RepliesBeforeSync => control.replies_before_sync = true,
             ControlChange::ClockOffset(ms) => control.clock_offset_ms = *ms,
         }
     }

@@ -9,19 +9,13 @@
 //!
 //! # Positions
 //!
-//! * The *stable position* is the synced lsn under `always`, and the written lsn otherwise. It never decreases. The
-//!   barrier forgets changes at or below it, so every read depends on at least this position.
-//! * The *barrier position* releases replies and normally equals the stable position. Under `everysec` it falls back to
-//!   the synced lsn while the oldest unsynced record is older than a second. Reads then wait too, because a power loss
-//!   could lose more than a second.
+//! * The *barrier position* releases replies. It is the synced lsn. On the primary of a cluster, it also stays at or below the
+//!   lsn that every member has synced. The same holds for the replicas that the option `sync-replicas` requires.
+//! * The *stable position* is the highest barrier position so far. The barrier forgets changes at or below it, so every read
+//!   depends on at least this position.
 //!
-//! On the primary of a cluster, both positions also stay at or below the lsn that every member has synced. The same holds
-//! for the replicas that the option `sync-replicas` requires.
-//!
-//! # Changing the policy
-//!
-//! [`Barrier::set_policy`] can lower the barrier position, but not the stable position. After a change from `everysec`
-//! to `always`, reads therefore wait until all earlier writes are synced. [`Barrier::await_replicas`] works in the same way.
+//! The two differ only after [`Barrier::await_replicas`], which lowers the barrier position. Reads then wait until the replicas
+//! have all earlier writes.
 
 mod changes;
 mod times;
@@ -33,24 +27,10 @@ pub use times::LogTimes;
 
 use crate::watermark::Watermarks;
 
-/// `appendfsync`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Durability {
-    /// A reply waits until the data is synced.
-    #[default]
-    Always,
-    /// A reply waits until the data is written, and no unsynced record is older than a second.
-    Everysec,
-}
-
-/// How old the oldest unsynced record may be in `everysec` before replies wait, in milliseconds.
-pub const UNSYNCED_AGE_MS_MAX: u64 = 1000;
-
 /// Tracks the log's progress and computes the lsn that each read depends on.
 #[derive(Debug)]
 pub struct Barrier {
-    policy: Durability,
-    /// The stable position at the last policy change.
+    /// The stable position when replies began to wait for replicas.
     stable_before: Lsn,
     /// The lsn that the awaited nodes have synced, or the maximum if replies wait for no other node.
     replicated: Lsn,
@@ -61,27 +41,14 @@ pub struct Barrier {
 
 impl Barrier {
     /// Creates a barrier for a log that is durable up to `end`. `log_time` is the time of its newest record.
-    pub fn new(policy: Durability, end: Lsn, log_time: UnixMs) -> Self {
+    pub fn new(end: Lsn, log_time: UnixMs) -> Self {
         Barrier {
-            policy,
             stable_before: end,
             replicated: Lsn::MAX,
             marks: Watermarks::durable(end),
             changes: RecentChanges::new(end),
             times: LogTimes::new(log_time),
         }
-    }
-
-    /// Resets the barrier like [`Barrier::new`] and keeps the policy.
-    pub fn reopen(&mut self, end: Lsn, log_time: UnixMs) {
-        *self = Barrier::new(self.policy, end, log_time);
-    }
-
-    /// Changes the policy. The caller must apply the same policy to the log and request a sync.
-    pub fn set_policy(&mut self, policy: Durability) {
-        self.stable_before = self.stable();
-        self.policy = policy;
-        self.changes.advance(self.stable());
     }
 
     /// The positions of the log.
@@ -96,9 +63,8 @@ impl Barrier {
 
     /// Registers an appended record. The caller reports the changed keys through [`Barrier::changes_mut`].
     pub fn append(&mut self, end: Lsn, time: UnixMs) {
-        let start = self.marks.appended();
         self.marks.append(end);
-        self.times.append(start, end, time);
+        self.times.append(end, time);
     }
 
     /// The change tracker, for reporting the keys that a record changed.
@@ -136,37 +102,18 @@ impl Barrier {
 
     fn forget_stable(&mut self) {
         self.changes.advance(self.stable());
-        // `everysec` needs the times of unsynced records.
-        self.times.forget(self.replicated.min(self.marks.synced()));
+        // A time that the awaited replicas lack must stay known, so that a reply about an expiry waits for them.
+        self.times.forget(self.position());
     }
 
-    /// The highest lsn that the current or an earlier policy guaranteed. Never decreases.
+    /// The highest barrier position so far. Never decreases.
     pub fn stable(&self) -> Lsn {
-        self.guaranteed().max(self.stable_before)
+        self.position().max(self.stable_before)
     }
 
-    /// The lsn that the current policy guarantees.
-    fn guaranteed(&self) -> Lsn {
-        self.replicated.min(match self.policy {
-            Durability::Always => self.marks.synced(),
-            Durability::Everysec => self.marks.written(),
-        })
-    }
-
-    /// The barrier position at `now`. Replies that depend on this lsn or a lower one may be sent.
-    /// Reads the clock only if necessary.
-    pub fn position(&self, now: impl FnOnce() -> UnixMs) -> Lsn {
-        let synced = self.marks.synced();
-        let too_old = || {
-            self.times
-                .oldest_above(synced, self.marks.appended())
-                .is_some_and(|oldest| now().get().saturating_sub(oldest.get()) > UNSYNCED_AGE_MS_MAX)
-        };
-        if self.policy == Durability::Everysec && too_old() {
-            synced
-        } else {
-            self.guaranteed()
-        }
+    /// The barrier position. Replies that depend on this lsn or a lower one may be sent.
+    pub fn position(&self) -> Lsn {
+        self.replicated.min(self.marks.synced())
     }
 
     /// The approximate memory used to track unstable changes, in bytes.
@@ -205,157 +152,121 @@ mod tests {
     }
 
     /// Appends three records at 1000, 1000 and 1400 ms, up to lsn 300. Then reports the given progress.
-    fn check(policy: Durability, written: u64, synced: u64, now: u64, position: u64, stable_time: u64) {
-        let mut barrier = Barrier::new(policy, lsn(0), ms(900));
+    fn check(written: u64, synced: u64, position: u64, stable_time: u64) {
+        let mut barrier = Barrier::new(lsn(0), ms(900));
         barrier.append(lsn(100), ms(1000));
         barrier.append(lsn(200), ms(1000));
         barrier.append(lsn(300), ms(1400));
         barrier.progress(lsn(written), lsn(synced));
-        assert_eq!(
-            barrier.position(|| ms(now)),
-            lsn(position),
-            "{policy:?} {written} {synced} at {now}"
-        );
-        assert_eq!(
-            barrier.stable_time(),
-            ms(stable_time),
-            "{policy:?} {written} {synced}"
-        );
+        assert_eq!(barrier.position(), lsn(position), "{written} {synced}");
+        assert_eq!(barrier.stable_time(), ms(stable_time), "{written} {synced}");
         assert_eq!(barrier.log_time(), ms(1400));
     }
 
     #[test]
     fn memory_counts_each_unstable_change_and_millisecond() {
-        let mut barrier = Barrier::new(Durability::Always, lsn(0), ms(900));
+        let mut barrier = Barrier::new(lsn(0), ms(900));
         for (end, time) in [(100, 1000), (200, 1000), (300, 1400)] {
             barrier.append(lsn(end), ms(time));
             barrier.changes_mut().note_key(0, end, lsn(end));
         }
-        assert_eq!(barrier.memory_bytes(), 3 * 40 + 2 * 24);
+        assert_eq!(barrier.memory_bytes(), 3 * 40 + 2 * 16);
         barrier.progress(lsn(300), lsn(300));
         assert_eq!(barrier.memory_bytes(), 0);
     }
 
     #[test]
-    fn position_by_policy() {
-        use Durability::{Always, Everysec};
-        check(Always, 0, 0, 1400, 0, 900);
-        check(Always, 300, 0, 1400, 0, 900);
-        check(Always, 300, 100, 1400, 100, 1000);
-        check(Always, 300, 300, 9999, 300, 1400);
-        // Everysec: written, until the record of 1000 ms has been unsynced for more than a second.
-        check(Everysec, 200, 0, 1400, 200, 1000);
-        check(Everysec, 300, 0, 2000, 300, 1400);
-        check(Everysec, 300, 0, 2001, 0, 1400);
-        check(Everysec, 300, 100, 2001, 100, 1400);
-        // The log is synced to 200, so the oldest unsynced record has time 1400.
-        check(Everysec, 300, 200, 2001, 300, 1400);
-        check(Everysec, 300, 200, 2400, 300, 1400);
-        check(Everysec, 300, 200, 2401, 200, 1400);
-        check(Everysec, 300, 300, 99999, 300, 1400);
-        // No record is overdue when the clock is behind the log.
-        check(Everysec, 300, 0, 0, 300, 1400);
+    fn only_a_sync_moves_the_position() {
+        check(0, 0, 0, 900);
+        check(300, 0, 0, 900);
+        check(300, 100, 100, 1000);
+        check(300, 300, 300, 1400);
     }
 
-    /// Goal: across policy changes, a reply reveals only data that the current policy guarantees.
-    /// Method: enumerate all short sequences of writes, syncs and policy changes. Read every key after each step, and
-    /// check each reply when the barrier releases it.
+    /// Goal: a reply reveals only synced data. While replies wait for replicas, those have the data too.
+    /// Method: enumerate all short sequences of writes, syncs, acks and changes of `sync-replicas`. Read every key after each
+    /// action, and check each reply when the barrier releases it.
     #[test]
-    fn replies_respect_the_current_policy_across_changes() {
+    fn replies_respect_the_present_rule_across_changes() {
         #[derive(Clone, Copy, Debug)]
-        enum BarrierAction {
+        enum Action {
             Put(u64),
-            Write,
             Sync,
-            Policy(Durability),
+            Ack,
+            AwaitReplicas,
+            AwaitNone,
         }
-        use Durability::{Always, Everysec};
-        const STEPS: [BarrierAction; 6] = [
-            BarrierAction::Put(1),
-            BarrierAction::Put(2),
-            BarrierAction::Write,
-            BarrierAction::Sync,
-            BarrierAction::Policy(Always),
-            BarrierAction::Policy(Everysec),
+        const ACTIONS: [Action; 6] = [
+            Action::Put(1),
+            Action::Put(2),
+            Action::Sync,
+            Action::Ack,
+            Action::AwaitReplicas,
+            Action::AwaitNone,
         ];
         const LENGTH: u32 = 5;
         const KEYS: [u64; 3] = [1, 2, 3];
-        for first in [Always, Everysec] {
-            for history in 0..STEPS.len().pow(LENGTH) {
-                let mut barrier = Barrier::new(first, lsn(0), ms(1000));
-                let mut policy = first;
-                let mut changed = [lsn(0); 4];
-                // For each waiting reply: the lsn that it depends on, and the change that it reveals.
-                let mut waiting: Vec<(Lsn, Lsn)> = Vec::new();
-                let mut stable = lsn(0);
-                let mut rest = history;
-                for _ in 0..LENGTH {
-                    let step = STEPS[rest % STEPS.len()];
-                    rest /= STEPS.len();
-                    let marks = barrier.marks();
-                    match step {
-                        BarrierAction::Put(key) => {
-                            let end = marks.appended().plus(24);
-                            barrier.append(end, ms(1000));
-                            barrier.changes_mut().note_key(0, key, end);
-                            changed[usize::try_from(key).unwrap()] = end;
-                        }
-                        // Under `always`, the wal thread reports progress only after a sync.
-                        BarrierAction::Write if policy == Always => {
-                            barrier.progress(marks.appended(), marks.appended())
-                        }
-                        BarrierAction::Write => barrier.progress(marks.appended(), marks.synced()),
-                        BarrierAction::Sync => barrier.progress(marks.written(), marks.written()),
-                        BarrierAction::Policy(next) => {
-                            policy = next;
-                            barrier.set_policy(next);
-                        }
+        for history in 0..ACTIONS.len().pow(LENGTH) {
+            let mut barrier = Barrier::new(lsn(0), ms(1000));
+            let (mut awaits_replicas, mut acknowledged) = (false, lsn(0));
+            let mut changed = [lsn(0); 4];
+            // For each waiting reply: the lsn that it depends on, and the change that it reveals.
+            let mut waiting: Vec<(Lsn, Lsn)> = Vec::new();
+            let mut stable = lsn(0);
+            let mut rest = history;
+            for _ in 0..LENGTH {
+                let action = ACTIONS[rest % ACTIONS.len()];
+                rest /= ACTIONS.len();
+                let marks = barrier.marks();
+                match action {
+                    Action::Put(key) => {
+                        let end = marks.appended().plus(24);
+                        barrier.append(end, ms(1000));
+                        barrier.changes_mut().note_key(0, key, end);
+                        changed[usize::try_from(key).unwrap()] = end;
                     }
-                    assert!(barrier.stable() >= stable, "the stable position moved backwards");
-                    stable = barrier.stable();
-                    for key in KEYS {
-                        waiting.push((barrier.of_key(0, key), changed[usize::try_from(key).unwrap()]));
+                    Action::Sync => barrier.progress(marks.appended(), marks.appended()),
+                    Action::Ack => {
+                        acknowledged = marks.synced();
+                        barrier.set_replicated(acknowledged);
                     }
-                    let position = barrier.position(|| ms(1000));
-                    let marks = barrier.marks();
-                    let guaranteed = if policy == Always {
-                        marks.synced()
-                    } else {
-                        marks.written()
-                    };
-                    waiting.retain(|(depends_on, reveals)| {
-                        let is_sent = *depends_on <= position;
-                        assert!(
-                            !is_sent || *reveals <= guaranteed,
-                            "{first:?}, history {history}: revealed {reveals} at {position}, but only {guaranteed} is safe"
-                        );
-                        !is_sent
-                    });
+                    Action::AwaitReplicas => {
+                        awaits_replicas = true;
+                        barrier.await_replicas();
+                    }
+                    Action::AwaitNone => {
+                        awaits_replicas = false;
+                        barrier.set_replicated(Lsn::MAX);
+                    }
                 }
-                // A full sync releases every reply.
-                let end = barrier.marks().appended();
-                barrier.progress(end, end);
-                assert!(
-                    waiting
-                        .iter()
-                        .all(|(depends_on, _)| *depends_on <= barrier.position(|| ms(9999)))
-                );
+                assert!(barrier.stable() >= stable, "the stable position moved backwards");
+                stable = barrier.stable();
+                for key in KEYS {
+                    waiting.push((barrier.of_key(0, key), changed[usize::try_from(key).unwrap()]));
+                }
+                let position = barrier.position();
+                let safe = match awaits_replicas {
+                    true => acknowledged,
+                    false => barrier.marks().synced(),
+                };
+                waiting.retain(|(depends_on, reveals)| {
+                    let is_sent = *depends_on <= position;
+                    assert!(
+                        !is_sent || *reveals <= safe,
+                        "history {history}: revealed {reveals} at {position}, but only {safe} is safe"
+                    );
+                    !is_sent
+                });
             }
+            // A full sync and its ack release every reply.
+            let end = barrier.marks().appended();
+            barrier.progress(end, end);
+            barrier.set_replicated(end);
+            assert!(
+                waiting
+                    .iter()
+                    .all(|(depends_on, _)| *depends_on <= barrier.position())
+            );
         }
-    }
-
-    #[test]
-    fn stable_reads_wait_while_everysec_is_overdue() {
-        let mut barrier = Barrier::new(Durability::Everysec, lsn(0), ms(0));
-        barrier.append(lsn(100), ms(1000));
-        barrier.changes_mut().note_key(0, 7, lsn(100));
-        assert_eq!(barrier.of_key(0, 7), lsn(100));
-        assert_eq!(barrier.of_key(0, 8), lsn(0));
-        barrier.progress(lsn(100), lsn(0));
-        assert!(barrier.of_key(0, 8) <= barrier.position(|| ms(1500)));
-        assert!(barrier.of_key(0, 7) > barrier.position(|| ms(2001)));
-        assert!(barrier.of_key(0, 8) > barrier.position(|| ms(2001)));
-        barrier.progress(lsn(100), lsn(100));
-        assert!(barrier.of_key(0, 7) <= barrier.position(|| ms(2001)));
     }
 }

@@ -27,13 +27,12 @@ use idem_protocol::{Lsn, UnixMs};
 pub struct LogTimes {
     /// The log's time before the first step.
     base: UnixMs,
-    /// The records that advanced the time. All three fields increase strictly.
+    /// The records that advanced the time. Both fields increase strictly.
     steps: VecDeque<TimeAdvance>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct TimeAdvance {
-    start: Lsn,
     end: Lsn,
     time: UnixMs,
 }
@@ -52,12 +51,12 @@ impl LogTimes {
         self.steps.back().map_or(self.base, |step| step.time)
     }
 
-    /// A record from `start` to `end` was appended.
-    pub fn append(&mut self, start: Lsn, end: Lsn, time: UnixMs) {
+    /// A record that ends at `end` was appended.
+    pub fn append(&mut self, end: Lsn, time: UnixMs) {
         let newest = self.newest();
         assert!(time >= newest, "the log's time went back from {newest} to {time}");
         if time > newest {
-            self.steps.push_back(TimeAdvance { start, end, time });
+            self.steps.push_back(TimeAdvance { end, time });
         }
     }
 
@@ -98,19 +97,6 @@ impl LogTimes {
         let first = self.steps.partition_point(|step| step.time.get() < time);
         self.steps.get(first).map_or(Lsn::ZERO, |step| step.end)
     }
-
-    /// The time of the oldest record above `position` in a log that ends at `appended`, if there is one.
-    pub fn oldest_above(&self, position: Lsn, appended: Lsn) -> Option<UnixMs> {
-        if position >= appended {
-            return None;
-        }
-        let next = self.steps.partition_point(|step| step.end <= position);
-        match self.steps.get(next) {
-            // The first record above the position advanced the time itself.
-            Some(step) if step.start <= position => Some(step.time),
-            _ => Some(self.at(position)),
-        }
-    }
 }
 
 #[cfg(test)]
@@ -132,17 +118,15 @@ mod tests {
                 let (start, last) = *records.last().unwrap();
                 let end = start.plus(bytes * 24);
                 let time = UnixMs::new(last.get() + gap);
-                times.append(start, end, time);
+                times.append(end, time);
                 records.push((end, time));
             }
             let from = forgotten.min(records.len() - 1);
             times.forget(records[from].0);
-            let (appended, newest) = *records.last().unwrap();
+            let (_, newest) = *records.last().unwrap();
             prop_assert_eq!(times.newest(), newest);
-            for index in from..records.len() {
-                let (end, time) = records[index];
+            for &(end, time) in &records[from..] {
                 prop_assert_eq!(times.at(end), time);
-                prop_assert_eq!(times.oldest_above(end, appended), records.get(index + 1).map(|next| next.1));
             }
             for asked in 0..=newest.get() {
                 let by = records.iter().find(|(_, time)| time.get() >= asked).unwrap().0;

@@ -26,9 +26,8 @@
 //! that record is live. A repeated COMPLETE in the first case finds its result and writes nothing, so it does not move the
 //! deadline. The test `torn_completion` tears real completions at many offsets.
 //!
-//! Under `appendfsync always`, no client has seen a torn completion, because every reply that reveals it waits for its
-//! sync ([`barrier`](crate::barrier)). Under `everysec`, a power loss can undo an acknowledged one, so that start sets the
-//! horizon. `crates/wal/src/recovery/scan/evidence.rs` explains how recovery tells the last two cases apart, and when it cannot.
+//! No client has seen a torn completion, because every reply that reveals it waits for its sync ([`barrier`](crate::barrier)).
+//! `crates/wal/src/recovery/scan/evidence.rs` explains how recovery tells the last two cases apart, and when it cannot.
 //!
 //! This argument covers only crashes: a command such as PERSIST can still remove a deadline.
 //!

@@ -36,7 +36,6 @@ use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
-pub use crate::barrier::Durability;
 pub use command::Retry;
 pub use host::{AuditedWrite, Host, NoHost};
 pub use prefixes::PrefixFigures;
@@ -76,8 +75,6 @@ pub struct NodeConfig {
     pub databases: u16,
     /// A random seed, new for each process. It prevents hash flooding and seeds the sampling.
     pub hash_seed: [u64; 4],
-    /// `appendfsync`.
-    pub policy: Durability,
     /// `proto-max-bulk-len`, in bytes.
     pub bulk_bytes_max: usize,
     /// `cluster-enabled`.
@@ -139,7 +136,7 @@ impl Node {
             space: Space::Ample,
             backlog_limit_bytes: None,
             census: Census::default(),
-            barrier: Barrier::new(config.policy, Lsn::ZERO, UnixMs::ZERO),
+            barrier: Barrier::new(Lsn::ZERO, UnixMs::ZERO),
             counters: Counters::default(),
             command_stats: CommandStats::default(),
             prefix_activities: Activities::default(),
@@ -229,7 +226,7 @@ impl Node {
             self.catalog().is_searchable(),
             "a result file without an index would cause false misses"
         );
-        self.barrier.reopen(end, log_time);
+        self.barrier = Barrier::new(end, log_time);
         self.keyspace.watch_expiries_since_stop(self.recovered_time);
         self.epoch = epoch;
         self.last_clock_record = (end, UnixMs::ZERO);
@@ -240,19 +237,13 @@ impl Node {
         self.barrier.progress(written, synced);
     }
 
-    /// Replies that depend on at most this lsn may be sent. Under `everysec`, the result depends on `now` and can
-    /// decrease while the disk is slow.
-    pub fn barrier(&self, now: UnixMs) -> Lsn {
-        self.barrier_at(|| now)
-    }
-
-    /// Like [`Node::barrier`], but reads the clock only if the policy needs it. This runs for every reply.
-    pub fn barrier_at(&self, now: impl FnOnce() -> UnixMs) -> Lsn {
+    /// Replies that depend on at most this lsn may be sent.
+    pub fn barrier(&self) -> Lsn {
         #[cfg(feature = "sabotage")]
         if self.sabotage == Sabotage::ReplyBeforeSync {
             return self.barrier.marks().appended();
         }
-        self.barrier.position(now)
+        self.barrier.position()
     }
 
     /// The time of the newest record.
@@ -288,12 +279,6 @@ impl Node {
         self.counters.idem_destroyed = destroyed;
         self.command_stats = CommandStats::default();
         self.prefix_activities = Activities::new(self.keyspace.prefixes());
-    }
-
-    /// Changes `appendfsync`; see [`Barrier::set_policy`].
-    pub fn set_policy(&mut self, policy: Durability) {
-        self.config.policy = policy;
-        self.barrier.set_policy(policy);
     }
 
     /// Changes `proto-max-bulk-len`, in bytes. Longer values that already exist remain.

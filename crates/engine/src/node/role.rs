@@ -5,7 +5,6 @@ use idem_protocol::wal::{BodyError, EpochReason, RawRecord, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
 use super::Node;
-use crate::barrier::Durability;
 use crate::log::{Log, Reservation};
 use crate::space::{Verdict, Write};
 
@@ -81,11 +80,6 @@ impl Node {
     /// Makes every later reply about data wait for [`Node::set_replicated`]. A cluster's primary calls this right after
     /// [`Node::promote`].
     pub fn await_members(&mut self) {
-        assert_eq!(
-            self.config.policy,
-            Durability::Always,
-            "a cluster node syncs every group"
-        );
         self.barrier.await_members();
     }
 

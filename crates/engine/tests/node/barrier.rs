@@ -119,7 +119,7 @@ fn replies_reveal_only_what_they_depend_on(
             }
             ReplyAction::Run(line) => {
                 let db = world.session.db;
-                let barrier = world.node.barrier(world.now());
+                let barrier = world.node.barrier();
                 let result = world.line(&line);
                 if line.starts_with("SELECT") {
                     prop_assert_eq!(result.depends_on, Lsn::ZERO);
@@ -179,7 +179,7 @@ proptest! {
 fn check_waits(world: &mut World, table: &[(&str, bool)]) {
     for (line, waits) in table {
         let result = world.line(line);
-        let barrier = world.node.barrier(world.now());
+        let barrier = world.node.barrier();
         assert_eq!(
             result.depends_on > barrier,
             *waits,
@@ -282,6 +282,6 @@ fn reads_depend_on_at_least_the_epoch_start() {
     let mut world = World::new(Durability::Always);
     let opened = world.log.appended();
     assert_eq!(world.line("GET k").depends_on, opened);
-    assert_eq!(world.node.barrier(UnixMs::new(0)), opened);
+    assert_eq!(world.node.barrier(), opened);
     assert_eq!(parse("GET \"a b\"").len(), 2);
 }

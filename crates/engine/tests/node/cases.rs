@@ -1,7 +1,5 @@
 //! Regression tests for bugs seen in other idempotency stores.
 
-use idem_engine::Durability;
-
 use crate::support::{World, check, check_in};
 
 /// A second BEGIN must not replace the winner's running record.
@@ -25,7 +23,7 @@ fn idem_5_the_boundary_of_a_deadline_has_one_owner() {
         let start = 1000 + round;
         // Completing at deadline - 1, at the deadline, and one later, before and after the other's BEGIN.
         for (at, first) in [(ttl - 1, true), (ttl, true), (ttl, false), (ttl + 1, false)] {
-            let mut world = World::new(Durability::Always);
+            let mut world = World::new();
             world.now = start;
             world.line(&format!("IDEM k BEGIN f A {ttl}"));
             world.now = start + at;
@@ -72,7 +70,7 @@ fn idem_8_a_late_abort_keeps_the_new_owners_record() {
 /// Ticks remove expired records during a flood of BEGINs. Each lifetime of a key still has exactly one owner.
 #[test]
 fn idem_11_expiry_races_with_begin() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     let mut lives_until = [0_u64; 8];
     for step in 0..20_000_u64 {
         world.now += u64::from(step % 3 == 0);
@@ -106,7 +104,7 @@ fn idem_13_a_mismatch_is_noticed_while_pending() {
 /// An expired record leaves no trace.
 #[test]
 fn idem_16_no_residue_after_expiry() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"
@@ -192,7 +190,7 @@ fn idem_29_results_are_byte_equal() {
         b"[]",
         &large,
     ];
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     for (index, result) in results.into_iter().enumerate() {
         let key = index.to_string().into_bytes();
         world.run(&[b"IDEM", &key, b"BEGIN", b"f", b"A", b"1000"]);
@@ -204,7 +202,7 @@ fn idem_29_results_are_byte_equal() {
         );
     }
     let log = world.log.prefix(world.node.appended());
-    let mut world = World::open(Durability::Always, log, 0);
+    let mut world = World::open(log, 0);
     for (index, result) in results.into_iter().enumerate() {
         let key = index.to_string().into_bytes();
         let reply = world

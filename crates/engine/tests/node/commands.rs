@@ -1,7 +1,5 @@
 //! The common Redis commands: their replies, their errors and the records that they write.
 
-use idem_engine::Durability;
-
 use crate::support::{World, check, check_in};
 
 #[test]
@@ -205,7 +203,7 @@ fn hashes() {
         HGETALL h => ["g" "w"]
         "#,
     );
-    let mut world = World::new(Durability::Always).resp3();
+    let mut world = World::new().resp3();
     check_in(
         &mut world,
         "HSET h f 1 => 1\nHGETALL h => {\"f\" \"1\"}\nHGETALL none => {}\nGET none => nil",
@@ -243,7 +241,7 @@ fn databases() {
 
 #[test]
 fn scan() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"

@@ -3,7 +3,6 @@
 use idem_protocol::idem::{RESULT_BYTES_MAX, TOKEN_BYTES_MAX};
 
 use crate::support::{World, check, check_in};
-use idem_engine::Durability;
 use idem_engine::counters::IdemMetric;
 
 #[test]
@@ -78,7 +77,7 @@ fn abort() {
 
 #[test]
 fn inspect() {
-    let mut world = World::new(Durability::Always).resp3();
+    let mut world = World::new().resp3();
     check_in(
         &mut world,
         r#"
@@ -181,7 +180,7 @@ fn records_written_as_strings() {
 
 #[test]
 fn bounds_of_tokens_and_results() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     for (length, fits) in [(1, true), (TOKEN_BYTES_MAX, true), (TOKEN_BYTES_MAX + 1, false)] {
         let token = vec![0xff; length];
         let begun = world
@@ -211,7 +210,7 @@ fn bounds_of_tokens_and_results() {
 
 #[test]
 fn outcomes_are_counted() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"
@@ -244,7 +243,7 @@ fn outcomes_are_counted() {
 /// GET must be able to return the whole record: 11 bytes of header, the fingerprint, the owner and the result.
 #[test]
 fn a_completed_record_fits_the_limit_of_a_bulk_string() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.node.set_bulk_bytes_max(100);
     world.line("IDEM k BEGIN fff oo 1000");
     let mut complete = |bytes| {

@@ -1,6 +1,6 @@
 //! Which keys each policy evicts, and how eviction affects the command that caused it.
 
-use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Retry};
+use idem_engine::{EvictionPolicy, MemoryLimit, Retry};
 
 use crate::memory::{OOM, evicted, full, limit};
 use crate::support::{World, check_in};
@@ -87,7 +87,7 @@ fn a_command_does_not_evict_its_own_key() {
 /// After a large value, many small keys must be evicted. The next write retries instead of failing.
 #[test]
 fn evictions_per_attempt_are_bounded() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     for key in 0..5000 {
         world.line(&format!("SET key{key} value"));
     }
@@ -118,7 +118,7 @@ fn evictions_per_attempt_are_bounded() {
 /// The order is approximate, because each eviction samples five keys.
 #[test]
 fn volatile_ttl_evicts_early_deadlines_first() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.now = 1000;
     let keys = 2000;
     for key in 0..keys {
@@ -148,7 +148,7 @@ fn volatile_ttl_evicts_early_deadlines_first() {
 /// Three of five thousand keys are evictable. Commands get OOM until a sample finds one.
 #[test]
 fn rare_evictable_keys_are_eventually_found() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     for key in 0..5000 {
         world.line(&format!("IDEM i{key} BEGIN f o 100000"));
     }

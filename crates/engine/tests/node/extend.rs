@@ -1,7 +1,7 @@
 //! EXTEND at exact times, and when the node lacks memory, log space or the primary's role.
 
+use idem_engine::EvictionPolicy;
 use idem_engine::counters::IdemMetric;
-use idem_engine::{Durability, EvictionPolicy};
 
 use crate::memory::full;
 use crate::support::{Mode, World, check_in};
@@ -10,7 +10,7 @@ const BEGUN: &str = "@1000\nIDEM k BEGIN f a 5000 HOLD 100 => [\"acquired\"]";
 const RENEW: &str = "IDEM k EXTEND f a HOLD 100";
 
 fn begun() -> World {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(&mut world, BEGUN);
     world.sync();
     world
@@ -63,11 +63,7 @@ fn no_restart_revives_a_hold_that_was_reported_as_ended() {
         world.now = 1100;
         let replies: Vec<_> = lines.iter().map(|line| world.line(line)).collect();
         let log = world.log.prefix(replies.last().unwrap().depends_on);
-        assert_eq!(
-            World::open(Durability::Always, log, 0).line(RENEW).text(),
-            "0",
-            "{lines:?}"
-        );
+        assert_eq!(World::open(log, 0).line(RENEW).text(), "0", "{lines:?}");
     }
 }
 

@@ -1,7 +1,5 @@
 //! The value of the fencing token. The simulator and the tests of shards check it across failovers and moves.
 
-use idem_engine::Durability;
-
 use crate::support::{World, check, check_in};
 
 #[test]
@@ -24,14 +22,14 @@ fn a_grant_has_its_own_time_and_a_repeat_has_the_time_of_the_log() {
 
 #[test]
 fn a_repeat_waits_for_the_record_that_has_its_time() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         "@1000\nIDEM k BEGIN f a 5000 => [\"acquired\"]\n!sync\n@1200\nSET other v => OK\n@1300",
     );
     let reply = world.line("IDEM k BEGIN f a 5000 RETRYABLE FENCE");
     assert_eq!(reply.text(), r#"["acquired" "1200"]"#);
-    let mut restarted = World::open(Durability::Always, world.log.prefix(reply.depends_on), 0);
+    let mut restarted = World::open(world.log.prefix(reply.depends_on), 0);
     check_in(
         &mut restarted,
         "IDEM k ABORT f a => 1\nIDEM k BEGIN f b 5000 FENCE => [\"acquired\" \"1200\"]",

@@ -1,6 +1,6 @@
 //! Which commands join the open commit group, and which close it.
 
-use idem_engine::{Durability, Retry};
+use idem_engine::Retry;
 
 use crate::support::{World, check_in};
 
@@ -20,7 +20,7 @@ fn only_multi_key_writes_close_the_open_group() {
         ("FLUSHALL", 1),
         ("IDEM k BEGIN f o 1000", 0),
     ];
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     for (command, closes) in cases {
         let before = world.log.closed;
         world.line(command);
@@ -31,7 +31,7 @@ fn only_multi_key_writes_close_the_open_group() {
 /// With too many closed groups, only commands that would close another one are delayed.
 #[test]
 fn a_command_retries_when_the_group_cannot_be_closed() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(&mut world, "SET s v => OK");
     world.log.can_close = false;
     let records = world.log.len();

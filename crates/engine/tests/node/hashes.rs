@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use idem_engine::Durability;
 use idem_protocol::resp::value::Value;
 
 use crate::support::{World, check};
@@ -75,7 +74,7 @@ fn fill(world: &mut World, prefix: &str, count: u32, value: &[u8]) {
 #[test]
 fn hscan_returns_all_fields_that_exist_throughout() {
     for (stay, count) in [(600, "1"), (5000, "10"), (5000, "1000")] {
-        let mut world = World::new(Durability::Everysec);
+        let mut world = World::new();
         fill(&mut world, "stay", stay, b"v");
         fill(&mut world, "deleted", stay, b"v");
         let mut seen = BTreeSet::new();
@@ -103,7 +102,7 @@ fn hscan_returns_all_fields_that_exist_throughout() {
 /// A step is limited by COUNT, by ten thousand fields and by 1 MiB.
 #[test]
 fn a_step_is_bounded() {
-    let mut world = World::new(Durability::Everysec);
+    let mut world = World::new();
     fill(&mut world, "f", 30_000, b"v");
     for (count, expected) in [
         ("1", 1),
@@ -120,7 +119,7 @@ fn a_step_is_bounded() {
     let (_, fields) = step(&mut world, "0", &[]);
     assert_eq!(fields.len(), 10, "without COUNT");
 
-    let mut world = World::new(Durability::Everysec);
+    let mut world = World::new();
     fill(&mut world, "f", 100, &vec![b'v'; 100 << 10]);
     let (_, fields) = step(&mut world, "0", &["COUNT", "10000"]);
     // The field that crosses the limit is included.
@@ -141,7 +140,7 @@ fn a_step_is_bounded() {
 
 #[test]
 fn small_hashes_are_scanned_in_one_step() {
-    let mut world = World::new(Durability::Everysec);
+    let mut world = World::new();
     fill(&mut world, "f", 64, b"v");
     let (next, fields) = step(&mut world, "0", &["COUNT", "3"]);
     assert_eq!((next.as_str(), fields.len()), ("0", 64));
@@ -154,7 +153,7 @@ fn small_hashes_are_scanned_in_one_step() {
 /// Repeating one field must not produce an unbounded reply.
 #[test]
 fn a_reply_of_hmget_is_bounded() {
-    let mut world = World::new(Durability::Everysec);
+    let mut world = World::new();
     world.run(&[b"HSET", b"h", b"f", &vec![b'v'; 1 << 20]]);
     let mut words: Vec<&[u8]> = vec![b"HMGET", b"h"];
     words.extend(std::iter::repeat_n(b"f".as_slice(), 64));

@@ -1,6 +1,5 @@
 //! An `abandoned` reply reveals that time has passed. No restart or failover may take it back.
 
-use idem_engine::Durability;
 use idem_engine::counters::IdemMetric;
 use idem_protocol::{Epoch, NodeId, UnixMs};
 
@@ -11,7 +10,7 @@ const ABANDONED: &str = r#"["abandoned" "a" "1010"]"#;
 
 /// The hold of `k` has just ended, and the log does not show that yet.
 fn at_end_of_hold() -> World {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.now = 1000;
     world.line("IDEM k BEGIN f a 5000 HOLD 10");
     world.sync();
@@ -77,7 +76,7 @@ fn the_reply_survives_a_restart_and_a_promotion() {
         let reply = replies.last().unwrap();
         assert!(reply.text().contains(ABANDONED), "{lines:?}");
 
-        let mut restarted = World::open(Durability::Always, world.log.prefix(reply.depends_on), 0);
+        let mut restarted = World::open(world.log.prefix(reply.depends_on), 0);
         assert_eq!(restarted.line(RETRY).text(), ABANDONED, "{lines:?}");
 
         let mut replica = world.state_at(reply.depends_on);

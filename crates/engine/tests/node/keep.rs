@@ -1,7 +1,7 @@
 //! The exact times of KEEP and AGE, and their effect on the memory limit and the reports. The contract's cases have the replies.
 
 use idem_engine::counters::IdemMetric;
-use idem_engine::{Durability, EvictionPolicy, MemoryLimit};
+use idem_engine::{EvictionPolicy, MemoryLimit};
 
 use crate::memory::{OOM, evicted, full};
 use crate::support::{World, check_in};
@@ -9,7 +9,7 @@ use crate::support::{World, check_in};
 const KEPT: u64 = (1 << 48) - 1;
 
 fn check(script: &str) -> World {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(&mut world, script);
     world
 }

@@ -1,6 +1,5 @@
 //! ONCE and LIMIT: replies, records and barrier dependencies. `idem_protocol` tests the formulas.
 
-use idem_engine::Durability;
 use idem_protocol::wal::Record;
 
 use crate::support::{Mode, World, check, check_in};
@@ -65,7 +64,7 @@ fn limit_replies_and_deadlines() {
 /// Each allowed call writes one record, and a refused call writes none.
 #[test]
 fn counters_survive_a_restart() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r"
@@ -94,7 +93,7 @@ fn counters_survive_a_restart() {
 /// A `0`, a null and an error all reveal earlier calls.
 #[test]
 fn refusals_wait_for_what_they_reveal() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.now = 1000;
     for (first, again) in [
         ("ONCE o 1000", "ONCE o 1000"),
@@ -122,7 +121,7 @@ fn refusals_wait_for_what_they_reveal() {
 /// A call that would be counted gets MISCONF and is not counted.
 #[test]
 fn without_space_refusals_are_answered() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r"

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use idem_engine::EvictionPolicy;
 use idem_engine::digest::digest;
-use idem_engine::{Durability, EvictionPolicy};
 use idem_protocol::UnixMs;
 use idem_protocol::command::{self, Flags};
 use idem_protocol::horizon::Horizon;
@@ -133,7 +133,7 @@ fn the_bound_covers_each_command() {
         let mut wrote = false;
         for setup in SETUPS {
             for (stored_bytes, value_bytes) in [(2000, 1), (1, 2000)] {
-                let mut world = World::new(Durability::Always);
+                let mut world = World::new();
                 // DOWNSINCE lowers only the horizon of an outage.
                 if example.contains("DOWNSINCE") {
                     world
@@ -165,7 +165,7 @@ proptest! {
     fn the_bound_covers_random_transactions(
         rounds in prop::collection::vec((lines(), 0..15_u64, 0..5_u8), 1..10)
     ) {
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         for (lines, elapsed_ms, pressure) in rounds {
             world.now += elapsed_ms;
             let just_full = world.node.used_bytes().saturating_sub(1);

@@ -1,13 +1,12 @@
 //! On a cluster's primary, replies and expiry follow the position that all members have synced.
 
-use idem_engine::Durability;
 use idem_protocol::{Epoch, Lsn, NodeId};
 
 use crate::support::World;
 
 /// A new primary that has synced `line` and its EpochStart. The other members may lack both.
 fn promoted_after(line: &str) -> (World, Lsn) {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.line(line);
     world.sync();
     world.node.demote();
@@ -35,9 +34,9 @@ fn every_read_waits_until_the_members_have_the_epoch_start() {
     ] {
         assert_eq!(world.line(line).depends_on, epoch_start, "{line}");
     }
-    assert!(world.node.barrier(world.now()) < epoch_start);
+    assert!(world.node.barrier() < epoch_start);
     world.node.set_replicated(epoch_start);
-    assert_eq!(world.node.barrier(world.now()), epoch_start);
+    assert_eq!(world.node.barrier(), epoch_start);
 }
 
 #[test]
@@ -45,10 +44,10 @@ fn a_write_waits_for_the_local_disk_and_for_the_members() {
     let (mut world, epoch_start) = promoted_after("SET key 1");
     let first = world.line("SET key 2").depends_on;
     world.node.set_replicated(first);
-    assert_eq!(world.node.barrier(world.now()), epoch_start);
+    assert_eq!(world.node.barrier(), epoch_start);
     let second = world.line("SET key 3").depends_on;
     world.sync();
-    assert_eq!(world.node.barrier(world.now()), first);
+    assert_eq!(world.node.barrier(), first);
     assert_eq!(world.line("GET key").depends_on, second);
 }
 

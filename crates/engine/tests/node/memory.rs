@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use idem_engine::digest::digest;
-use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Retry};
+use idem_engine::{EvictionPolicy, MemoryLimit, Retry};
 use idem_protocol::wal::{DeleteReason, Record};
 use proptest::prelude::*;
 
@@ -22,7 +22,7 @@ pub(crate) fn limit(world: &mut World, bytes: u64, policy: EvictionPolicy) {
 
 /// Runs `script`, then sets the limit just below the memory in use.
 pub(crate) fn full(script: &str, policy: EvictionPolicy) -> World {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(&mut world, script);
     world.sync();
     let used = world.node.used_bytes();
@@ -182,7 +182,7 @@ fn precedence_of_oom_and_misconf() {
 #[test]
 fn expired_keys_are_removed_before_oom_or_eviction() {
     for policy in [EvictionPolicy::NoEviction, EvictionPolicy::AllkeysRandom] {
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         world.now = 1000;
         for key in 0..200 {
             world.line(&format!("SET short{key} value PX 100"));
@@ -202,7 +202,7 @@ fn expired_keys_are_removed_before_oom_or_eviction() {
 /// Memory that waits to be freed lazily does not count against the limit.
 #[test]
 fn a_flush_makes_room_at_once() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     for key in 0..20_000 {
         world.line(&format!("SET key{key} value"));
     }
@@ -216,13 +216,13 @@ fn a_flush_makes_room_at_once() {
 
 #[test]
 fn a_node_starts_with_more_data_than_the_limit() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     for key in 0..1000 {
         world.line(&format!("SET key{key} value"));
     }
     let log = world.log.prefix(world.node.appended());
     let bytes = world.node.used_bytes() / 2;
-    let mut world = World::open(Durability::Always, log, 2000);
+    let mut world = World::open(log, 2000);
     limit(&mut world, bytes, EvictionPolicy::NoEviction);
     check_in(
         &mut world,
@@ -273,7 +273,7 @@ proptest! {
     #[test]
     fn limits_hold(steps in steps(), policy in 0..EvictionPolicy::ALL.len(), idem_evictable in any::<bool>(), kilobytes in 20..140_u64) {
         let policy = EvictionPolicy::ALL[policy].1;
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         world.now = 1000;
         let bytes = kilobytes * 1024;
         world.node.limit_memory(MemoryLimit { bytes, policy, idem_evictable });

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use idem_engine::Durability;
 use proptest::prelude::*;
 
 use crate::support::{Mode, ResultFiles, World, seeded};
@@ -212,7 +211,7 @@ proptest! {
 
     #[test]
     fn idem_agrees_with_the_model(steps in steps(), reports_stall in any::<bool>(), seals in any::<bool>(), collides in any::<bool>()) {
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         world.results = ResultFiles::new(if collides { 3 } else { 64 });
         world.log.reports_stall = true;
         world.now = 1000;
@@ -232,7 +231,7 @@ proptest! {
                     let mode = world.log.mode;
                     let log = world.log.prefix(world.node.appended());
                     let wall = world.now.saturating_sub(*behind);
-                    let opened = World::open(Durability::Always, log, wall);
+                    let opened = World::open(log, wall);
                     prop_assert_eq!(opened.contents(opened.now()), world.contents(opened.now()), "state equals replay");
                     world = opened;
                     world.results = ResultFiles::new(if collides { 3 } else { 64 });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use idem_engine::{Abandoned, Durability};
+use idem_engine::Abandoned;
 use idem_protocol::Deadline;
 use idem_protocol::resp::value::Value;
 use idem_protocol::results::{Bucket, ListedFile};
@@ -14,7 +14,7 @@ use crate::support::{World, check, check_in, seeded};
 const START: u64 = 1_000_000;
 
 fn world() -> World {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.now = START;
     world
 }

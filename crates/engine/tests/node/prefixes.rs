@@ -1,8 +1,8 @@
 //! The option `key-prefixes`: its syntax, its limit and its figures.
 
+use idem_engine::PrefixFigures;
 use idem_engine::counters::IdemMetric;
 use idem_engine::prefixes::{KeyPrefixes, MemoryCounts, PendingCounts};
-use idem_engine::{Durability, PrefixFigures};
 use proptest::prelude::*;
 use proptest::sample::select;
 
@@ -10,7 +10,7 @@ use crate::pending::{run_for, scan};
 use crate::support::{World, seeded};
 
 fn world(prefixes: &str) -> World {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.now = 1_000_000;
     world
         .node

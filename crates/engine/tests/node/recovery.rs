@@ -1,9 +1,9 @@
 //! Recovery from a fuzzy snapshot and the log reproduces the state, even if it removes expired keys along the way.
 //! A replica that receives the log reproduces it too.
 
+use idem_engine::NotReplicated;
 use idem_engine::digest::digest;
 use idem_engine::snapshot::SnapshotCursor;
-use idem_engine::{Durability, NotReplicated};
 use idem_protocol::wal::RawRecord;
 use proptest::prelude::*;
 
@@ -53,7 +53,7 @@ proptest! {
     /// The replica also receives every command and tick, on a clock that is an hour fast. It must append nothing.
     #[test]
     fn a_replica_appends_only_the_records_of_its_primary(steps in steps()) {
-        let (mut primary, mut replica) = (World::new(Durability::Always), World::new(Durability::Always));
+        let (mut primary, mut replica) = (World::new(), World::new());
         replica.node.demote();
         for step in steps {
             replica.now = primary.now + 3_600_000;
@@ -85,7 +85,7 @@ proptest! {
 
     #[test]
     fn state_equals_snapshot_and_replay(steps in steps()) {
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         world.now = 1000;
         let mut cursor = SnapshotCursor::default();
         let mut items = Vec::new();
@@ -120,7 +120,7 @@ proptest! {
         }
         let start = start.expect("the snapshot has begun");
 
-        let mut recovered = World::new(Durability::Always);
+        let mut recovered = World::new();
         recovered.node.reset();
         let mut rest = items.as_slice();
         while !rest.is_empty() {
@@ -139,7 +139,7 @@ proptest! {
 
 #[test]
 fn recovery_removes_expired_keys_without_changing_the_result() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     for index in 0..20_000_u64 {
         world.now += 1;
         world.line(&format!("SET key{index} v PX {}", 1 + index % 50));
@@ -149,7 +149,7 @@ fn recovery_removes_expired_keys_without_changing_the_result() {
         }
     }
     let mut plain = world.state_at(world.node.appended());
-    let mut expiring = World::new(Durability::Always);
+    let mut expiring = World::new();
     expiring.node.reset();
     let mut peak = 0;
     for (index, raw) in world.log.records(0).enumerate() {

@@ -2,9 +2,7 @@
 
 #![cfg(feature = "sabotage")]
 
-use idem_engine::{
-    Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Sabotage, Session, Write,
-};
+use idem_engine::{Log, NoHost, Node, NodeConfig, Request, Reservation, Sabotage, Session, Write};
 use idem_protocol::resp::Args;
 use idem_protocol::wal::{Opcode, Record};
 use idem_protocol::{Epoch, Lsn, UnixMs};
@@ -31,7 +29,6 @@ fn run_begin(sabotage: Sabotage) -> (Node, OpcodeLog) {
     let mut node = Node::new(NodeConfig {
         databases: 16,
         hash_seed: [1, 2, 3, 4],
-        policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
         is_shard: false,
     });
@@ -55,13 +52,13 @@ fn run_begin(sabotage: Sabotage) -> (Node, OpcodeLog) {
 fn no_sabotage() {
     let (node, log) = run_begin(Sabotage::None);
     assert_eq!(log.0, [Opcode::IdempotencyPut]);
-    assert_eq!(node.barrier(UnixMs::new(1000)), Lsn::ZERO);
+    assert_eq!(node.barrier(), Lsn::ZERO);
 }
 
 #[test]
 fn reply_before_sync() {
     let (node, _) = run_begin(Sabotage::ReplyBeforeSync);
-    assert_eq!(node.barrier(UnixMs::new(1000)), node.appended());
+    assert_eq!(node.barrier(), node.appended());
     assert!(node.synced() < node.appended());
 }
 

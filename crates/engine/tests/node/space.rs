@@ -1,6 +1,6 @@
 //! A busy log delays writes without side effects. A full log refuses writes, and reads continue at the log time.
 
-use idem_engine::{Durability, Retry};
+use idem_engine::Retry;
 use idem_protocol::Lsn;
 
 use crate::support::{Mode, World, check_in};
@@ -33,7 +33,7 @@ fn snapshot_of(
 /// A delayed command is not written or counted. Its retry uses the time of the retry.
 #[test]
 fn waiting_leaves_no_trace() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"
@@ -95,7 +95,7 @@ fn waiting_leaves_no_trace() {
 #[test]
 fn without_space_the_log_time_is_now() {
     for reports_stall in [true, false] {
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         check_in(
             &mut world,
             r#"
@@ -156,7 +156,7 @@ fn without_space_the_log_time_is_now() {
 /// MISCONF reveals that the command would have written.
 #[test]
 fn misconf_waits_like_a_read() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.line("SET k v");
     let end = world.node.appended();
     world.log.mode = Mode::NoSpace;
@@ -168,7 +168,7 @@ fn misconf_waits_like_a_read() {
 /// A multi-key command reserves once. A record over the size limit is refused without effects.
 #[test]
 fn one_reservation_for_one_command() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"

@@ -1,7 +1,6 @@
 //! The records and barrier dependencies of string commands. `protocol/testdata/commands` compares their replies with
 //! Redis.
 
-use idem_engine::Durability;
 use idem_engine::digest::digest;
 
 use crate::support::{World, check, check_in};
@@ -74,7 +73,7 @@ fn several_keys_are_one_record() {
 /// A multi-key reply waits for the newest change among its keys, even if the command writes nothing.
 #[test]
 fn several_keys_depend_on_the_newest() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.line("SET a 1");
     world.sync();
     let stable = world.node.appended();
@@ -99,7 +98,7 @@ fn several_keys_depend_on_the_newest() {
 
 #[test]
 fn transactions_are_recovered() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"
@@ -133,7 +132,7 @@ fn transactions_are_recovered() {
 /// Repeating one key must not produce an unbounded reply.
 #[test]
 fn a_reply_of_mget_is_bounded() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     let value = vec![b'v'; 1 << 20];
     world.run(&[b"SET", b"k", &value]);
     let mut arguments: Vec<&[u8]> = vec![b"MGET"];
@@ -152,7 +151,7 @@ fn a_reply_of_mget_is_bounded() {
 /// databases.
 #[test]
 fn readers_wait_for_a_large_transaction() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.line("SET other 1");
     world.line("SELECT 1");
     world.line("SET other 1");

@@ -1,12 +1,10 @@
 //! Expiry writes no records except an occasional Clock record.
 
-use idem_engine::Durability;
-
 use crate::support::{World, check, check_in};
 
 #[test]
 fn misses_write_at_most_one_clock_record_per_millisecond() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"
@@ -66,7 +64,7 @@ fn an_older_wall_clock_revives_nothing() {
         "HGET h f",
     ];
     for line in gone {
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         check_in(
             &mut world,
             r#"
@@ -83,19 +81,19 @@ fn an_older_wall_clock_revives_nothing() {
             reply.depends_on == world.node.appended(),
             "{line} depends on the Clock record"
         );
-        let mut restarted = World::open(Durability::Always, world.log.prefix(reply.depends_on), 0);
+        let mut restarted = World::open(world.log.prefix(reply.depends_on), 0);
         assert_eq!(restarted.now, 1010, "the clock starts at the log's time");
         assert_eq!(restarted.line(line).text(), reply.text(), "{line}");
         // Without the last record the key is live again, so the dependency is necessary.
         let shorter = world.log.ends()[world.log.len() - 2];
-        let mut revived = World::open(Durability::Always, world.log.prefix(shorter), 0);
+        let mut revived = World::open(world.log.prefix(shorter), 0);
         assert_ne!(revived.line(line).text(), reply.text(), "{line}");
     }
 }
 
 #[test]
 fn a_later_miss_waits_for_an_earlier_clock_record() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         "@1000\nSET a v PX 10 => OK\nSET b v PX 10 => OK\n!sync\n@1010\nGET a => nil ~ clock",
@@ -106,12 +104,12 @@ fn a_later_miss_waits_for_an_earlier_clock_record() {
     let miss = world.line("GET b");
     assert_eq!((miss.text().as_str(), miss.depends_on), ("nil", clock));
     world.sync();
-    assert!(world.line("GET b").depends_on <= world.node.barrier(world.now()));
+    assert!(world.line("GET b").depends_on <= world.node.barrier());
 }
 
 #[test]
 fn an_idle_node_frees_expired_keys_within_a_second() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.now = 1000;
     for index in 0..2000 {
         world.line(&format!("SET key{index} v PX 500"));
@@ -150,7 +148,7 @@ fn an_idle_node_frees_expired_keys_within_a_second() {
 /// Clock records also do not pile up while the disk is stalled.
 #[test]
 fn expired_keys_stay_until_the_clock_record_is_stable() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(&mut world, "@1000\nSET a v PX 10 => OK\n!sync");
     let before = world.log.len();
     for _ in 0..50 {
@@ -168,7 +166,7 @@ fn expired_keys_stay_until_the_clock_record_is_stable() {
 /// One key expires every millisecond.
 #[test]
 fn ticks_write_at_most_one_clock_record_per_100_ms() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.now = 1000;
     for index in 1..3000 {
         world.line(&format!("SET key{index} v PX {index}"));
@@ -187,7 +185,7 @@ fn ticks_write_at_most_one_clock_record_per_100_ms() {
 
 #[test]
 fn a_clock_behind_the_log_is_raised_to_the_log_time() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"

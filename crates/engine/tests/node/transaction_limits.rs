@@ -1,7 +1,7 @@
 //! Transactions at the limits of log space, memory, record size and reply size.
 
 use idem_engine::digest::digest;
-use idem_engine::{Durability, EvictionPolicy, Retry};
+use idem_engine::{EvictionPolicy, Retry};
 
 use crate::memory::{full, limit};
 use crate::support::{Mode, World, check_in};
@@ -12,7 +12,7 @@ fn digest_of(world: &World) -> String {
 
 #[test]
 fn a_busy_or_full_log_runs_no_command_of_a_transaction() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         "SET k 1 => OK\n MULTI => OK\n SET k 2 => QUEUED\n INCR k => QUEUED",
@@ -68,7 +68,7 @@ fn full_memory_refuses_a_transaction_as_a_whole() {
         "#,
     );
     // Memory fills up between queueing and EXEC.
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(&mut world, KEYS);
     check_in(&mut world, "MULTI => OK\n SET s 1 => QUEUED\n SET t 1 => QUEUED");
     world.sync();
@@ -91,7 +91,7 @@ fn full_memory_refuses_a_transaction_as_a_whole() {
 
 #[test]
 fn queued_commands_and_watches_are_bounded() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.node.limit_transactions(10_000);
     check_in(&mut world, "MULTI => OK");
     let value = vec![b'v'; 3000];
@@ -132,7 +132,7 @@ fn queued_commands_and_watches_are_bounded() {
 /// The bound counts an overhead for each key, so a few million short keys exceed it.
 #[test]
 fn a_bound_over_the_record_limit_aborts_before_the_first_command() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.node.limit_transactions(1 << 30);
     check_in(&mut world, "MULTI => OK\n SET done 1 => QUEUED");
     let mut delete: Vec<&[u8]> = vec![b"k"; 1_000_000];
@@ -151,7 +151,7 @@ fn a_bound_over_the_record_limit_aborts_before_the_first_command() {
 
 /// A node in MULTI whose queued replies leave less than 1 MiB of the 48 MiB limit.
 fn near_the_reply_limit() -> World {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.run(&[b"SET", b"big", &vec![b'v'; 1 << 20]]);
     world.line("MULTI");
     for _ in 0..47 {
@@ -191,7 +191,7 @@ fn too_many_oversized_replies_fail_the_remaining_commands() {
 
 #[test]
 fn a_replay_inside_a_transaction_needs_no_memory_or_log_space() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     for line in [
         "SELECT 1",
         "IDEM k BEGIN f a 1000",

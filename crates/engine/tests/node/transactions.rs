@@ -1,6 +1,6 @@
 //! Queueing, WATCH, and the equivalence of a transaction with its commands run one by one.
 
-use idem_engine::{Durability, Session};
+use idem_engine::Session;
 use proptest::prelude::*;
 
 use crate::support::{World, check, check_in};
@@ -37,7 +37,7 @@ fn queueing() {
 #[test]
 fn errors() {
     for refused in ["NOSUCH", "GET", "SET k", "CLIENT NOSUCH", "IDEM k NOSUCH"] {
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         check_in(&mut world, "MULTI => OK\n SET a 1 => QUEUED");
         assert!(world.line(refused).text().starts_with('-'), "{refused}");
         check_in(
@@ -179,7 +179,7 @@ fn watching() {
         ("DEL k", "LATER", true),
     ];
     for (before, between, runs) in cases {
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         world.now = 1000;
         world.line(before);
         let mut other = Session::default();
@@ -202,7 +202,7 @@ fn watching() {
         check_in(&mut world, "SET k 5 => OK\n MULTI => OK\n EXEC => []");
     }
     for forget in ["UNWATCH", "DISCARD"] {
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         check_in(&mut world, "SET k 1 => OK\n WATCH k => OK");
         if forget == "DISCARD" {
             world.line("MULTI");
@@ -214,7 +214,7 @@ fn watching() {
 
 #[test]
 fn a_key_that_expired_before_watch_does_not_abort() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.now = 1000;
     check_in(&mut world, "SET k 1 PX 10 => OK\n @1010\n WATCH k => OK");
     world.sync();
@@ -225,7 +225,7 @@ fn a_key_that_expired_before_watch_does_not_abort() {
 
 #[test]
 fn discarding_frees_the_queue_and_the_watches() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(&mut world, "WATCH a b => OK\n MULTI => OK\n SET a 1 => QUEUED");
     let mut session = std::mem::take(&mut world.session);
     world.node.discard_transaction(&mut session);
@@ -234,7 +234,7 @@ fn discarding_frees_the_queue_and_the_watches() {
 
 #[test]
 fn readers_and_watchers_see_the_transaction_record() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(&mut world, "SET short v PX 5 => OK\n !sync\n WATCH b => OK");
     let watcher = std::mem::take(&mut world.session);
     check_in(&mut world, "MULTI => OK\n SET a 1 => QUEUED\n SET b 1 => QUEUED");
@@ -328,8 +328,8 @@ proptest! {
     fn a_transaction_does_what_its_commands_do(
         batches in proptest::collection::vec((proptest::collection::vec(command(), 0..12), 0..40_u64), 1..8)
     ) {
-        let mut single = World::new(Durability::Always);
-        let mut batched = World::new(Durability::Always);
+        let mut single = World::new();
+        let mut batched = World::new();
         let mut has_results = false;
         for (mut commands, later) in batches {
             // DBSIZE may count an expired result until the log proves that its file is dead. EXEC appends that proof last.
@@ -351,7 +351,7 @@ proptest! {
             batched.line(&format!("SELECT {db}"));
         }
         let log = batched.log.prefix(batched.node.appended());
-        let mut again = World::open(Durability::Always, log, batched.now);
+        let mut again = World::open(log, batched.now);
         prop_assert_eq!(state(&mut again), state(&mut batched));
     }
 }

@@ -264,7 +264,7 @@ impl Shard {
             record: node.keyspace().ownership(),
             epoch: (!node.is_replica()).then(|| node.epoch()),
             appended: node.appended(),
-            committed: node.barrier(time),
+            committed: node.barrier(),
         });
     }
 

@@ -15,7 +15,7 @@
 //!
 //! # The table
 //!
-//! The first row that applies decides ([`cases`]). No row depends on the sync policy.
+//! The first row that applies decides ([`cases`]).
 //!
 //! | [`Row`] | letter | found | verdict |
 //! |---|---|---|---|

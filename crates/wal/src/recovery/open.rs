@@ -277,17 +277,11 @@ fn recover_log<S: Storage>(
 
     control
         .try_update(|control| {
-            let may_lack_replies = control.replies_before_sync && control.clean_end.is_none();
-            // A replica syncs every record, and its promotion sets the horizon anyway.
-            if may_lack_replies && control.role != Role::Replica {
-                control.horizon_due.get_or_insert(HorizonCause::UncleanStop);
-            }
             // The mark was evidence for the whole log, so the floor must replace it in the same update.
             if control.role != Role::ClusterNode {
                 control.committed = lsn;
             }
             control.clean_end = None;
-            control.replies_before_sync = false;
             control.newest_segment = Some(end.segment_first);
             control.history = merged_history(&control.history, &report.epochs, lsn);
             if control.pending_change == PendingChange::Restore {

@@ -4,26 +4,13 @@ use idem_protocol::Lsn;
 
 use crate::batch::Group;
 
-/// When the log is synced (appendfsync).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Policy {
-    /// Before every progress report.
-    Always,
-    /// At most 500 ms after a write.
-    Everysec,
-}
-
 /// A request from the core loop. Jobs run in order.
 #[derive(Debug)]
 pub enum Job {
-    /// Write the group, and sync it according to the policy.
+    /// Write the group, and sync it unless another group follows.
     Group(Group),
     /// Append a proof frame and sync it.
     WriteProof,
-    /// Sync now.
-    Sync,
-    /// Change the policy, and sync any unsynced records now.
-    Policy(Policy),
     /// Sync, proof frame, sync, clean mark; the last job.
     ShutDown,
 }

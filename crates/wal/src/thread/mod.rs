@@ -5,7 +5,7 @@
 //!   (two group buffers are swapped: one is being filled while the other is being written)
 //! ```
 //!
-//! The [`Policy`] determines when groups are synced. A proof frame is synced immediately under every policy.
+//! The thread syncs each group and each proof frame at once. Groups that are queued together share one sync.
 //!
 //! A failed write is retried every 50 ms while later jobs wait ([`WalEvent::WriteFailed`], then [`WalEvent::Resumed`]). A
 //! full disk is retried without limit. Any other error becomes fatal after 10 s. A failed sync is fatal immediately.
@@ -13,7 +13,7 @@
 //! The engine's barrier decides when replies may be sent.
 
 use std::io;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -23,8 +23,8 @@ use crate::writer::LogWriter;
 mod messages;
 mod worker;
 
-pub use messages::{Job, Policy, WalEvent};
-pub use worker::{RETRY_EVERY, RETRY_FOR_MAX, SYNC_INTERVAL, Worker};
+pub use messages::{Job, WalEvent};
+pub use worker::{RETRY_EVERY, RETRY_FOR_MAX, Worker};
 
 /// A running wal thread.
 #[derive(Debug)]
@@ -37,14 +37,13 @@ impl WalThread {
     /// Starts the thread. Both callbacks run on it. `fatal` is called if the process must exit, and no event follows.
     pub fn spawn<S: Storage>(
         writer: LogWriter<S>,
-        policy: Policy,
         events: impl Fn(WalEvent) + Send + 'static,
         fatal: impl FnOnce(String) + Send + 'static,
     ) -> io::Result<WalThread> {
         let (jobs, receiver) = channel();
         let thread = std::thread::Builder::new().name("wal".into()).spawn(move || {
             let start = Instant::now();
-            let worker = Worker::new(writer, policy, move || start.elapsed());
+            let worker = Worker::new(writer, move || start.elapsed());
             if let Err(reason) = run(worker, &receiver, &events) {
                 fatal(reason);
             }
@@ -70,27 +69,18 @@ fn run<S: Storage, C: Fn() -> Duration>(
     receiver: &Receiver<Job>,
     events: &dyn Fn(WalEvent),
 ) -> Result<(), String> {
-    loop {
-        let wait = worker.wait();
-        if worker.is_failing() {
+    while !worker.is_closed() {
+        if let Some(wait) = worker.retry_in() {
             // Later jobs keep their order by staying in the channel.
-            std::thread::sleep(wait.unwrap_or(RETRY_EVERY));
+            std::thread::sleep(wait);
+            worker.retry_if_due(events)?;
+        } else if let Ok(job) = receiver.recv() {
+            worker.handle(job, events)?;
         } else {
-            let job = match wait {
-                Some(wait) => receiver.recv_timeout(wait),
-                None => receiver.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            };
-            match job {
-                Ok(job) => worker.handle(job, events)?,
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return Ok(()),
-            }
-        }
-        worker.tick(events)?;
-        if worker.is_closed() {
-            return Ok(());
+            break;
         }
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::storage::{Dir, DiskStorage};
 use crate::testing::{TestLog, parse_log};
 
 /// Acts as the core loop, with two alternating buffers. Checks that every record is reported once and in order.
-fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
+fn run_under_load<S: Storage>(storage: &S, records: u64) {
     let TestLog {
         writer,
         mut batch,
@@ -23,7 +23,6 @@ fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
     let (sender, events) = mpsc::channel();
     let wal = WalThread::spawn(
         writer,
-        policy,
         move |event| sender.send(event).unwrap(),
         |reason| panic!("fatal: {reason}"),
     )
@@ -75,9 +74,7 @@ fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
                 ..
             } => {
                 assert!(synced <= written && last <= written, "positions never go back");
-                if policy == Policy::Always {
-                    assert_eq!(synced, written);
-                }
+                assert_eq!(synced, written);
                 last = written;
                 acknowledged += u64::from(records);
                 if let Some(back) = back {
@@ -97,23 +94,21 @@ fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
 
 #[test]
 fn double_buffering_loses_no_record() {
-    for policy in [Policy::Always, Policy::Everysec] {
-        let disk = SimDisk::new();
-        run_under_load(&disk.storage(), policy, 4000);
-        let log = parse_log(&disk);
-        assert!(log.len() > 10);
-        let ends: Vec<Lsn> = log
-            .iter()
-            .map(|(_, segment)| segment.as_ref().unwrap().end)
-            .collect();
-        let firsts: Vec<Lsn> = log.iter().map(|(first, _)| *first).collect();
-        assert_eq!(
-            ends[..ends.len() - 1],
-            firsts[1..],
-            "no record is missing between two segments"
-        );
-        assert_eq!(ends.last(), Some(&Lsn::new(4000 * (24 + 7 + 8 + 12))));
-    }
+    let disk = SimDisk::new();
+    run_under_load(&disk.storage(), 4000);
+    let log = parse_log(&disk);
+    assert!(log.len() > 10);
+    let ends: Vec<Lsn> = log
+        .iter()
+        .map(|(_, segment)| segment.as_ref().unwrap().end)
+        .collect();
+    let firsts: Vec<Lsn> = log.iter().map(|(first, _)| *first).collect();
+    assert_eq!(
+        ends[..ends.len() - 1],
+        firsts[1..],
+        "no record is missing between two segments"
+    );
+    assert_eq!(ends.last(), Some(&Lsn::new(4000 * (24 + 7 + 8 + 12))));
 }
 
 #[test]
@@ -137,7 +132,6 @@ fn a_failed_sync_is_reported_once_and_stops_the_thread() {
     let events = sender.clone();
     let wal = WalThread::spawn(
         writer,
-        Policy::Always,
         move |event| events.send(format!("{event:?}")).unwrap(),
         move |reason| sender.send(format!("fatal: {reason}")).unwrap(),
     )
@@ -149,6 +143,6 @@ fn a_failed_sync_is_reported_once_and_stops_the_thread() {
     let messages: Vec<String> = receiver.iter().collect();
     assert_eq!(messages.len(), 1, "{messages:?}");
     assert!(messages[0].starts_with("fatal: sync of wal/"), "{messages:?}");
-    wal.send(Job::Sync);
+    wal.send(Job::WriteProof);
     wal.join();
 }

@@ -1,16 +1,14 @@
-//! The logic of the wal thread. The clock is a parameter, so tests control the timers.
+//! The logic of the wal thread. The clock is a parameter, so tests control the retries.
 
 use std::io;
 use std::time::Duration;
 
-use super::messages::{Job, Policy, WalEvent};
+use super::messages::{Job, WalEvent};
 use crate::batch::Group;
 use crate::error::{WriteError, is_no_space};
 use crate::storage::Storage;
 use crate::writer::LogWriter;
 
-/// Under `everysec`, the delay between the first unsynced write and its sync.
-pub const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between retries of a failed write.
 pub const RETRY_EVERY: Duration = Duration::from_millis(50);
 /// A write that keeps failing for this long is fatal, unless the cause is a full disk.
@@ -19,12 +17,9 @@ pub const RETRY_FOR_MAX: Duration = Duration::from_secs(10);
 /// The state of the wal thread. `clock` returns monotonic time.
 pub struct Worker<S: Storage, C> {
     writer: LogWriter<S>,
-    policy: Policy,
     clock: C,
     /// The job whose write failed.
     failed: Option<FailedJob>,
-    /// Under `everysec`, the time of the oldest unsynced write.
-    unsynced_since: Option<Duration>,
     closed: bool,
 }
 
@@ -37,28 +32,19 @@ struct FailedJob {
 
 impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
     /// Creates an idle worker.
-    pub fn new(writer: LogWriter<S>, policy: Policy, clock: C) -> Self {
+    pub fn new(writer: LogWriter<S>, clock: C) -> Self {
         Worker {
             writer,
-            policy,
             clock,
             failed: None,
-            unsynced_since: None,
             closed: false,
         }
     }
 
-    /// The time until [`Worker::tick`] is due, or `None` if no timer is running.
-    pub fn wait(&self) -> Option<Duration> {
-        let now = (self.clock)();
-        let retry = self.failed.as_ref().map(|failed| failed.retry_at);
-        let next = retry.into_iter().chain(self.sync_due()).min();
-        next.map(|at| at.saturating_sub(now))
-    }
-
-    /// Whether a write is being retried. [`Worker::handle`] must not be called meanwhile.
-    pub fn is_failing(&self) -> bool {
-        self.failed.is_some()
+    /// The time until the retry of a failed write, if there is one. [`Worker::handle`] must not be called meanwhile.
+    pub fn retry_in(&self) -> Option<Duration> {
+        let failed = self.failed.as_ref()?;
+        Some(failed.retry_at.saturating_sub((self.clock)()))
     }
 
     /// Whether [`Job::ShutDown`] has run.
@@ -76,20 +62,13 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         self.attempt(job, None, events)
     }
 
-    /// Runs the expired timers: the `everysec` sync and the retry of a failed write.
-    pub fn tick(&mut self, events: &dyn Fn(WalEvent)) -> Result<(), String> {
+    /// Retries a failed write, once its pause has passed.
+    pub fn retry_if_due(&mut self, events: &dyn Fn(WalEvent)) -> Result<(), String> {
         let now = (self.clock)();
-        if self.sync_due().is_some_and(|due| due <= now) {
-            self.sync(events)?;
-        }
         match self.failed.take_if(|failed| failed.retry_at <= now) {
             Some(failed) => self.attempt(failed.job, Some(failed.since), events),
             None => Ok(()),
         }
-    }
-
-    fn sync_due(&self) -> Option<Duration> {
-        self.unsynced_since.map(|since| since + SYNC_INTERVAL)
     }
 
     /// Attempts a job. `since` is set on a retry.
@@ -102,7 +81,6 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         let done = match &mut job {
             Job::Group(group) => self.writer.write(group),
             Job::WriteProof => self.write_proof(),
-            Job::Sync | Job::Policy(_) => Ok(()),
             Job::ShutDown => {
                 self.closed = true;
                 match self.writer.shut_down() {
@@ -125,15 +103,6 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         }
         match job {
             Job::Group(group) => self.written(group, events),
-            Job::Sync => self.sync(events),
-            Job::Policy(policy) => {
-                self.policy = policy;
-                // After a change to `always`, replies wait for the earlier writes.
-                if self.writer.synced() < self.writer.written() {
-                    self.sync(events)?;
-                }
-                Ok(())
-            }
             Job::WriteProof => {
                 events(WalEvent::ProofWritten {
                     synced: self.writer.synced(),
@@ -147,32 +116,22 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         }
     }
 
-    /// Syncs first, so that the proof frame's synced mark covers the last group.
+    /// The last group is synced already, so the proof frame's synced mark covers it.
     fn write_proof(&mut self) -> Result<(), WriteError> {
-        self.writer.sync()?;
         self.writer.write_proof()?;
         self.writer.sync()?;
-        self.unsynced_since = None;
         Ok(())
     }
 
     fn written(&mut self, group: Group, events: &dyn Fn(WalEvent)) -> Result<(), String> {
-        let sync_usec = match self.policy {
+        let sync_usec = if group.followed {
             // The next group is already queued. Its sync covers this one, and replies wait for it.
-            Policy::Always if group.followed => None,
-            Policy::Always => {
-                if group.has_reader {
-                    self.report(None, events);
-                }
-                Some(self.timed_sync()?)
+            None
+        } else {
+            if group.has_reader {
+                self.report(None, events);
             }
-            Policy::Everysec => {
-                self.writer
-                    .check_still_linked()
-                    .map_err(|fatal| fatal.to_string())?;
-                self.unsynced_since.get_or_insert((self.clock)());
-                None
-            }
+            Some(self.timed_sync()?)
         };
         events(WalEvent::Progress {
             written: self.writer.written(),
@@ -181,12 +140,6 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
             buffer: Some(group.bytes),
             sync_usec,
         });
-        Ok(())
-    }
-
-    fn sync(&mut self, events: &dyn Fn(WalEvent)) -> Result<(), String> {
-        let sync_usec = Some(self.timed_sync()?);
-        self.report(sync_usec, events);
         Ok(())
     }
 
@@ -205,7 +158,6 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
     fn timed_sync(&mut self) -> Result<u64, String> {
         let began = (self.clock)();
         self.writer.sync().map_err(|fatal| fatal.to_string())?;
-        self.unsynced_since = None;
         let took = (self.clock)().saturating_sub(began);
         Ok(u64::try_from(took.as_micros()).unwrap_or(u64::MAX))
     }
@@ -228,8 +180,9 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         }
         if since.is_none() {
             // Earlier groups may have deferred their sync to this one.
-            if self.policy == Policy::Always && self.writer.synced() < self.writer.written() {
-                self.sync(events)?;
+            if self.writer.synced() < self.writer.written() {
+                let sync_usec = self.timed_sync()?;
+                self.report(Some(sync_usec), events);
             }
             events(WalEvent::WriteFailed {
                 reason: reason.to_string(),

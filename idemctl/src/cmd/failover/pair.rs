@@ -56,7 +56,7 @@ use crate::exit::{Error, Exit, Result};
 use crate::output::{Output, note};
 use crate::survey::Info;
 
-/// If idemctl dies during the pause, A's writes wait this long. It exceeds the sync interval of `appendfsync everysec`.
+/// If idemctl dies during the pause, A's writes wait this long.
 const PAUSE: Duration = Duration::from_secs(3);
 /// Writes wait for these polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -56,7 +56,7 @@ impl Process {
             },
             epoch: engine.epoch(),
             log_time: engine.log_time(),
-            barrier: engine.barrier(time),
+            barrier: engine.barrier(),
             inbox_bytes: self
                 .receiver
                 .as_ref()

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use idem_cluster::role::ControlChange;
-use idem_engine::{Durability, Log, Node, NodeConfig, Reservation, Write};
+use idem_engine::{Log, Node, NodeConfig, Reservation, Write};
 use idem_protocol::control::Control;
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record, snapshot_name};
@@ -172,7 +172,6 @@ pub(in crate::sim) fn empty_node(seed: u64, is_shard: bool) -> Node {
     Node::new(NodeConfig {
         databases: 1,
         hash_seed: [seed, 1, 2, 3],
-        policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
         is_shard,
     })

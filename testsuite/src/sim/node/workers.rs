@@ -121,7 +121,7 @@ impl Workers {
                 Effect::Repair(file, bad) => self.schedule(env, WorkerStep::Repair(file, bad)),
                 Effect::ResumeClients => self.blocks_clients = false,
                 // The log syncs every group, and no copy has a pin.
-                Effect::SyncLog | Effect::CheckPins | Effect::BreakPins => {}
+                Effect::CheckPins | Effect::BreakPins => {}
                 Effect::SnapshotEnded(result) => {
                     env.note(format_args!("store {machine} ends a snapshot: {result:?}"))
                 }

@@ -1,6 +1,6 @@
 //! Commands that write nothing must not allocate, apart from growing the output buffer.
 
-use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Session, Write};
+use idem_engine::{Log, NoHost, Node, NodeConfig, Request, Reservation, Session, Write};
 use idem_protocol::resp::Args;
 use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs};
@@ -30,7 +30,6 @@ fn probes_allocate_nothing() {
     let mut node = Node::new(NodeConfig {
         databases: 16,
         hash_seed: [1, 2, 3, 4],
-        policy: Durability::Always,
         bulk_bytes_max: 16 << 20,
         is_shard: false,
     });

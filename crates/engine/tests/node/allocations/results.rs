@@ -1,6 +1,6 @@
 //! The memory of a node with result files.
 
-use idem_engine::{Durability, NoHost, Request};
+use idem_engine::{NoHost, Request};
 use idem_protocol::resp::Args;
 
 use super::probes::NullLog;
@@ -38,7 +38,7 @@ fn a_miss_in_the_filters_allocates_nothing() {
 #[test]
 fn memory_levels_off_while_clients_edit_items() {
     let held_after = |rounds: u64| {
-        let mut world = World::new(Durability::Always);
+        let mut world = World::new();
         for round in 0..rounds {
             let keys = || (0..60).map(|n| format!("{round:0100}-{n}"));
             keys().for_each(|key| complete(&mut world, &key, 2000, "r"));

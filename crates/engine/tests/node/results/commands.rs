@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use idem_engine::space::Verdict;
-use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Retry, Space, Write};
+use idem_engine::{EvictionPolicy, MemoryLimit, Retry, Space, Write};
 use idem_protocol::command::{self, Flags};
 use idem_wal::storage::Dir;
 
@@ -124,7 +124,7 @@ fn each_command_gives_the_same_reply_and_reads_only_what_it_needs() {
             &["MULTI", line, "EXEC"],
             &["MULTI", "PERSIST a", "PEXPIRE a 9", line, "EXEC"],
         ] {
-            let mut worlds = [World::new(Durability::Always), stored()];
+            let mut worlds = [World::new(), stored()];
             complete(&mut worlds[0], "a", 5000, "result");
             for line in script {
                 let [memory, disk] = worlds.each_mut().map(|world| {
@@ -228,7 +228,7 @@ fn an_item_that_changes_during_its_load_has_the_new_value() {
 
 #[test]
 fn a_transaction_needs_no_read_after_it_has_hidden_an_item() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.results = ResultFiles::new(3);
     complete(&mut world, "a", 5000, "r");
     world.store();
@@ -255,7 +255,7 @@ fn a_scan_reaches_the_files_after_its_transaction_has_emptied_the_table() {
 
 #[test]
 fn a_miss_waits_for_the_seal_that_has_discarded_the_draft() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     complete(&mut world, "short", 100, "r");
     complete(&mut world, "long", 9000, "r");
     world.sync();
@@ -269,7 +269,7 @@ fn a_miss_waits_for_the_seal_that_has_discarded_the_draft() {
 
 #[test]
 fn the_oldest_items_leave_the_table_and_pending_records_never_do() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.serve("IDEM pending BEGIN f o 5000");
     (100..200).for_each(|n| complete(&mut world, &format!("k{n}"), 5000, "r"));
     let bytes = world.node.keyspace().resident_bytes();
@@ -283,7 +283,7 @@ fn the_oldest_items_leave_the_table_and_pending_records_never_do() {
 
 #[test]
 fn lifetimes_within_a_factor_of_two_share_a_file() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     for (key, ttl_ms) in [("a", 5000), ("b", 8000), ("c", 20_000), ("d", 600_000_000)] {
         complete(&mut world, key, ttl_ms, "r");
     }
@@ -293,7 +293,7 @@ fn lifetimes_within_a_factor_of_two_share_a_file() {
 
 #[test]
 fn writes_wait_behind_slow_files_but_not_behind_a_full_disk() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.node.limit_backlog(Some(4000));
     world.line("IDEM first BEGIN f o 60000");
     world.line("IDEM second BEGIN f o 60000");
@@ -315,7 +315,7 @@ fn writes_wait_behind_slow_files_but_not_behind_a_full_disk() {
 
 #[test]
 fn a_stalled_log_refuses_a_write_that_would_wait_for_the_files() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.node.limit_backlog(Some(0));
     world.log.mode = crate::support::Mode::NoSpace;
     world.log.reports_stall = true;
@@ -324,7 +324,7 @@ fn a_stalled_log_refuses_a_write_that_would_wait_for_the_files() {
 
 #[test]
 fn a_short_disk_refuses_a_transaction_only_if_it_adds_data() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.line("IDEM known BEGIN f o 60000");
     world.node.set_space(Space::Short);
     for (key, is_refused) in [("new", true), ("known", false)] {
@@ -337,7 +337,7 @@ fn a_short_disk_refuses_a_transaction_only_if_it_adds_data() {
 
 #[test]
 fn a_compaction_waits_for_slow_files_before_clients_do() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     world.node.limit_backlog(Some(4000));
     for (key, waits) in [("a", false), ("b", true), ("c", true)] {
         assert_eq!(complete_large(&mut world, key, 1000), Ok(()));
@@ -367,7 +367,7 @@ fn no_policy_evicts_a_completed_record() {
 
 #[test]
 fn a_command_loads_at_most_the_reply_budget() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     let keys: Vec<_> = (0..17).map(|n| format!("k{n}")).collect();
     for key in &keys {
         complete_large(&mut world, key, 4_000_000).unwrap();
@@ -394,7 +394,7 @@ fn a_command_loads_at_most_the_reply_budget() {
 
 #[test]
 fn idem_max_ttl_ms_bounds_begin_but_not_once() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     assert!(
         world
             .line("IDEM a BEGIN f o 604800001")

@@ -1,7 +1,7 @@
 //! A node with everything that the store can do to it, one small step at a time.
 
 use idem_engine::snapshot::SnapshotCursor;
-use idem_engine::{Durability, Node, NodeConfig, Sabotage, Session};
+use idem_engine::{Node, NodeConfig, Sabotage, Session};
 use idem_protocol::results::{Budget, FileId, ListedFile, Read, Select, Stored, Value};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record};
@@ -101,7 +101,7 @@ impl Member {
     /// A primary and its replica.
     pub(super) fn pair(setup: Setup) -> [Member; 2] {
         let mut pair = [setup.seed, !setup.seed].map(|seed| Member {
-            world: World::new(Durability::Always),
+            world: World::new(),
             setup,
             random: SplitMix(seed),
             snapshots: Vec::new(),

@@ -7,7 +7,6 @@ mod member;
 mod model;
 mod moves;
 
-use idem_engine::Durability;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_wal::storage::sim::SplitMix;
 
@@ -26,7 +25,7 @@ pub(crate) fn complete(world: &mut World, key: &str, ttl_ms: u64, result: &str) 
 
 /// A node whose only key, `a`, has left the table.
 pub(crate) fn stored() -> World {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     complete(&mut world, "a", 5000, "result");
     world.store();
     assert_eq!(world.node.keyspace().residents(), 0);

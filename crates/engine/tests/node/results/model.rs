@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::mem::swap;
 use std::sync::Arc;
 
-use idem_engine::{Durability, Retry, Session};
+use idem_engine::{Retry, Session};
 use idem_protocol::Lsn;
 use idem_protocol::horizon::{Horizon, HorizonCause};
 use idem_protocol::resp::value::Value;
@@ -44,7 +44,7 @@ pub(super) struct Model {
 impl Model {
     pub(super) fn new(setup: Setup, keys: &'static [&'static str]) -> Model {
         let [primary, replica] = Member::pair(setup);
-        let oracle = World::new(Durability::Always);
+        let oracle = World::new();
         let ends = vec![(Lsn::ZERO, oracle.node.appended())];
         Model {
             primary,

@@ -1,6 +1,6 @@
 //! Slots move back and forth between two shards, while clients write and each node seals and releases at its own times.
 
-use idem_engine::{Durability, NotImported};
+use idem_engine::NotImported;
 use idem_protocol::shard::{Change, Layout, Move, MoveId, MoveStep, Ownership, ShardId, ShardNode, SlotSet};
 use idem_protocol::slot::slot;
 use idem_protocol::wal::{Opcode, scan};
@@ -32,7 +32,7 @@ impl Shards {
                     ..Setup::new(seed)
                 })
             }),
-            oracle: World::new(Durability::Always),
+            oracle: World::new(),
             slots: SlotSet::from_iter([slot(b"g")]).complement(),
             owner: 0,
             in_transit: Vec::new(),

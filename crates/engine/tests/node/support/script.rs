@@ -10,13 +10,11 @@
 //!
 //! Records are separated by `;`. Without `~`, they are not checked.
 
-use idem_engine::Durability;
-
 use super::world::World;
 
 /// Runs a script on a new node.
 pub(crate) fn check(script: &str) {
-    check_in(&mut World::new(Durability::Always), script);
+    check_in(&mut World::new(), script);
 }
 
 /// Runs a script on an existing node.

@@ -1,6 +1,6 @@
 //! One node, its log, its clock and one connection.
 
-use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Retry, Session};
+use idem_engine::{Log, NoHost, Node, NodeConfig, Request, Retry, Session};
 use idem_protocol::resp::decode::{DecodeStep, Decoder, Limits};
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::resp::{Args, Protocol};
@@ -34,19 +34,18 @@ pub(crate) struct World {
     pub(crate) results: ResultFiles,
     pub(crate) session: Session,
     pub(crate) now: u64,
-    pub(crate) policy: Durability,
 }
 
 const EPOCH: Epoch = Epoch { number: 1, nonce: 7 };
 
 impl World {
     /// A node with an empty log at time 0. Records become durable only through [`World::sync`].
-    pub(crate) fn new(policy: Durability) -> Self {
+    pub(crate) fn new() -> Self {
         Self::open(policy, MemoryLog::new(), 0)
     }
 
     /// Recovers a node from `log` like a server that starts at the wall clock time `wall`.
-    pub(crate) fn open(policy: Durability, mut log: MemoryLog, wall: u64) -> Self {
+    pub(crate) fn open(mut log: MemoryLog, wall: u64) -> Self {
         let config = NodeConfig {
             databases: 16,
             hash_seed: [1, 2, 3, 4],

@@ -1,4 +1,4 @@
-//! The events and timers of the worker, under a manual clock.
+//! The events and retries of the worker, under a manual clock.
 
 use std::cell::RefCell;
 use std::io;
@@ -21,14 +21,13 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn new(policy: Policy) -> Fixture {
+    fn new() -> Fixture {
         let disk = SimDisk::new();
         let TestLog { writer, batch, .. } = TestLog::create(&disk.storage());
         let now = Rc::new(RefCell::new(Duration::ZERO));
         let clock = Rc::clone(&now);
         let worker = Worker::new(
             writer,
-            policy,
             Box::new(move || *clock.borrow()) as Box<dyn Fn() -> Duration>,
         );
         Fixture {
@@ -61,10 +60,11 @@ impl Fixture {
         self.submit(job)
     }
 
-    /// Sets the clock to `ms` and runs the expired timers.
+    /// Sets the clock to `ms` and runs a retry that is due.
     fn at(&mut self, ms: u64) -> Result<(), String> {
         *self.now.borrow_mut() = Duration::from_millis(ms);
-        self.worker.tick(&|event| self.events.borrow_mut().push(event))
+        self.worker
+            .retry_if_due(&|event| self.events.borrow_mut().push(event))
     }
 
     /// Drains the events and formats them.
@@ -95,7 +95,7 @@ const RECORD: u64 = 24 + 5 + 8 + 5;
 
 #[test]
 fn groups_queued_together_share_one_sync() {
-    let mut fixture = Fixture::new(Policy::Always);
+    let mut fixture = Fixture::new();
     let (mut first, second) = (fixture.group(), fixture.group());
     let Job::Group(group) = &mut first else {
         unreachable!("a group was made")
@@ -112,7 +112,7 @@ fn groups_queued_together_share_one_sync() {
 
 #[test]
 fn a_reader_learns_of_a_write_before_its_sync() {
-    let mut fixture = Fixture::new(Policy::Always);
+    let mut fixture = Fixture::new();
     let Job::Group(mut group) = fixture.group() else {
         unreachable!("a group was made")
     };
@@ -126,7 +126,7 @@ fn a_reader_learns_of_a_write_before_its_sync() {
 
 #[test]
 fn a_failed_write_syncs_the_groups_before_it() {
-    let mut fixture = Fixture::new(Policy::Always);
+    let mut fixture = Fixture::new();
     let (mut first, second) = (fixture.group(), fixture.group());
     let Job::Group(group) = &mut first else {
         unreachable!("a group was made")
@@ -152,8 +152,8 @@ fn a_failed_write_syncs_the_groups_before_it() {
 }
 
 #[test]
-fn always_syncs_every_group_before_reporting_it() {
-    let mut fixture = Fixture::new(Policy::Always);
+fn every_group_is_synced_before_its_report() {
+    let mut fixture = Fixture::new();
     fixture.write().unwrap();
     fixture.write().unwrap();
     assert_eq!(
@@ -163,72 +163,12 @@ fn always_syncs_every_group_before_reporting_it() {
             format!("group {0} {0}", 2 * RECORD)
         ]
     );
-    assert_eq!(fixture.worker.wait(), None);
+    assert_eq!(fixture.worker.retry_in(), None);
 }
 
 #[test]
-fn everysec_syncs_half_a_second_after_the_first_unsynced_write() {
-    let mut fixture = Fixture::new(Policy::Everysec);
-    assert_eq!(fixture.worker.wait(), None);
-    fixture.at(100).unwrap();
-    fixture.write().unwrap();
-    assert_eq!(fixture.worker.wait(), Some(Duration::from_millis(500)));
-    fixture.at(400).unwrap();
-    fixture.write().unwrap();
-    assert_eq!(
-        fixture.worker.wait(),
-        Some(Duration::from_millis(200)),
-        "counted from the first"
-    );
-    fixture.at(599).unwrap();
-    assert_eq!(
-        fixture.events(),
-        [format!("group {RECORD} 0"), format!("group {} 0", 2 * RECORD)]
-    );
-    fixture.at(600).unwrap();
-    assert_eq!(fixture.events(), [format!("sync {0} {0}", 2 * RECORD)]);
-    assert_eq!(fixture.worker.wait(), None, "nothing is unsynced");
-    fixture.at(5000).unwrap();
-    assert_eq!(fixture.events(), Vec::<String>::new());
-}
-
-/// Tests every pair of policies.
-#[test]
-fn a_policy_change_syncs_earlier_writes_and_applies_to_later_ones() {
-    let all = [Policy::Always, Policy::Everysec];
-    for (first, second) in all.iter().flat_map(|first| all.map(|second| (*first, second))) {
-        let mut fixture = Fixture::new(first);
-        fixture.write().unwrap();
-        fixture.events();
-        fixture.submit(Job::Policy(second)).unwrap();
-        let synced = match first {
-            Policy::Always => vec![],
-            Policy::Everysec => vec![format!("sync {RECORD} {RECORD}")],
-        };
-        assert_eq!(fixture.events(), synced, "{first:?} {second:?}");
-        assert_eq!(fixture.worker.wait(), None, "nothing is unsynced");
-        fixture.write().unwrap();
-        let written = 2 * RECORD;
-        let at_once = second == Policy::Always;
-        let expected = format!("group {written} {}", if at_once { written } else { RECORD });
-        assert_eq!(fixture.events(), [expected], "{first:?} {second:?}");
-        fixture.at(10_000).unwrap();
-        let expected = match second {
-            Policy::Everysec => vec![format!("sync {written} {written}")],
-            Policy::Always => vec![],
-        };
-        assert_eq!(fixture.events(), expected, "{first:?} {second:?}");
-    }
-}
-
-#[test]
-fn everysec_also_syncs_on_request_and_around_a_proof() {
-    let mut fixture = Fixture::new(Policy::Everysec);
-    fixture.write().unwrap();
-
-    assert_eq!(fixture.events(), [format!("group {RECORD} 0")]);
-    fixture.submit(Job::Sync).unwrap();
-    assert_eq!(fixture.events(), [format!("sync {RECORD} {RECORD}")]);
+fn a_proof_frame_follows_the_sync_of_its_group_and_is_synced_itself() {
+    let mut fixture = Fixture::new();
     fixture.write().unwrap();
     assert!(fixture.batch.take_proof());
     fixture.disk.start_trace();
@@ -239,18 +179,18 @@ fn everysec_also_syncs_on_request_and_around_a_proof() {
         .iter()
         .map(|line| line[..5].to_owned())
         .collect();
-    assert_eq!(operations, ["sync ", "write", "sync "]);
-    assert_eq!(fixture.events()[1], format!("proven {}", 2 * RECORD));
+    assert_eq!(operations, ["write", "sync "]);
+    assert_eq!(fixture.events()[1], format!("proven {RECORD}"));
 }
 
 #[test]
 fn a_failed_write_is_retried_every_50_ms_and_an_io_error_is_fatal_after_10_s() {
-    let mut fixture = Fixture::new(Policy::Always);
+    let mut fixture = Fixture::new();
     fixture.disk.fail_writes(0, io::ErrorKind::StorageFull);
     fixture.write().unwrap();
     assert_eq!(fixture.events(), ["failed"]);
-    assert!(fixture.worker.is_failing());
-    assert_eq!(fixture.worker.wait(), Some(RETRY_EVERY));
+    assert!(fixture.worker.retry_in().is_some());
+    assert_eq!(fixture.worker.retry_in(), Some(RETRY_EVERY));
     fixture.at(49).unwrap();
     fixture.at(50).unwrap();
     assert_eq!(
@@ -260,7 +200,7 @@ fn a_failed_write_is_retried_every_50_ms_and_an_io_error_is_fatal_after_10_s() {
     );
     fixture.disk.heal_writes();
     fixture.at(99).unwrap();
-    assert!(fixture.worker.is_failing());
+    assert!(fixture.worker.retry_in().is_some());
     fixture.at(100).unwrap();
     assert_eq!(
         fixture.events(),
@@ -281,7 +221,7 @@ fn a_failed_write_is_retried_every_50_ms_and_an_io_error_is_fatal_after_10_s() {
 #[test]
 fn a_full_disk_is_retried_without_limit() {
     for kind in [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded] {
-        let mut fixture = Fixture::new(Policy::Always);
+        let mut fixture = Fixture::new();
         fixture.disk.fail_writes(0, kind);
         fixture.write().unwrap();
         fixture.at(3_600_000).unwrap();
@@ -292,38 +232,19 @@ fn a_full_disk_is_retried_without_limit() {
 }
 
 #[test]
-fn everysec_keeps_syncing_during_a_failed_write() {
-    let mut fixture = Fixture::new(Policy::Everysec);
-    fixture.write().unwrap();
-    fixture.disk.fail_writes(0, io::ErrorKind::StorageFull);
+fn after_a_failed_sync_there_is_no_event() {
+    let mut fixture = Fixture::new();
     fixture.write().unwrap();
     fixture.events();
-    for ms in (50..=500).step_by(50) {
-        fixture.at(ms).unwrap();
-    }
-    assert_eq!(fixture.events(), [format!("sync {RECORD} {RECORD}")]);
-}
-
-#[test]
-fn after_a_failed_sync_there_is_no_event() {
-    for policy in [Policy::Always, Policy::Everysec] {
-        let mut fixture = Fixture::new(policy);
-        fixture.write().unwrap();
-        fixture.events();
-        fixture.disk.fail_sync_at(1, 3);
-        let result = match policy {
-            Policy::Always => fixture.write(),
-            Policy::Everysec => fixture.at(500),
-        };
-        assert!(result.unwrap_err().contains("sync of wal/"), "{policy:?}");
-        assert_eq!(fixture.events(), Vec::<String>::new(), "{policy:?}");
-        assert_eq!(parse_control(&fixture.disk).clean_end, None);
-    }
+    fixture.disk.fail_sync_at(1, 3);
+    assert!(fixture.write().unwrap_err().contains("sync of wal/"));
+    assert_eq!(fixture.events(), Vec::<String>::new());
+    assert_eq!(parse_control(&fixture.disk).clean_end, None);
 }
 
 #[test]
 fn shutdown_writes_the_clean_mark_or_reports_the_error() {
-    let mut fixture = Fixture::new(Policy::Everysec);
+    let mut fixture = Fixture::new();
     fixture.write().unwrap();
     fixture.submit(Job::ShutDown).unwrap();
     assert_eq!(fixture.events()[1..], ["closed true"]);
@@ -333,7 +254,7 @@ fn shutdown_writes_the_clean_mark_or_reports_the_error() {
         Some(fixture.worker.writer.written())
     );
 
-    let mut fixture = Fixture::new(Policy::Everysec);
+    let mut fixture = Fixture::new();
     fixture.write().unwrap();
     fixture.disk.fail_writes(0, io::ErrorKind::StorageFull);
     fixture.submit(Job::ShutDown).unwrap();
