@@ -171,7 +171,7 @@ impl Process {
         let role = RoleMachine::new(&control, cluster, boot_time()).map_err(|error| {
             StartError::usage(format!("cannot use the role that is stored in {dir}: {error}"))
         })?;
-        stored_role::check_replica(&role, &options)?;
+        stored_role::warn_of_other_primary(&role, &options);
         let ready = Ready {
             address: self.addresses.first(),
             tls: self.addresses.tls,

@@ -40,11 +40,9 @@ pub(super) fn check_primary(report: &LogReport, options: &Options) -> Result<(),
 }
 
 /// Warns if a replica follows another primary than the option names.
-pub(super) fn check_replica(role: &RoleMachine, options: &Options) -> Result<(), StartError> {
-    let Some(stored) = role.upstream() else {
-        return Ok(());
-    };
-    if let Some(option) = &options.replicaof
+pub(super) fn warn_of_other_primary(role: &RoleMachine, options: &Options) {
+    if let Some(stored) = role.upstream()
+        && let Some(option) = &options.replicaof
         && stored.address() != option
         && stored.nodes_with(option).is_empty()
     {
@@ -53,5 +51,4 @@ pub(super) fn check_replica(role: &RoleMachine, options: &Options) -> Result<(),
             stored.address()
         );
     }
-    Ok(())
 }

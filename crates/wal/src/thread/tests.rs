@@ -114,7 +114,7 @@ fn double_buffering_loses_no_record() {
 #[test]
 fn the_real_disk_under_load() {
     let directory = tempfile::tempdir().unwrap();
-    run_under_load(&DiskStorage::open(directory.path()).unwrap(), Policy::Always, 500);
+    run_under_load(&DiskStorage::open(directory.path()).unwrap(), 500);
     let names = DiskStorage::open(directory.path())
         .unwrap()
         .list(Dir::Wal)
