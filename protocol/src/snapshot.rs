@@ -79,7 +79,7 @@ impl SnapshotHeader {
 /// One entry of a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub enum SnapshotItem<'a> {
-    /// A key, a part of a large hash, the horizon, or the Ownership record.
+    /// A key, the horizon, or the Ownership record.
     Record(Record<'a>),
     /// A result file whose Seal lies below the snapshot's start.
     File(ListedFile),

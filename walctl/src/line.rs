@@ -7,7 +7,7 @@ use idem_engine::keyspace::ValueRef;
 use idem_protocol::horizon::Horizon;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::shard::Ownership;
-use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, Pairs, RawRecord, Record};
+use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, RawRecord, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::storage::Dir;
 use serde::ser::{Serialize, SerializeMap, Serializer};
@@ -50,7 +50,6 @@ impl<'a> Line<'a> {
         values: bool,
         print: impl FnOnce(Line<'_>) -> R,
     ) -> R {
-        let pairs: Vec<_>;
         let (value_type, record) = match value {
             None => ("lost", Record::DeadlinePut { key, deadline }),
             Some(ValueRef::String(value)) => match IdemRecord::decode_stored(value) {
@@ -65,18 +64,14 @@ impl<'a> Line<'a> {
                 ),
                 Err(_) => ("string", Record::StringPut { key, deadline, value }),
             },
-            Some(ValueRef::Hash(hash)) => {
-                pairs = hash.iter().collect();
-                let fields = Pairs::from(&pairs[..]);
-                (
-                    "hash",
-                    Record::HashPut {
-                        key,
-                        deadline,
-                        fields,
-                    },
-                )
-            }
+            Some(ValueRef::Hash(fields)) => (
+                "hash",
+                Record::HashPut {
+                    key,
+                    deadline,
+                    fields,
+                },
+            ),
         };
         print(Line {
             value_type: Some(value_type),
@@ -146,8 +141,7 @@ impl<'a> Line<'a> {
 
     fn field_count(&self) -> Option<usize> {
         match self.part.record {
-            Record::HashPut { fields, .. } => Some(fields.len()),
-            Record::HashDelete { fields, .. } => Some(fields.len()),
+            Record::HashPut { fields, .. } => Some(fields.iter().count()),
             _ => None,
         }
     }
@@ -285,9 +279,6 @@ impl Display for Line<'_> {
             (_, Record::HashPut { fields, .. }) => fields
                 .iter()
                 .try_for_each(|(field, value)| write!(f, "  {} = {}", Escaped(field), Escaped(value))),
-            (_, Record::HashDelete { fields, .. }) => fields
-                .iter()
-                .try_for_each(|field| write!(f, "  {}", Escaped(field))),
             _ => Ok(()),
         }
     }
@@ -364,9 +355,6 @@ impl Serialize for Line<'_> {
             Record::HashPut { fields, .. } if self.values => {
                 let pairs = fields.iter().map(|(field, value)| [field, value].map(Escaped));
                 map.serialize_entry("value", &pairs.collect::<Vec<_>>())?;
-            }
-            Record::HashDelete { fields, .. } if self.values => {
-                map.serialize_entry("value", &fields.iter().map(Escaped).collect::<Vec<_>>())?;
             }
             _ => {}
         }

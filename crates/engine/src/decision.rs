@@ -113,14 +113,12 @@ impl<'c, 'k> Decision<'c, 'k> {
     }
 }
 
-/// Storage for record contents that are not a plain argument: lists, computed values and sub-records.
+/// Storage for record contents that are not a plain argument: computed values and sub-records.
 ///
 /// Each slot is filled once; a second call returns the first value. Numbers and LIMIT records are stored inline, so
 /// single-key commands do not allocate.
 #[derive(Debug, Default)]
 pub(crate) struct Scratch<'a> {
-    pairs: OnceCell<Vec<(&'a [u8], &'a [u8])>>,
-    strings: OnceCell<Vec<&'a [u8]>>,
     /// The digits of any 64-bit integer fit inline.
     digits: OnceCell<SmallVec<[u8; 24]>>,
     second_digits: OnceCell<SmallVec<[u8; 24]>>,
@@ -142,14 +140,6 @@ impl<'a> Scratch<'a> {
     /// Stores the command's records together with their tombstones.
     pub(crate) fn with_tombstones(&self, parts: Vec<(u8, Record<'a>)>) -> &[(u8, Record<'a>)] {
         self.with_tombstones.get_or_init(|| parts)
-    }
-
-    pub(crate) fn pairs(&self, make: impl FnOnce() -> Vec<(&'a [u8], &'a [u8])>) -> &[(&'a [u8], &'a [u8])] {
-        self.pairs.get_or_init(make)
-    }
-
-    pub(crate) fn strings(&self, make: impl FnOnce() -> Vec<&'a [u8]>) -> &[&'a [u8]] {
-        self.strings.get_or_init(make)
     }
 
     pub(crate) fn digits(&self, number: i64) -> &[u8] {

@@ -4,8 +4,7 @@
 //! little-endian.
 //!
 //! * An entry is hashed as `database u8 | type u8 | deadline u64 | key length u64 | key | value`.
-//! * The value of a hash is `count u64` and the sum of its field hashes.
-//! * A field is hashed as `field length u64 | field | value`.
+//! * The value of a hash is its packed form.
 //!
 //! The digest detects bugs. It does not resist deliberate collisions.
 
@@ -14,7 +13,7 @@ use std::fmt;
 use idem_protocol::{Deadline, UnixMs};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::keyspace::{HashValue, Keyspace, ValueRef};
+use crate::keyspace::{Keyspace, ValueRef};
 
 /// The digest of a state. Displays as 32 hexadecimal digits; all zeros is the empty state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -62,40 +61,20 @@ fn digest_entry(db: u8, key: &[u8], deadline: Deadline, value: Option<ValueRef<'
     };
     hasher.update(&[db, kind]);
     hasher.update(&deadline.get().to_le_bytes());
-    update_with_length(&mut hasher, key);
+    hasher.update(&(key.len() as u64).to_le_bytes());
+    hasher.update(key);
     match value {
         Some(ValueRef::String(value)) => hasher.update(value),
-        Some(ValueRef::Hash(value)) => {
-            hasher.update(&length(value.len()).to_le_bytes());
-            hasher.update(&sum_of_fields(value).to_le_bytes());
-        }
+        Some(ValueRef::Hash(hash)) => hasher.update(hash.bytes()),
         None => {}
     }
     hasher.digest128()
 }
 
-fn sum_of_fields(value: &HashValue) -> u128 {
-    value.iter().fold(0, |sum, (field, content)| {
-        let mut hasher = Xxh3Default::new();
-        update_with_length(&mut hasher, field);
-        hasher.update(content);
-        sum.wrapping_add(hasher.digest128())
-    })
-}
-
-fn update_with_length(hasher: &mut Xxh3Default, bytes: &[u8]) {
-    hasher.update(&length(bytes.len()).to_le_bytes());
-    hasher.update(bytes);
-}
-
-fn length(n: usize) -> u64 {
-    u64::try_from(n).expect("usize fits 64 bits")
-}
-
 #[cfg(test)]
 mod tests {
     use idem_protocol::Lsn;
-    use idem_protocol::wal::Record;
+    use idem_protocol::wal::{PackedHash, Record};
 
     use super::*;
 
@@ -121,18 +100,15 @@ mod tests {
 
     #[test]
     fn different_states_have_different_digests() {
-        let hash = |pairs: &[(u8, Fields)]| {
-            let records = pairs.iter().map(|(db, fields)| {
-                (
-                    *db,
-                    Record::HashPut {
-                        key: b"k",
-                        deadline: Deadline::NONE,
-                        fields: (*fields).into(),
-                    },
-                )
-            });
-            digest(&state(1, &records.collect::<Vec<_>>()), NOW)
+        let hash = |databases: &[u8], pairs: Fields| {
+            let packed = PackedHash::pack(pairs.iter().copied()).unwrap();
+            let record = Record::HashPut {
+                key: b"k",
+                deadline: Deadline::NONE,
+                fields: PackedHash::decode(&packed).unwrap(),
+            };
+            let records = Vec::from_iter(databases.iter().map(|db| (*db, record)));
+            digest(&state(1, &records), NOW)
         };
         let digests = [
             digest(&state(1, &[]), NOW),
@@ -145,10 +121,10 @@ mod tests {
                 &state(1, &[(0, string(b"k", b"v", 0)), (0, string(b"l", b"v", 0))]),
                 NOW,
             ),
-            hash(&[(0, &[(b"f", b"v")])]),
-            hash(&[(0, &[(b"fv", b"")])]),
-            hash(&[(0, &[(b"f", b"v"), (b"g", b"v")])]),
-            hash(&[(0, &[(b"f", b"v")]), (2, &[(b"f", b"v")])]),
+            hash(&[0], &[(b"f", b"v")]),
+            hash(&[0], &[(b"fv", b"")]),
+            hash(&[0], &[(b"f", b"v"), (b"g", b"v")]),
+            hash(&[0, 2], &[(b"f", b"v")]),
         ];
         for (n, one) in digests.iter().enumerate() {
             for other in &digests[..n] {

@@ -10,25 +10,14 @@
 //! * That version includes all earlier changes, and the log holds all later ones. Records are idempotent.
 //! * Expired entries are omitted. Later records treat them as absent, and earlier records did not extend their
 //!   deadline.
-//!
-//! # Large hashes
-//!
-//! A large hash takes many steps. Replay covers a deletion or a new deadline between two steps. An expiry has no
-//! record, however, and a client can then create a new hash under the same key.
-//!
-//! The cursor therefore restarts a hash when the deadline of its last written part has passed. On load, the earlier
-//! parts have expired at the time of the later items. An extended hash thus loses no field, and a new hash inherits
-//! none.
 
 use idem_protocol::results::ListedFile;
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::Record;
-use idem_protocol::{Deadline, Lsn, UnixMs};
+use idem_protocol::{Lsn, UnixMs};
 
-use crate::keyspace::{EntryRef, HashPart, HashValue, Keyspace, ValueRef};
+use crate::keyspace::{EntryRef, Keyspace, ValueRef};
 
-/// The maximum field bytes of one HashPut item. A larger field gets an item of its own.
-const HASH_ITEM_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of partitions that one step visits, including empty ones.
 const PARTITIONS_PER_STEP: usize = 16;
 
@@ -45,22 +34,7 @@ pub struct SnapshotCursor {
     position: u64,
     has_begun: bool,
     walked: bool,
-    /// Large hashes that the cursor has passed but not fully written.
-    large: Vec<LargeHash>,
     counts: Vec<(u8, u64)>,
-}
-
-/// A large hash that is being written.
-#[derive(Debug)]
-struct LargeHash {
-    db: u8,
-    key: Box<[u8]>,
-    /// Position in the hash order of the fields.
-    from: u64,
-    /// The deadline in the last written part.
-    deadline: Deadline,
-    /// The key counts only once a part is written, because a client can delete it before that.
-    is_counted: bool,
 }
 
 impl SnapshotCursor {
@@ -128,21 +102,17 @@ impl SnapshotCursor {
         }
         self.write_tombstones(keyspace, &mut items);
         for _ in 0..PARTITIONS_PER_STEP {
-            while !items.is_full() && !self.large.is_empty() {
-                self.write_large(keyspace, &mut items);
-            }
             if items.is_full() || self.walked {
                 break;
             }
             self.walk(keyspace, &mut items);
         }
-        self.walked && self.large.is_empty()
+        self.walked
     }
 
     /// The number of keys written per non-empty database, for the trailer.
     ///
-    /// The reader rejects a snapshot whose counts differ from its own. It counts each string and each run of items of
-    /// one hash. A key that was written first as a hash and then as a string therefore counts twice.
+    /// The reader rejects a snapshot whose counts differ from its own.
     pub fn counts(&self) -> &[(u8, u64)] {
         &self.counts
     }
@@ -166,23 +136,8 @@ impl SnapshotCursor {
         let db = self.db;
         let next = keyspace.walk_others(db, self.position, &mut |entry| {
             if !entry.deadline().has_expired(items.log_time) {
-                match entry.value() {
-                    ValueRef::Hash(value) if value.is_large() => {
-                        let key = entry.key().into();
-                        let deadline = entry.deadline();
-                        self.large.push(LargeHash {
-                            db,
-                            key,
-                            from: 0,
-                            deadline,
-                            is_counted: false,
-                        });
-                    }
-                    value => {
-                        count(&mut self.counts, db);
-                        items.whole(db, entry, value);
-                    }
-                }
+                count(&mut self.counts, db);
+                items.entry(db, entry);
             }
             !items.is_full()
         });
@@ -193,41 +148,6 @@ impl SnapshotCursor {
             (Some(next), _) => self.position = next,
             (None, Some(db)) => (self.db, self.position) = (db, 0),
             (None, None) => self.walked = true,
-        }
-    }
-
-    /// Writes one item of a queued large hash.
-    fn write_large(&mut self, keyspace: &Keyspace, items: &mut ItemWriter<'_>) {
-        let large = self.large.last_mut().expect("the caller has checked the queue");
-        if large.deadline.has_expired(items.log_time) {
-            large.from = 0;
-        }
-        let live =
-            |entry: &EntryRef<'_>| entry.item().is_none() && !entry.deadline().has_expired(items.log_time);
-        let next = match keyspace.get(large.db, &large.key).filter(live) {
-            // The key was deleted or has expired. Replay reproduces both.
-            None => None,
-            Some(entry) => match entry.value() {
-                ValueRef::Hash(value) => {
-                    large.deadline = entry.deadline();
-                    let before = items.out.len();
-                    let next = items.part(large.db, entry, value, large.from);
-                    if items.out.len() > before && !large.is_counted {
-                        large.is_counted = true;
-                        count(&mut self.counts, large.db);
-                    }
-                    next
-                }
-                value => {
-                    count(&mut self.counts, large.db);
-                    items.whole(large.db, entry, value);
-                    None
-                }
-            },
-        };
-        match next {
-            Some(next) => large.from = next,
-            None => _ = self.large.pop(),
         }
     }
 }
@@ -256,38 +176,24 @@ impl ItemWriter<'_> {
         record.encode(self.at, self.log_time, db, self.out);
     }
 
-    fn whole(&mut self, db: u8, entry: EntryRef<'_>, value: ValueRef<'_>) {
+    fn entry(&mut self, db: u8, entry: EntryRef<'_>) {
         let key = entry.key();
         let deadline = entry.deadline();
-        match value {
+        match entry.value() {
             ValueRef::String(value) => self.record(db, &Record::StringPut { key, deadline, value }),
-            ValueRef::Hash(value) => self.fields(db, key, deadline, &value.iter().collect::<Vec<_>>()),
+            ValueRef::Hash(fields) => self.record(
+                db,
+                &Record::HashPut {
+                    key,
+                    deadline,
+                    fields,
+                },
+            ),
         }
     }
 
     fn item(&mut self, item: SnapshotItem<'_>) {
         item.encode(self.at, self.log_time, 0, self.out);
-    }
-
-    /// Writes one item of a large hash from position `from`, and returns the next position.
-    fn part(&mut self, db: u8, entry: EntryRef<'_>, value: &HashValue, from: u64) -> Option<u64> {
-        let left = self.full_at.saturating_sub(self.out.len());
-        let HashPart { fields, next } = value.part(from, left.min(HASH_ITEM_BYTES_MAX));
-        if !fields.is_empty() {
-            self.fields(db, entry.key(), entry.deadline(), &fields);
-        }
-        next
-    }
-
-    fn fields(&mut self, db: u8, key: &[u8], deadline: Deadline, fields: &[(&[u8], &[u8])]) {
-        self.record(
-            db,
-            &Record::HashPut {
-                key,
-                deadline,
-                fields: fields.into(),
-            },
-        );
     }
 }
 

@@ -20,6 +20,9 @@ pub enum BodyError {
     /// A list has a count of 0.
     #[error("a list of the body is empty")]
     EmptyList,
+    /// A hash is above [`HASH_BYTES_MAX`](super::HASH_BYTES_MAX).
+    #[error("a hash is too large")]
+    LargeHash,
     /// The reason byte is unknown.
     #[error("unknown reason {0}")]
     Reason(u8),

@@ -1,10 +1,10 @@
 //! The log's bytes: records (the same on every node), frames and segment headers (local to a node).
 
 mod body_error;
-mod fields;
 pub mod frame;
 mod horizon;
 mod opcode;
+mod packed_hash;
 mod raw;
 pub mod record;
 pub mod scan;
@@ -12,9 +12,9 @@ pub mod segment_header;
 mod sub_records;
 
 pub use body_error::BodyError;
-pub use fields::{Pair, Pairs, Strings};
 pub use frame::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader, Salt, padded};
 pub use opcode::{DeleteReason, EpochReason, Opcode};
+pub use packed_hash::{HASH_BYTES_MAX, PackedHash, Pair};
 pub use raw::{RawRecord, RecordError};
 pub use record::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record, SubRecords};
 pub(crate) use segment_header::OLDEST_FORMAT;

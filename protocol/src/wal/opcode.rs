@@ -11,10 +11,8 @@ pub enum Opcode {
     Delete = 2,
     /// Sets a key's deadline.
     DeadlinePut = 3,
-    /// Sets hash fields and the key's deadline.
+    /// Stores a hash with its deadline.
     HashPut = 4,
-    /// Deletes hash fields, and the key with its last field.
-    HashDelete = 5,
     /// Deletes all keys of one database.
     FlushDb = 6,
     /// Deletes all keys of all databases.
@@ -41,12 +39,11 @@ pub enum Opcode {
 
 impl Opcode {
     /// All opcodes in ascending order.
-    pub const ALL: [Opcode; 16] = [
+    pub const ALL: [Opcode; 15] = [
         Opcode::StringPut,
         Opcode::Delete,
         Opcode::DeadlinePut,
         Opcode::HashPut,
-        Opcode::HashDelete,
         Opcode::FlushDb,
         Opcode::FlushAll,
         Opcode::Tombstone,
@@ -77,7 +74,6 @@ impl Opcode {
             Opcode::Delete => "Delete",
             Opcode::DeadlinePut => "DeadlinePut",
             Opcode::HashPut => "HashPut",
-            Opcode::HashDelete => "HashDelete",
             Opcode::FlushDb => "FlushDb",
             Opcode::FlushAll => "FlushAll",
             Opcode::Transaction => "Transaction",
@@ -100,7 +96,6 @@ impl Opcode {
                 | Opcode::Delete
                 | Opcode::DeadlinePut
                 | Opcode::HashPut
-                | Opcode::HashDelete
                 | Opcode::FlushDb
                 | Opcode::FlushAll
                 | Opcode::Tombstone

@@ -20,7 +20,7 @@ use crate::idem::IdemRecord;
 use crate::place::{FileId, Place};
 use crate::shard::Ownership;
 use crate::wal::body_error::BodyError;
-use crate::wal::{DeleteReason, EpochReason, Opcode, Pairs, Strings};
+use crate::wal::{DeleteReason, EpochReason, Opcode, PackedHash};
 use crate::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 
 /// Bytes before the body.
@@ -58,21 +58,14 @@ pub enum Record<'a> {
         /// The new deadline.
         deadline: Deadline,
     },
-    /// Sets hash fields and keeps the other fields.
+    /// Stores a hash.
     HashPut {
         /// The key.
         key: &'a [u8],
         /// When the key expires.
         deadline: Deadline,
-        /// At least one field with its value.
-        fields: Pairs<'a>,
-    },
-    /// Deletes hash fields, and the key with its last field.
-    HashDelete {
-        /// The key.
-        key: &'a [u8],
-        /// At least one field.
-        fields: Strings<'a>,
+        /// All fields with their values.
+        fields: PackedHash<'a>,
     },
     /// Empties the record's database.
     FlushDb,
@@ -171,7 +164,6 @@ impl<'a> Record<'a> {
             Record::Delete { .. } => Opcode::Delete,
             Record::DeadlinePut { .. } => Opcode::DeadlinePut,
             Record::HashPut { .. } => Opcode::HashPut,
-            Record::HashDelete { .. } => Opcode::HashDelete,
             Record::FlushDb => Opcode::FlushDb,
             Record::FlushAll => Opcode::FlushAll,
             Record::Transaction { .. } => Opcode::Transaction,
@@ -193,7 +185,6 @@ impl<'a> Record<'a> {
             | Record::Delete { key, .. }
             | Record::DeadlinePut { key, .. }
             | Record::HashPut { key, .. }
-            | Record::HashDelete { key, .. }
             | Record::Tombstone { key, .. }
             | Record::IdempotencyPut { key, .. } => Some(key),
             Record::FlushDb
@@ -216,8 +207,7 @@ impl<'a> Record<'a> {
             Record::StringPut { key, value, .. } => string(key) + 8 + string(value),
             Record::Delete { key, .. } => 1 + string(key),
             Record::DeadlinePut { key, .. } => string(key) + 8,
-            Record::HashPut { key, fields, .. } => string(key) + 8 + fields.body_len(),
-            Record::HashDelete { key, fields } => string(key) + fields.body_len(),
+            Record::HashPut { key, fields, .. } => string(key) + 8 + fields.bytes().len() as u64,
             Record::FlushDb | Record::FlushAll | Record::Clock => 0,
             Record::Tombstone { key, .. } => string(key) + 8 + 1,
             Record::Seal { .. } => 8,
@@ -283,11 +273,7 @@ impl<'a> Record<'a> {
             } => {
                 put_string(out, key);
                 out.extend_from_slice(&deadline.get().to_le_bytes());
-                fields.put(out);
-            }
-            Record::HashDelete { key, fields } => {
-                put_string(out, key);
-                fields.put(out);
+                out.extend_from_slice(fields.bytes());
             }
             Record::FlushDb | Record::FlushAll | Record::Clock => {}
             Record::Tombstone { key, item } => {
@@ -352,11 +338,7 @@ impl<'a> Record<'a> {
             Opcode::HashPut => Record::HashPut {
                 key: cursor.string()?,
                 deadline: Deadline::at(cursor.u64()?),
-                fields: Pairs::read(&mut cursor)?,
-            },
-            Opcode::HashDelete => Record::HashDelete {
-                key: cursor.string()?,
-                fields: Strings::read(&mut cursor)?,
+                fields: PackedHash::decode(cursor.rest())?,
             },
             Opcode::FlushDb => Record::FlushDb,
             Opcode::FlushAll => Record::FlushAll,

@@ -3,7 +3,7 @@
 use crate::cursor::Cursor;
 use crate::wal::Opcode;
 use crate::wal::body_error::BodyError;
-use crate::wal::fields::{CHECKED, count_u32, nonzero_count};
+use crate::wal::packed_hash::nonzero_count;
 use crate::wal::record::{Record, SubRecords};
 
 /// The header size of a sub-record in a transaction: opcode, database, length.
@@ -30,7 +30,7 @@ impl<'a> SubRecords<'a> {
             SubRecords::Encoded { count, bytes } => (&[], count, bytes),
         };
         let mut cursor = Cursor::new(bytes);
-        let encoded = (0..count).map(move |_| read_sub(&mut cursor).expect(CHECKED));
+        let encoded = (0..count).map(move |_| read_sub(&mut cursor).expect("decoding validated the body"));
         slice.iter().copied().chain(encoded)
     }
 
@@ -45,7 +45,8 @@ impl<'a> SubRecords<'a> {
     }
 
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&count_u32(self.len()).to_le_bytes());
+        let count = u32::try_from(self.len()).expect("a transaction has fewer than 2^32 parts");
+        out.extend_from_slice(&count.to_le_bytes());
         match self {
             SubRecords::Slice(records) => records.iter().for_each(|(db, record)| put_sub(*db, record, out)),
             SubRecords::Encoded { bytes, .. } => out.extend_from_slice(bytes),

@@ -271,9 +271,7 @@ fn records_of(batch: KeyBatch) -> io::Result<Vec<u8>> {
         ));
     }
     if batch.records.len() as u64 > ShardMessage::RECORDS_BYTES_MAX {
-        return Err(io::Error::other(
-            "a key with its value exceeds 512 MiB; a hash counts its key twice",
-        ));
+        return Err(io::Error::other("a key with its value exceeds 512 MiB"));
     }
     Ok(batch.records)
 }

@@ -11,7 +11,7 @@ use idem_protocol::repl;
 use idem_protocol::snapshot::{SnapshotHeader, SnapshotTrailer};
 use idem_protocol::wal::scan::{check_payload, records};
 use idem_protocol::wal::{
-    FRAME_HEADER_BYTES, FrameHeader, RECORD_HEADER_BYTES, RawRecord, Record, Salt, SegmentHeader,
+    FRAME_HEADER_BYTES, FrameHeader, PackedHash, RECORD_HEADER_BYTES, RawRecord, Record, Salt, SegmentHeader,
     parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,
 };
 
@@ -87,8 +87,9 @@ fn record(bytes: &[u8]) -> Option<Vec<u8>> {
 /// Iterates over every list in a record. The iterators rely on the validation done by `decode`.
 fn walk(record: &Record<'_>) {
     match record {
-        Record::HashPut { fields, .. } => assert_eq!(fields.iter().count(), fields.len()),
-        Record::HashDelete { fields, .. } => assert_eq!(fields.iter().count(), fields.len()),
+        Record::HashPut { fields, .. } => {
+            assert_eq!(PackedHash::pack(fields.iter()).as_deref(), Some(fields.bytes()))
+        }
         Record::Transaction { records } => {
             let mut count = 0;
             for (_, part) in records.iter() {

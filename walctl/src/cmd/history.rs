@@ -30,7 +30,7 @@ Events:
   merged                        walctl merge stored the record from another copy
   expired                       the log's time passed the deadline (there is no record)
   set, overwritten              a string was stored; overwritten: over an IDEM record
-  fields_set, fields_removed    a hash changed
+  fields_set                    a hash was stored
   deadline, persisted           the deadline was changed or removed
   rewritten                     a compaction logged the result again; without the log before it, also a new deadline
   deleted, evicted, flushed     the key was removed
@@ -253,7 +253,6 @@ impl KeyTimeline<'_> {
             }
             Record::StringPut { .. } => "set",
             Record::HashPut { .. } => "fields_set",
-            Record::HashDelete { .. } => "fields_removed",
             Record::DeadlinePut { deadline, .. } if deadline.is_none() => "persisted",
             Record::DeadlinePut { .. } => "deadline",
             Record::Delete { reason, .. } if *reason == DeleteReason::Evicted => "evicted",

@@ -26,7 +26,7 @@ pub(super) fn decide<'c: 'k, 'k>(
     may_read: &dyn Fn(&[u8]) -> bool,
 ) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
-    let mut filter = filter(call, 2)?;
+    let mut filter = filter(call)?;
     let mut next = position_of(cursor);
     let mut examined = 0;
     let mut found = Vec::new();

@@ -1,7 +1,7 @@
 //! Limits that stop a small request from causing a huge reply or a long computation.
 //!
-//! * MGET and HMGET can name one large value a million times, so their reply bytes are limited. HGETALL and KEYS return
-//!   each stored item once and need no limit.
+//! * MGET can name one large value a million times, so its reply bytes are limited. KEYS returns each key once, and needs no
+//!   limit.
 //! * Each name in `COMMAND DOCS` or `CONFIG GET` can produce hundreds of times its size, so names are limited.
 //! * Matching a glob with a star costs up to pattern length times key length, so pattern length is limited.
 
@@ -16,7 +16,7 @@ const NAMES_MAX: usize = 1024;
 /// Maximum total bytes of these names or patterns.
 const NAMES_BYTES_MAX: usize = 64 << 10;
 
-/// Maximum bytes of a pattern that is matched against many keys, fields or channels.
+/// Maximum bytes of a pattern that is matched against many keys or channels.
 const PATTERN_BYTES_MAX: usize = 1024;
 
 /// Returns `names`, or an error for more than 1024 names or 64 KiB in total.
@@ -62,12 +62,7 @@ impl ReplyBytes {
         }
     }
 
-    /// Counts `value` and returns it, or returns an error if the reply exceeds the limit.
-    pub(super) fn take<'k>(&mut self, value: &'k [u8]) -> Result<&'k [u8], Text> {
-        self.count(value.len()).map(|()| value)
-    }
-
-    /// Like [`ReplyBytes::take`], for a value that is not in memory.
+    /// Counts a value of this size, and fails if the reply exceeds the limit.
     pub(super) fn count(&mut self, bytes: usize) -> Result<(), Text> {
         self.used = self.used.saturating_add(bytes);
         if self.used > self.limit {

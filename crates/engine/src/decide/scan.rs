@@ -1,4 +1,4 @@
-//! `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]` and `HSCAN key cursor [MATCH pattern] [COUNT count]`.
+//! `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`.
 //!
 //! A scan returns every item that exists throughout the scan at least once. Filters apply after visiting, so a step may
 //! be empty without being the last.
@@ -16,17 +16,12 @@ use super::call::{Call, Decided};
 use super::keys::type_name;
 use super::limits;
 use crate::decision::Decision;
-use crate::keyspace::{HashValue, cursor_of, position_of};
 use crate::view::View;
 
 /// Entries visited per step without COUNT.
 const COUNT_DEFAULT: usize = 10;
 /// A larger COUNT is clamped to this.
 const COUNT_MAX: usize = 10_000;
-/// An HSCAN step stops once it has visited this many bytes of fields and values.
-const HSCAN_BYTES_MAX: usize = 1 << 20;
-/// An HSCAN step may skip this many empty partitions even with a small COUNT. A mass deletion leaves many of them.
-const HSCAN_PARTS_MIN: usize = 16;
 
 /// The bytes that MATCH may compare in one step. The worst pattern needs a quarter of this for a key of 4 KiB.
 const COMPARISONS_MAX: usize = 16 << 20;
@@ -62,7 +57,7 @@ impl Filter<'_> {
 
 pub(super) fn scan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
-    let mut filter = filter(call, 2)?;
+    let mut filter = filter(call)?;
     let mut visited = Vec::new();
     let next = view.scan(call.db, cursor, filter.count, None, &mut |key, entry| {
         let of_type = filter
@@ -81,55 +76,6 @@ pub(super) fn scan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
     Ok(step(next, Reply::Bulks(keys.into())))
 }
 
-/// As in Redis, a small hash is returned in one step regardless of COUNT.
-pub(super) fn hscan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    let cursor = parse_u64(call.arg(2)).ok_or_else(errors::invalid_cursor)?;
-    // As in Redis, the options are not validated for a missing key.
-    let Some((hash, _)) = view.hash(call.db, call.arg(1))? else {
-        return Ok(step(0, Reply::Array(Vec::new())));
-    };
-    let mut filter = filter(call, 3)?;
-    let mut visited = Vec::new();
-    let next = visit_fields(hash, cursor, filter.count, &mut |pair| visited.push(pair));
-    let mut found = Vec::new();
-    for (field, value) in visited {
-        if filter.try_match(field)? {
-            found.extend([field, value]);
-        }
-    }
-    Ok(step(next, Reply::Bulks(found.into())))
-}
-
-/// Visits about `count` fields from `cursor`. Returns the next cursor, or 0 at the end.
-fn visit_fields<'k>(
-    hash: &'k HashValue,
-    cursor: u64,
-    count: usize,
-    visit: &mut dyn FnMut((&'k [u8], &'k [u8])),
-) -> u64 {
-    let Some(mut position) = position_of(cursor) else {
-        return 0;
-    };
-    let mut fields = 0;
-    let mut bytes = 0;
-    for _ in 0..count.max(HSCAN_PARTS_MIN) {
-        let part = hash.part_of(position, count - fields, HSCAN_BYTES_MAX - bytes);
-        for (field, value) in part.fields {
-            fields += 1;
-            bytes += field.len() + value.len();
-            visit((field, value));
-        }
-        match part.next {
-            Some(next) => position = next,
-            None => return 0,
-        }
-        if fields >= count || bytes >= HSCAN_BYTES_MAX {
-            break;
-        }
-    }
-    cursor_of(position)
-}
-
 pub(super) fn step<'c, 'k>(next: u64, found: Reply<'k>) -> Decision<'c, 'k> {
     Decision::reply(Reply::Array(vec![
         Reply::Owned(next.to_string().into_bytes()),
@@ -137,8 +83,8 @@ pub(super) fn step<'c, 'k>(next: u64, found: Reply<'k>) -> Decision<'c, 'k> {
     ]))
 }
 
-/// Parses the options of SCAN, HSCAN or IDEMSCAN, starting at argument `at`.
-pub(super) fn filter<'c>(call: Call<'c>, mut at: usize) -> Result<Filter<'c>, Text> {
+/// Parses the options of SCAN or IDEMSCAN, which follow the cursor.
+pub(super) fn filter<'c>(call: Call<'c>) -> Result<Filter<'c>, Text> {
     let command = call.route.spec.id;
     let mut filter = Filter {
         pattern: None,
@@ -149,6 +95,7 @@ pub(super) fn filter<'c>(call: Call<'c>, mut at: usize) -> Result<Filter<'c>, Te
     };
     // A request can repeat MATCH many times. Only the last pattern is compiled.
     let mut pattern = None;
+    let mut at = 2;
     while let Some(word) = call.args.get(at) {
         if command == CommandId::Idemscan && is(word, "ABANDONED") {
             filter.only_abandoned = true;

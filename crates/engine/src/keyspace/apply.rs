@@ -6,24 +6,21 @@
 //!
 //! | record | key absent or expired | key of another type |
 //! |---|---|---|
-//! | StringPut, IdempotencyPut (other than aborted) | stored | replaced |
+//! | StringPut, HashPut, IdempotencyPut (other than aborted) | stored | replaced |
 //! | IdempotencyPut (aborted), Delete | stays absent | removed |
 //! | DeadlinePut | no change | deadline set |
-//! | HashPut | new hash | replaced by a new hash |
-//! | HashDelete | no change | no change |
 
 use idem_protocol::horizon::Horizon;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::results::{Bucket, Item};
 use idem_protocol::shard::Ownership;
 use idem_protocol::snapshot::SnapshotItem;
-use idem_protocol::wal::{Pairs, Record, Strings};
+use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::Keyspace;
 use super::database::Database;
 use super::entry::{Content, EntryRef};
-use super::hash_value::HashValue;
 use super::lazy_free::FREED_PER_RECORD;
 use crate::prefixes::KeyPrefixes;
 
@@ -54,8 +51,7 @@ impl Keyspace {
                 key,
                 deadline,
                 fields,
-            } => self.put_fields(time, db, key, deadline, &fields),
-            Record::HashDelete { key, fields } => self.delete_fields(time, db, key, &fields),
+            } => self.put(time, db, key, deadline, Content::Hash(fields)),
             Record::FlushDb => self.flush(db, position),
             Record::FlushAll => (0..=u8::MAX).for_each(|db| self.flush(db, position)),
             Record::Transaction { records } => {
@@ -132,7 +128,7 @@ impl Keyspace {
     fn put(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, content: Content<'_>) {
         let hash = self.hasher.hash(key);
         let on_expired = |entry: EntryRef<'_>| self.expiry_watch.note(db, entry);
-        let old = database_mut(&mut self.databases, db, self.is_shard, &self.prefixes).put(
+        database_mut(&mut self.databases, db, self.is_shard, &self.prefixes).put(
             hash,
             key,
             deadline.get(),
@@ -140,7 +136,6 @@ impl Keyspace {
             time.get(),
             on_expired,
         );
-        self.lazy_free.discard(old);
     }
 
     fn put_item(&mut self, item: &Item<'_>) {
@@ -154,8 +149,7 @@ impl Keyspace {
         let Some(database) = self.existing_mut(db) else {
             return;
         };
-        let old = database.remove(hash, key);
-        self.lazy_free.discard(old);
+        database.remove(hash, key);
     }
 
     fn put_deadline(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline) {
@@ -165,44 +159,9 @@ impl Keyspace {
         };
         if database
             .find(hash, key)
-            .is_some_and(|entry| is_live(&entry, time))
+            .is_some_and(|entry| !entry.deadline().has_expired(time))
         {
             database.set_deadline(hash, key, deadline.get(), time.get());
-        }
-    }
-
-    fn put_fields(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, fields: &Pairs<'_>) {
-        let hash = self.hasher.hash(key);
-        let hasher = self.hasher.clone();
-        let database = database_mut(&mut self.databases, db, self.is_shard, &self.prefixes);
-        let is_live_hash = |entry: EntryRef<'_>| is_live(&entry, time) && entry.is_hash();
-        if database.find(hash, key).is_some_and(is_live_hash) {
-            database.change_hash(hash, key, |value| set_all(value, fields, &hasher));
-            database.set_deadline(hash, key, deadline.get(), time.get());
-        } else if fields.iter().next().is_some() {
-            let mut value = HashValue::new();
-            set_all(&mut value, fields, &hasher);
-            self.put(time, db, key, deadline, Content::Hash(value));
-        }
-    }
-
-    fn delete_fields(&mut self, time: UnixMs, db: u8, key: &[u8], fields: &Strings<'_>) {
-        let hash = self.hasher.hash(key);
-        let Some(database) = self.existing_mut(db) else {
-            return;
-        };
-        if !database
-            .find(hash, key)
-            .is_some_and(|entry| is_live(&entry, time))
-        {
-            return;
-        }
-        let emptied = database.change_hash(hash, key, |value| {
-            fields.iter().for_each(|field| _ = value.remove(field));
-            value.is_empty()
-        });
-        if emptied == Some(true) {
-            self.delete(db, key);
         }
     }
 
@@ -212,7 +171,7 @@ impl Keyspace {
         }
         self.flushes += u64::from(db == 0);
         if let Some(database) = self.databases.get_mut(usize::from(db)).and_then(Option::take) {
-            self.lazy_free.push_database(database.into_flushed());
+            self.lazy_free.push(database.into_flushed());
         }
     }
 
@@ -237,14 +196,4 @@ fn database_mut<'d>(
 /// Whether a string is a completed IDEM record.
 pub(crate) fn is_completed(value: &[u8]) -> bool {
     IdemRecord::decode_stored(value).is_ok_and(|record| record.state == IdemState::Completed)
-}
-
-fn is_live(entry: &EntryRef<'_>, time: UnixMs) -> bool {
-    !entry.deadline().has_expired(time)
-}
-
-fn set_all(value: &mut HashValue, fields: &Pairs<'_>, hasher: &super::hasher::KeyHasher) {
-    fields
-        .iter()
-        .for_each(|(field, content)| value.set(field, content, hasher));
 }

@@ -1,7 +1,6 @@
 //! Stores a key, its value and its deadline in one arena cell.
 //!
-//! Layout: `deadline 8 | wheel index 4 | key length 4 | value length 4 | flags 1 | key | value`. For a
-//! hash, the value length holds the hash's slab index instead.
+//! Layout: `deadline 8 | wheel index 4 | key length 4 | value length 4 | flags 1 | key | value`.
 //!
 //! An item has 17 more bytes at the end: its place, and its links in the queue of the items.
 //!
@@ -14,6 +13,7 @@ mod residents;
 use idem_protocol::Deadline;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::results::Place;
+use idem_protocol::wal::PackedHash;
 
 use self::header::{
     DEADLINE_AT, FLAG_ENTRY, FLAG_HASH, FLAG_IDEM, FLAG_ITEM, FLAG_PENDING, FLAGS_AT, HEADER_BYTES, INDEX_AT,
@@ -21,8 +21,6 @@ use self::header::{
 };
 use self::residents::{Residents, SUFFIX_BYTES};
 use super::arena::{Arena, Defrag, Handle};
-use super::hash_value::HashValue;
-use super::slab::Slab;
 use super::wheel::Location;
 
 /// A value to store under a key.
@@ -31,7 +29,7 @@ pub(super) enum Content<'a> {
     String(&'a [u8]),
     /// An IDEM record, which is encoded directly into the cell.
     Idem(&'a IdemRecord<'a>),
-    Hash(HashValue),
+    Hash(PackedHash<'a>),
     /// A packed, completed IDEM record that is an item.
     Item(&'a [u8], Place),
 }
@@ -40,9 +38,6 @@ pub(super) enum Content<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     arena: Arena,
-    hashes: Slab<HashValue>,
-    /// Heap bytes of the hashes, excluding their slab slots.
-    hash_bytes: usize,
     /// The page that is being emptied.
     defrag: Option<Defrag>,
     residents: Residents,
@@ -66,7 +61,7 @@ impl Entries {
                 (flags, value.len(), 0)
             }
             Content::Idem(record) => (idem_flags(record), record.encoded_len(), 0),
-            Content::Hash(_) => (FLAG_HASH, 0, 0),
+            Content::Hash(hash) => (FLAG_HASH, hash.bytes().len(), 0),
             Content::Item(value, _) => (FLAG_IDEM | FLAG_ITEM, value.len(), SUFFIX_BYTES),
         };
         let handle = self
@@ -83,11 +78,7 @@ impl Entries {
         match content {
             Content::String(value) => cell[value_at..value_at + value_bytes].copy_from_slice(value),
             Content::Idem(record) => record.encode_into(&mut cell[value_at..value_at + value_bytes]),
-            Content::Hash(value) => {
-                self.hash_bytes += value.heap_bytes();
-                let number = self.hashes.add(value);
-                put_u32(self.arena.get_mut(handle), VALUE_BYTES_AT, number);
-            }
+            Content::Hash(hash) => cell[value_at..value_at + value_bytes].copy_from_slice(hash.bytes()),
             Content::Item(value, place) => {
                 cell[value_at..value_at + value_bytes].copy_from_slice(value);
                 self.residents.enqueue(&mut self.arena, handle, place);
@@ -96,21 +87,12 @@ impl Entries {
         handle
     }
 
-    /// Frees an entry that has left the wheel. Returns its hash value, if any, so that the caller can free it lazily.
-    pub(super) fn remove(&mut self, handle: Handle) -> Option<HashValue> {
-        let cell = self.arena.get(handle);
-        let value = if is_item(cell) {
+    /// Frees an entry that has left the wheel.
+    pub(super) fn remove(&mut self, handle: Handle) {
+        if is_item(self.arena.get(handle)) {
             self.residents.remove(&mut self.arena, handle);
-            None
-        } else if cell[FLAGS_AT] & FLAG_HASH == 0 {
-            None
-        } else {
-            let value = self.hashes.remove(read_u32(cell, VALUE_BYTES_AT));
-            self.hash_bytes -= value.heap_bytes();
-            Some(value)
-        };
+        }
         self.free(handle);
-        value
     }
 
     fn free(&mut self, handle: Handle) {
@@ -149,7 +131,6 @@ impl Entries {
     pub(super) fn get(&self, handle: Handle) -> EntryRef<'_> {
         EntryRef {
             cell: self.arena.get(handle),
-            entries: self,
         }
     }
 
@@ -172,23 +153,6 @@ impl Entries {
         cell[FLAGS_AT] = (cell[FLAGS_AT] & !LEVEL_MASK) | (location.level << LEVEL_SHIFT);
     }
 
-    /// Modifies a hash and updates the memory accounting. Returns `None` if the entry is not a hash.
-    pub(super) fn change_hash<R>(
-        &mut self,
-        handle: Handle,
-        change: impl FnOnce(&mut HashValue) -> R,
-    ) -> Option<R> {
-        let cell = self.arena.get(handle);
-        if cell[FLAGS_AT] & FLAG_HASH == 0 {
-            return None;
-        }
-        let value = self.hashes.get_mut(read_u32(cell, VALUE_BYTES_AT));
-        let before = value.heap_bytes();
-        let result = change(value);
-        self.hash_bytes = self.hash_bytes + value.heap_bytes() - before;
-        Some(result)
-    }
-
     /// See [`Arena::is_at_capacity`].
     pub(super) fn is_at_capacity(&self) -> bool {
         self.arena.is_at_capacity()
@@ -196,30 +160,23 @@ impl Entries {
 
     /// Bytes of everything stored.
     pub(super) fn used_bytes(&self) -> usize {
-        self.arena.used_bytes() + self.hashes.memory_bytes() + self.hash_bytes
+        self.arena.used_bytes()
     }
 
     /// Bytes allocated, including free cells.
     pub(super) fn held_bytes(&self) -> usize {
-        self.arena.held_bytes() + self.hashes.memory_bytes() + self.hash_bytes
+        self.arena.held_bytes()
     }
 
     /// Asserts that the memory accounting covers exactly `handles`.
     #[cfg(test)]
     pub(super) fn check(&self, handles: &std::collections::HashSet<Handle>) {
         self.arena.check(handles);
-        let hashes = handles
-            .iter()
-            .filter_map(|handle| match self.get(*handle).value() {
-                ValueRef::Hash(value) => Some(value.heap_bytes()),
-                ValueRef::String(_) => None,
-            });
-        assert_eq!(hashes.sum::<usize>(), self.hash_bytes);
         self.residents.check(&self.arena, handles);
     }
 
-    pub(super) fn into_parts(self) -> (Arena, Slab<HashValue>) {
-        (self.arena, self.hashes)
+    pub(super) fn into_arena(self) -> Arena {
+        self.arena
     }
 }
 
@@ -231,6 +188,11 @@ fn idem_flags(record: &IdemRecord<'_>) -> u8 {
     }
 }
 
+#[cold]
+fn stored_hash(bytes: &[u8]) -> PackedHash<'_> {
+    PackedHash::decode(bytes).expect("only a packed hash is stored with its flag")
+}
+
 fn length(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("a key or value fits one record, which is at most 512 MiB")
 }
@@ -239,7 +201,6 @@ fn length(bytes: usize) -> u32 {
 #[derive(Clone, Copy, Debug)]
 pub struct EntryRef<'a> {
     cell: &'a [u8],
-    entries: &'a Entries,
 }
 
 /// The value of an entry.
@@ -248,7 +209,7 @@ pub enum ValueRef<'a> {
     /// The bytes of a string (an IDEM record is one, too).
     String(&'a [u8]),
     /// Fields and their values; never empty.
-    Hash(&'a HashValue),
+    Hash(PackedHash<'a>),
 }
 
 impl<'a> EntryRef<'a> {
@@ -264,12 +225,12 @@ impl<'a> EntryRef<'a> {
 
     /// The value, borrowed.
     pub fn value(&self) -> ValueRef<'a> {
-        let number = read_u32(self.cell, VALUE_BYTES_AT);
-        if self.cell[FLAGS_AT] & FLAG_HASH != 0 {
-            return ValueRef::Hash(self.entries.hashes.get(number));
-        }
         let at = self.value_at();
-        ValueRef::String(&self.cell[at..at + number as usize])
+        let bytes = &self.cell[at..at + read_u32(self.cell, VALUE_BYTES_AT) as usize];
+        match self.cell[FLAGS_AT] & FLAG_HASH {
+            0 => ValueRef::String(bytes),
+            _ => ValueRef::Hash(stored_hash(bytes)),
+        }
     }
 
     /// The place of a completed IDEM record with a deadline.
@@ -278,14 +239,10 @@ impl<'a> EntryRef<'a> {
         is_item(self.cell).then(|| residents::place(self.cell))
     }
 
-    /// The size of the cell, and of the fields of a hash.
+    /// The size of the cell.
     #[inline]
     pub(super) fn memory_bytes(&self) -> u64 {
-        let heap_bytes = match self.is_hash().then(|| self.value()) {
-            Some(ValueRef::Hash(hash)) => hash.heap_bytes(),
-            _ => 0,
-        };
-        (self.cell.len() + heap_bytes) as u64
+        self.cell.len() as u64
     }
 
     /// The size of an item in the table.
@@ -344,10 +301,6 @@ impl<'a> EntryRef<'a> {
         is_item(self.cell)
     }
 
-    pub(super) fn is_hash(&self) -> bool {
-        self.cell[FLAGS_AT] & FLAG_HASH != 0
-    }
-
     fn value_at(&self) -> usize {
         HEADER_BYTES + read_u32(self.cell, KEY_BYTES_AT) as usize
     }
@@ -396,12 +349,11 @@ mod tests {
             assert_eq!(entry.location(), location);
             assert_eq!(entry.deadline_ms(), u64::MAX);
             assert_eq!(entry.key(), key);
-            assert!(!entry.is_idem() && !entry.is_hash());
+            assert!(!entry.is_idem());
             let ValueRef::String(read) = entry.value() else {
                 panic!("expected a string")
             };
             assert_eq!(read, value);
-            assert!(entries.remove(handle).is_none());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The keyed hash of keys and of the fields of large hashes.
+//! The keyed hash of keys.
 
 use ahash::RandomState;
 

@@ -9,7 +9,7 @@
 //! * **expired**: an entry whose deadline has been reached. It stays in memory until [`Keyspace::remove_expired`] frees
 //!   it, so readers must check [`EntryRef::deadline`].
 //! * **item**: a completed IDEM record with a deadline. The table has only the recent ones, which are *resident*.
-//! * **lazy free**: the incremental freeing of flushed databases and large hashes.
+//! * **lazy free**: the incremental freeing of flushed databases.
 //!
 //! # Invariants
 //!
@@ -31,7 +31,6 @@ mod chunked_vec;
 mod database;
 mod entry;
 mod expired;
-mod hash_value;
 mod hasher;
 mod items;
 mod lazy_free;
@@ -42,7 +41,6 @@ mod prefix_counts;
 mod prefixes;
 mod ring;
 mod scan;
-mod slab;
 mod slot;
 mod slot_counts;
 mod table;
@@ -61,8 +59,6 @@ use smallvec::SmallVec;
 pub(crate) use self::apply::is_completed;
 pub use self::entry::{EntryRef, ValueRef};
 pub use self::expired::{ExpiredPending, KeyExcerpt};
-pub(crate) use self::hash_value::HashPart;
-pub use self::hash_value::HashValue;
 pub(crate) use self::pending::{PendingPart, PendingRef};
 pub(crate) use self::scan::{cursor_of, position_of};
 
@@ -174,7 +170,6 @@ impl Keyspace {
             let mut context = ExpiryContext {
                 db,
                 hasher: &self.hasher,
-                lazy_free: &mut self.lazy_free,
                 watch: &mut self.expiry_watch,
             };
             let done = database.remove_expired(up_to.get(), left, &mut context);

@@ -8,7 +8,6 @@ use idem_protocol::{Deadline, UnixMs};
 use super::Keyspace;
 use super::entry::ValueRef;
 use super::expired::ExpiredPending;
-use super::table::Hashed;
 
 /// An empty partition counts as this many entries, so that a step over many of them stays short.
 const EXAMINED_MIN: usize = 16;

@@ -7,8 +7,6 @@
 //! clients would round a cursor above 2^53 and silently skip entries.
 
 use super::entry::EntryRef;
-use super::slot::Slot;
-use super::table::Hashed;
 use super::table::Ordered;
 use super::{Keyspace, PREFETCH_KEYS};
 
@@ -89,7 +87,7 @@ impl Keyspace {
     fn visit_ordered<'k>(
         &'k self,
         db: u8,
-        ordered: &Ordered<'k, Slot>,
+        ordered: &Ordered<'k>,
         visit: &mut dyn FnMut(EntryRef<'k>) -> bool,
     ) -> Option<u64> {
         let database = self.database(db)?;

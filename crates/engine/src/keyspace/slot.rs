@@ -1,7 +1,6 @@
 //! The element type of a database's key table.
 
 use super::arena::Handle;
-use super::table::Hashed;
 
 /// A table slot: an entry's handle and the upper 32 bits of its key's hash.
 #[derive(Clone, Copy, Debug)]
@@ -17,11 +16,9 @@ impl Slot {
             handle,
         }
     }
-}
 
-impl Hashed for Slot {
-    /// Keys whose hashes differ only in the lower 32 bits share a position in hash order.
-    fn hash(&self) -> u64 {
+    /// The position in hash order. Keys whose hashes differ only in the lower 32 bits share one.
+    pub(super) fn hash(self) -> u64 {
         u64::from(self.hash) << 32
     }
 }

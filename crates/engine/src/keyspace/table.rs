@@ -16,14 +16,9 @@
 use std::mem::size_of;
 
 use hashbrown::HashTable;
-use hashbrown::hash_table;
 
 use super::memory::allocated_size;
-
-/// A value that stores its own hash. The table uses only the upper 32 bits; the lower bits must be zero.
-pub(super) trait Hashed {
-    fn hash(&self) -> u64;
-}
+use super::slot::Slot;
 
 /// A partition splits at this size: 1024 buckets at hashbrown's load factor of 7/8.
 pub(super) const PARTITION_ENTRIES_MAX: usize = 896;
@@ -35,18 +30,18 @@ const DIRECTORY_SPREAD_MAX: usize = 16;
 const CHUNK: usize = 256;
 
 #[derive(Debug)]
-struct Partition<T> {
+struct Partition {
     /// Leading hash bits that all entries here have in common.
     depth: u32,
-    table: HashTable<T>,
+    table: HashTable<Slot>,
 }
 
 #[derive(Debug)]
-pub(super) struct Table<T> {
+pub(super) struct Table {
     /// 2^depth partition numbers.
     directory: Vec<u32>,
     depth: u32,
-    chunks: Vec<Vec<Partition<T>>>,
+    chunks: Vec<Vec<Partition>>,
     partitions: usize,
     len: usize,
     /// Bytes allocated for the buckets of all partitions.
@@ -58,15 +53,15 @@ pub(super) struct Table<T> {
 
 /// One partition's entries from a position on, in hash order.
 #[derive(Debug)]
-pub(super) struct Ordered<'a, T> {
-    pub(super) entries: Vec<&'a T>,
+pub(super) struct Ordered<'a> {
+    pub(super) entries: Vec<&'a Slot>,
     /// The size of the partition.
     pub(super) examined: usize,
     /// Where the next partition begins; `None` when this was the last.
     pub(super) next: Option<u64>,
 }
 
-impl<T> Default for Table<T> {
+impl Default for Table {
     fn default() -> Self {
         Self {
             directory: vec![0],
@@ -102,7 +97,7 @@ fn index(bits: u64) -> usize {
     usize::try_from(bits).expect("a directory index is smaller than the directory in memory")
 }
 
-impl<T: Hashed> Table<T> {
+impl Table {
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -111,22 +106,22 @@ impl<T: Hashed> Table<T> {
         let partitions: usize = self
             .chunks
             .iter()
-            .map(|chunk| allocated_size(chunk.capacity() * size_of::<Partition<T>>()))
+            .map(|chunk| allocated_size(chunk.capacity() * size_of::<Partition>()))
             .sum();
         self.slot_bytes + partitions + allocated_size(self.directory.capacity() * size_of::<u32>())
     }
 
-    pub(super) fn find(&self, hash: u64, equal: impl FnMut(&T) -> bool) -> Option<&T> {
+    pub(super) fn find(&self, hash: u64, equal: impl FnMut(&Slot) -> bool) -> Option<&Slot> {
         self.partition(self.number(hash)).table.find(inner(hash), equal)
     }
 
-    pub(super) fn find_mut(&mut self, hash: u64, equal: impl FnMut(&T) -> bool) -> Option<&mut T> {
+    pub(super) fn find_mut(&mut self, hash: u64, equal: impl FnMut(&Slot) -> bool) -> Option<&mut Slot> {
         let number = self.number(hash);
         self.partition_mut(number).table.find_mut(inner(hash), equal)
     }
 
     /// Inserts a value that is not in the table yet.
-    pub(super) fn insert(&mut self, value: T) {
+    pub(super) fn insert(&mut self, value: Slot) {
         let hash = value.hash();
         let mut number = self.number(hash);
         // Split only once, even if all entries land in one half: the work per insertion must stay bounded.
@@ -140,7 +135,7 @@ impl<T: Hashed> Table<T> {
         self.len += 1;
     }
 
-    pub(super) fn remove(&mut self, hash: u64, equal: impl FnMut(&T) -> bool) -> Option<T> {
+    pub(super) fn remove(&mut self, hash: u64, equal: impl FnMut(&Slot) -> bool) -> Option<Slot> {
         let number = self.number(hash);
         let (value, _) = self
             .partition_mut(number)
@@ -165,7 +160,7 @@ impl<T: Hashed> Table<T> {
     }
 
     /// All entries, in no particular order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Slot> {
         self.chunks
             .iter()
             .flatten()
@@ -173,14 +168,14 @@ impl<T: Hashed> Table<T> {
     }
 
     /// Entries with a hash of at least `from` in the partition that `from` falls into.
-    pub(super) fn ordered(&self, from: u64) -> Ordered<'_, T> {
+    pub(super) fn ordered(&self, from: u64) -> Ordered<'_> {
         self.ordered_where(from, |_| true)
     }
 
     /// Like [`Table::ordered`], but only sorts and returns the entries that are `wanted`.
-    pub(super) fn ordered_where(&self, from: u64, wanted: impl Fn(&T) -> bool) -> Ordered<'_, T> {
+    pub(super) fn ordered_where(&self, from: u64, wanted: impl Fn(&Slot) -> bool) -> Ordered<'_> {
         let partition = self.partition(self.number(from));
-        let mut entries: Vec<&T> = partition
+        let mut entries: Vec<&Slot> = partition
             .table
             .iter()
             .filter(|entry| entry.hash() >= from && wanted(entry))
@@ -199,7 +194,7 @@ impl<T: Hashed> Table<T> {
     ///
     /// `at` selects the first partition and the offset in it. Partition sizes differ by up to a factor of two, so the
     /// distribution is only roughly uniform.
-    pub(super) fn sample<'t>(&'t self, at: u64, visit: &mut dyn FnMut(&'t T) -> bool) {
+    pub(super) fn sample<'t>(&'t self, at: u64, visit: &mut dyn FnMut(&'t Slot) -> bool) {
         let first = self.number(at);
         for step in 0..self.partitions {
             let table = &self.partition((first + step) % self.partitions).table;
@@ -217,30 +212,32 @@ impl<T: Hashed> Table<T> {
         }
     }
 
-    /// Takes a partition's entries out of a table that is being torn down.
-    pub(super) fn pop_partition(&mut self) -> Option<hash_table::IntoIter<T>> {
-        let chunk = self.chunks.last_mut()?;
-        let partition = chunk.pop();
+    /// Frees one partition of a table that is being torn down. Returns false if none is left.
+    pub(super) fn discard_partition(&mut self) -> bool {
+        let Some(chunk) = self.chunks.last_mut() else {
+            return false;
+        };
+        chunk.pop();
         if chunk.is_empty() {
             self.chunks.pop();
         }
-        partition.map(|partition| partition.table.into_iter())
+        true
     }
 
     fn number(&self, hash: u64) -> usize {
         self.directory[index(leading(hash, self.depth))] as usize
     }
 
-    fn partition(&self, number: usize) -> &Partition<T> {
+    fn partition(&self, number: usize) -> &Partition {
         &self.chunks[number / CHUNK][number % CHUNK]
     }
 
-    fn partition_mut(&mut self, number: usize) -> &mut Partition<T> {
+    fn partition_mut(&mut self, number: usize) -> &mut Partition {
         &mut self.chunks[number / CHUNK][number % CHUNK]
     }
 
     /// Modifies a partition and updates the memory accounting.
-    fn resized(&mut self, number: usize, change: impl FnOnce(&mut HashTable<T>)) {
+    fn resized(&mut self, number: usize, change: impl FnOnce(&mut HashTable<Slot>)) {
         let table = &mut self.partition_mut(number).table;
         let before = allocated_size(table.allocation_size());
         change(table);
@@ -266,7 +263,7 @@ impl<T: Hashed> Table<T> {
             self.directory = self.directory.iter().flat_map(|number| [*number; 2]).collect();
             self.depth += 1;
         }
-        let upper = |entry: &T| leading(entry.hash(), depth + 1) & 1 == 1;
+        let upper = |entry: &Slot| leading(entry.hash(), depth + 1) & 1 == 1;
 
         // Allocate both halves at their final size to avoid repeated rehashing.
         let old = std::mem::take(&mut self.partition_mut(number).table);
@@ -305,7 +302,7 @@ impl<T: Hashed> Table<T> {
         self.directory[first + entries / 2..first + entries].fill(added);
     }
 
-    fn add(&mut self, partition: Partition<T>) -> u32 {
+    fn add(&mut self, partition: Partition) -> u32 {
         let number = self.partitions;
         if number.is_multiple_of(CHUNK) {
             self.chunks.push(Vec::new());

@@ -159,7 +159,7 @@ impl Node {
             *samples_left -= left;
             self.keyspace.sample(db, at, &mut |entry| {
                 left = left.saturating_sub(1);
-                // A move would complete an evicted hash with only its remaining fields.
+                // The keys of an import are still another shard's.
                 if limit.is_evictable(&entry)
                     && !is_command_key(call, db, entry.key())
                     && !self.keyspace.is_foreign(entry.key())

@@ -1,7 +1,7 @@
 //! An upper bound of a transaction's record size, computed before any of its commands runs.
 //!
-//! A record contains the command's arguments and a few computed bytes per key. Each key can need a tombstone. Only a deadline edit
-//! copies stored data into its record.
+//! A record contains the command's arguments and a few computed bytes per key. Each key can need a tombstone. Only HSET and a deadline
+//! edit copy stored data into their records.
 //!
 //! A bound that is too small ends the process, because the log asserts its reservation. `tests/node/log_bound.rs` checks
 //! every write command in the table.
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use idem_protocol::UnixMs;
 use idem_protocol::command::{self, CommandId, Flags};
-use idem_protocol::wal::RECORD_HEADER_BYTES;
+use idem_protocol::wal::{HASH_BYTES_MAX, RECORD_HEADER_BYTES};
 
 use crate::decide::call::Call;
 use crate::decide::{decide, edits_deadline};
@@ -58,7 +58,9 @@ pub(super) fn log_bound(transaction: &Transaction, clock: UnixMs, view: &mut Vie
         let bytes = argument_bytes(call);
         let key = request.arg(1);
         bound.bytes += bytes;
-        if edits_deadline(request.route.spec.id) {
+        if request.route.spec.id == CommandId::Hset {
+            bound.bytes += HASH_BYTES_MAX as u64;
+        } else if edits_deadline(request.route.spec.id) {
             let stored = view
                 .clone()
                 .peek(db, key)

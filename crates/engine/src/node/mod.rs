@@ -371,7 +371,6 @@ fn note(changes: &mut RecentChanges, keyspace: &Keyspace, db: u8, record: &Recor
         | Record::Delete { key, .. }
         | Record::DeadlinePut { key, .. }
         | Record::HashPut { key, .. }
-        | Record::HashDelete { key, .. }
         | Record::IdempotencyPut { key, .. } => changes.note_key(db, keyspace.key_hash(key), end),
         Record::FlushDb => changes.note_database(db, end),
         // A miss in a slot that has just arrived depends on the Ownership record.

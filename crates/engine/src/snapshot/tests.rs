@@ -15,7 +15,6 @@ fn load(items: &[u8]) -> Keyspace {
     let mut rest = items;
     while !rest.is_empty() {
         let raw = RawRecord::parse(rest).unwrap();
-        assert!(raw.bytes.len() < HASH_ITEM_BYTES_MAX + 4096);
         keyspace.apply(Lsn::ZERO, raw.time, raw.db, &raw.decode().unwrap());
         rest = &rest[raw.bytes.len()..];
     }
@@ -47,18 +46,10 @@ fn step(
 fn counts_of(items: &[u8]) -> Vec<(u8, u64)> {
     let mut counts: std::collections::BTreeMap<u8, u64> = std::collections::BTreeMap::new();
     let mut rest = items;
-    let mut hash = None;
     while !rest.is_empty() {
         let raw = RawRecord::parse(rest).unwrap();
         rest = &rest[raw.bytes.len()..];
-        let now = match raw.decode().unwrap() {
-            Record::HashPut { key, .. } => Some((raw.db, key)),
-            _ => None,
-        };
-        if now.is_none() || now != hash {
-            *counts.entry(raw.db).or_default() += 1;
-        }
-        hash = now;
+        *counts.entry(raw.db).or_default() += 1;
     }
     counts.into_iter().collect()
 }
@@ -112,156 +103,6 @@ proptest! {
             prop_assert_eq!(cursor.counts(), counts);
         }
     }
-}
-
-fn put_fields(db: u8, deadline: u64, numbers: std::ops::Range<u32>, value_bytes: usize) -> Logged {
-    let fields = numbers
-        .map(|n| (n.to_be_bytes().to_vec(), vec![b'v'; value_bytes]))
-        .collect();
-    Logged {
-        time: 100,
-        parts: vec![(db, Operation::HashPut(b"large".to_vec(), deadline, fields))],
-    }
-}
-
-/// The hash is deleted, recreated, replaced or shrunk between two of its parts.
-#[test]
-fn large_hashes_change_while_they_are_written() {
-    let key = b"large".to_vec();
-    let one = |time, operation| {
-        vec![Logged {
-            time,
-            parts: vec![(0, operation)],
-        }]
-    };
-    let names = |numbers: std::ops::Range<u32>| numbers.map(|n| n.to_be_bytes().to_vec()).collect();
-    let changes: [Vec<Logged>; 9] = [
-        vec![],
-        one(100, Operation::Delete(key.clone())),
-        vec![
-            Logged {
-                time: 100,
-                parts: vec![(0, Operation::Delete(key.clone()))],
-            },
-            put_fields(0, 0, 500..4000, 9),
-        ],
-        one(
-            100,
-            Operation::StringPut(key.clone(), 0, b"now a string".to_vec()),
-        ),
-        one(100, Operation::HashDelete(key.clone(), names(0..2000))),
-        one(100, Operation::HashDelete(key.clone(), names(0..3000))),
-        vec![
-            Logged {
-                time: 100,
-                parts: vec![(0, Operation::DeadlinePut(key.clone(), 150))],
-            },
-            Logged {
-                time: 200,
-                parts: vec![(
-                    0,
-                    Operation::HashPut(key.clone(), 0, vec![(b"f".to_vec(), b"v".to_vec())]),
-                )],
-            },
-        ],
-        one(100, Operation::DeadlinePut(key.clone(), 300)),
-        one(200, Operation::FlushAll),
-    ];
-    // The hash starts with deadline 150. It is either extended in time, or expires and is recreated.
-    let extended = |to| Logged {
-        time: 120,
-        parts: vec![(0, Operation::DeadlinePut(key.clone(), to))],
-    };
-    let clock = |time| Logged {
-        time,
-        parts: vec![(0, Operation::Clock)],
-    };
-    let recreated = |deadline| Logged {
-        time: 200,
-        ..put_fields(0, deadline, 2000..2500, 9)
-    };
-    let with_deadline = [
-        (150, vec![extended(300), clock(200)]),
-        (150, vec![extended(0), clock(200)]),
-        (150, vec![extended(160), clock(200)]),
-        (150, vec![clock(200)]),
-        (150, vec![clock(140), recreated(0)]),
-        (150, vec![recreated(500)]),
-        (150, vec![extended(180), recreated(500)]),
-    ];
-    let changes = changes.into_iter().map(|change| (0, change));
-    for (deadline, change) in changes.chain(with_deadline) {
-        for after_steps in [0, 1, 3, 20] {
-            let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
-            put_fields(0, deadline, 0..3000, 20).apply(&mut keyspace);
-            let mut cursor = SnapshotCursor::default();
-            let mut items = Vec::new();
-            let mut done =
-                (0..after_steps).any(|_| step(&mut cursor, &keyspace, UnixMs::new(100), 4000, &mut items));
-            change.iter().for_each(|logged| logged.apply(&mut keyspace));
-            let now = UnixMs::new(change.last().map_or(100, |logged| logged.time));
-            while !done {
-                done = step(&mut cursor, &keyspace, now, 4000, &mut items);
-            }
-            let mut loaded = load(&items);
-            change.iter().for_each(|logged| logged.apply(&mut loaded));
-            assert_eq!(
-                digest(&loaded, now),
-                digest(&keyspace, now),
-                "{change:?} after {after_steps} steps"
-            );
-        }
-    }
-}
-
-/// A queued large hash is deleted or replaced by a string, before or after its first part.
-#[test]
-fn counts_match_the_items_when_a_large_hash_changes() {
-    let delete = Operation::Delete(b"large".to_vec());
-    let string = Operation::StringPut(b"large".to_vec(), 0, b"now a string".to_vec());
-    let change = |operation: &Operation| Logged {
-        time: 100,
-        parts: vec![(3, operation.clone())],
-    };
-    for (operation, steps, expected) in [
-        (&delete, 1, vec![(3, 1)]),
-        (&delete, 2, vec![(3, 2)]),
-        (&string, 1, vec![(3, 2)]),
-        (&string, 2, vec![(3, 3)]),
-    ] {
-        let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
-        put_fields(3, 0, 0..300, 1000).apply(&mut keyspace);
-        let small = Operation::StringPut(b"small".to_vec(), 0, vec![b'v'; 1000]);
-        change(&small).apply(&mut keyspace);
-        let mut cursor = SnapshotCursor::default();
-        let mut items = Vec::new();
-        let mut taken = 0;
-        while !step(&mut cursor, &keyspace, UnixMs::new(100), 1, &mut items) {
-            taken += usize::from(!cursor.large.is_empty());
-            if taken == steps && !cursor.large.is_empty() {
-                change(operation).apply(&mut keyspace);
-                taken += 1;
-            }
-        }
-        assert_eq!(counts_of(&items), expected, "{operation:?} after {steps}");
-        assert_eq!(cursor.counts(), expected, "{operation:?} after {steps}");
-    }
-}
-
-/// The item limit applies even when the step has no byte limit.
-#[test]
-fn a_hash_over_8_mib_is_several_items() {
-    let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
-    put_fields(3, 0, 0..300, 100_000).apply(&mut keyspace);
-    let mut items = Vec::new();
-    let mut cursor = SnapshotCursor::default();
-    while !cursor.step(&keyspace, Lsn::ZERO, UnixMs::new(100), usize::MAX, &mut items) {}
-    assert!(items.len() > 30_000_000);
-    assert_eq!(
-        digest(&load(&items), UnixMs::new(100)),
-        digest(&keyspace, UnixMs::new(100))
-    );
-    assert_eq!(cursor.counts(), [(3, 1)]);
 }
 
 /// An IDEM record is written as a StringPut.

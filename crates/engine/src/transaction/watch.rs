@@ -110,7 +110,6 @@ impl WatchTable {
             | Record::Delete { key, .. }
             | Record::DeadlinePut { key, .. }
             | Record::HashPut { key, .. }
-            | Record::HashDelete { key, .. }
             | Record::IdempotencyPut { key, .. } => {
                 if let Some(watchers) = self.keys.get_mut(&(db, keyspace.key_hash(key))) {
                     watchers.changed = end;

@@ -28,7 +28,7 @@ use idem_protocol::slot::slot;
 use idem_protocol::wal::{DeleteReason, Record};
 use idem_protocol::{Lsn, UnixMs};
 
-use crate::keyspace::{EntryRef, HashPart, Keyspace, ValueRef};
+use crate::keyspace::{EntryRef, Keyspace, ValueRef};
 use crate::results::{Loads, Lookup};
 
 /// The limits for each of a batch's two parts. Encoding or appending a batch blocks all clients for about a millisecond.
@@ -63,6 +63,18 @@ impl KeyBatch {
             Value::Lost => self.unreadable = Some(item.key.to_vec()),
             Value::Skipped(_) => {}
         }
+    }
+
+    fn put_entry(&mut self, entry: EntryRef<'_>) {
+        let (key, deadline) = (entry.key(), entry.deadline());
+        self.put(&match entry.value() {
+            ValueRef::String(value) => Record::put(key, deadline, value),
+            ValueRef::Hash(fields) => Record::HashPut {
+                key,
+                deadline,
+                fields,
+            },
+        });
     }
 
     fn put(&mut self, record: &Record<'_>) {
@@ -118,9 +130,6 @@ pub(crate) struct Export {
     /// The keys that the target may have in an older state, with their approximate size.
     changed: BTreeMap<Box<[u8]>, u64>,
     changed_bytes: u64,
-    /// The large hashes that the pass has found, and the one that has changed. Each has the position of its next field.
-    found_hashes: Vec<(Box<[u8]>, u64)>,
-    changed_hash: Option<(Box<[u8]>, u64)>,
     /// The target lacks the present horizon.
     is_horizon_due: bool,
 }
@@ -135,8 +144,6 @@ impl Export {
             next_block: (0, 0),
             changed: BTreeMap::new(),
             changed_bytes: 0,
-            found_hashes: Vec::new(),
-            changed_hash: None,
             is_horizon_due: true,
         }
     }
@@ -145,10 +152,8 @@ impl Export {
         let files_left = (self.files.len() - self.next_block.0) as u64;
         let file_share = u64::MAX / 2 / self.files.len().max(1) as u64;
         ExportBacklog {
-            is_pass_done: self.position.is_none() && self.found_hashes.is_empty() && files_left == 0,
-            keys: self.changed.len()
-                + usize::from(self.changed_hash.is_some())
-                + usize::from(self.is_horizon_due),
+            is_pass_done: self.position.is_none() && files_left == 0,
+            keys: self.changed.len() + usize::from(self.is_horizon_due),
             bytes: self.changed_bytes,
             position: self
                 .position
@@ -176,8 +181,7 @@ impl Export {
         if self.slots.contains(slot(key)) {
             let value_bytes = keyspace.get(0, key).map_or(0, |entry| match entry.value() {
                 ValueRef::String(value) => value.len() as u64,
-
-                ValueRef::Hash(hash) => hash.heap_bytes() as u64,
+                ValueRef::Hash(hash) => hash.bytes().len() as u64,
             });
             self.queue(key, record_bytes.max(value_bytes));
         }
@@ -200,66 +204,49 @@ impl Export {
                 .get(0, key)
                 .filter(|entry| !entry.deadline().has_expired(now))
         };
-        while !batch.is_part_full() {
-            if let Some((key, from)) = self.changed_hash.take() {
-                self.changed_hash = put_fields(&mut batch, &key, live(&key), from).map(|next| (key, next));
-            } else if let Some((key, bytes)) = self.changed.pop_first() {
-                self.changed_bytes -= bytes;
-                match live(&key) {
-                    Some(entry) => self.changed_hash = put_entry(&mut batch, entry).map(|next| (key, next)),
-                    None => match keyspace.catalog().look_up(0, &key, loads, now) {
-                        Lookup::Miss | Lookup::Expired(_) => batch.delete(&key),
-                        Lookup::Found(item) if matches!(item.value, Value::Bytes(_)) => batch.put_item(item),
-                        lookup => {
-                            if let Lookup::Found(item) = lookup {
-                                batch.put_item(item);
-                            } else if matches!(lookup, Lookup::Doubt) {
-                                batch.unreadable = Some(key.to_vec());
-                            }
-                            batch.count(usize::try_from(bytes).unwrap_or(PART_BYTES_MAX));
-                            batch.wanted.push(Read::Key {
-                                db: 0,
-                                key: key.clone(),
-                            });
-                            unread.push((key, bytes));
+        while !batch.is_part_full()
+            && let Some((key, bytes)) = self.changed.pop_first()
+        {
+            self.changed_bytes -= bytes;
+            match live(&key) {
+                Some(entry) => batch.put_entry(entry),
+                None => match keyspace.catalog().look_up(0, &key, loads, now) {
+                    Lookup::Miss | Lookup::Expired(_) => batch.delete(&key),
+                    Lookup::Found(item) if matches!(item.value, Value::Bytes(_)) => batch.put_item(item),
+                    lookup => {
+                        if let Lookup::Found(item) = lookup {
+                            batch.put_item(item);
+                        } else if matches!(lookup, Lookup::Doubt) {
+                            batch.unreadable = Some(key.to_vec());
                         }
-                    },
-                }
-            } else {
-                break;
+                        batch.count(usize::try_from(bytes).unwrap_or(PART_BYTES_MAX));
+                        batch.wanted.push(Read::Key {
+                            db: 0,
+                            key: key.clone(),
+                        });
+                        unread.push((key, bytes));
+                    }
+                },
             }
         }
         unread.iter().for_each(|(key, bytes)| self.queue(key, *bytes));
         batch.begin_part();
         for _ in 0..PARTITIONS_MAX {
-            if batch.is_part_full() {
+            let Some(position) = self.position.filter(|_| !batch.is_part_full()) else {
                 break;
-            } else if let Some((key, from)) = self.found_hashes.pop() {
-                let Some(entry) = live(&key) else {
-                    // A file may have the key now, and a Delete would remove the target's copy of that item.
-                    self.queue(&key, key.len() as u64);
-                    continue;
-                };
-                let next = put_fields(&mut batch, &key, Some(entry), from);
-                self.found_hashes.extend(next.map(|next| (key, next)));
-            } else if let Some(position) = self.position {
-                self.position = keyspace.walk(0, position, &mut |entry| {
-                    let is_covered = keyspace.is_indexed(&entry)
-                        || entry.item().is_some_and(|item| item.position >= self.began.get());
-                    if !is_covered
-                        && self.slots.contains(slot(entry.key()))
-                        && !entry.deadline().has_expired(now)
-                    {
-                        let next = put_entry(&mut batch, entry);
-                        self.found_hashes
-                            .extend(next.map(|next| (entry.key().into(), next)));
-                    }
-                    !batch.is_part_full()
-                });
-                if self.position.is_none() {
-                    let indexed = keyspace.catalog().scan_order.files(0).map(|(_, file)| *file);
-                    self.files = indexed.filter(|file| file.first < self.began.get()).collect();
+            };
+            self.position = keyspace.walk(0, position, &mut |entry| {
+                let is_covered = keyspace.is_indexed(&entry)
+                    || entry.item().is_some_and(|item| item.position >= self.began.get());
+                if !is_covered && self.slots.contains(slot(entry.key())) && !entry.deadline().has_expired(now)
+                {
+                    batch.put_entry(entry);
                 }
+                !batch.is_part_full()
+            });
+            if self.position.is_none() {
+                let indexed = keyspace.catalog().scan_order.files(0).map(|(_, file)| *file);
+                self.files = indexed.filter(|file| file.first < self.began.get()).collect();
             }
         }
         self.pass_files(&mut batch, keyspace, loads, now);
@@ -306,40 +293,4 @@ impl Export {
             self.next_block.1 = range.1;
         }
     }
-}
-
-/// Adds an entry. For a large hash, returns the position of the fields that remain.
-fn put_entry(batch: &mut KeyBatch, entry: EntryRef<'_>) -> Option<u64> {
-    let key = entry.key();
-    let deadline = entry.deadline();
-    match entry.value() {
-        ValueRef::String(value) => batch.put(&Record::put(key, deadline, value)),
-        ValueRef::Hash(_) => {
-            // HashPut would keep the fields of an earlier copy.
-            batch.delete(key);
-            return put_fields(batch, key, Some(entry), 0);
-        }
-    }
-    None
-}
-
-/// Adds the fields from the position `from`, and returns the next position. A hash that changes meanwhile is queued again.
-fn put_fields(batch: &mut KeyBatch, key: &[u8], entry: Option<EntryRef<'_>>, from: u64) -> Option<u64> {
-    let Some((ValueRef::Hash(value), deadline)) = entry.map(|entry| (entry.value(), entry.deadline())) else {
-        // An expiry has no record, and the target's copy expires a moment later. It must not show a part of the hash.
-        if entry.is_none() {
-            batch.delete(key);
-        }
-        return None;
-    };
-    let HashPart { fields, next } = value.part(from, PART_BYTES_MAX);
-    if !fields.is_empty() {
-        let fields = fields.as_slice().into();
-        batch.put(&Record::HashPut {
-            key,
-            deadline,
-            fields,
-        });
-    }
-    next
 }

@@ -3,8 +3,9 @@
 use idem_protocol::Deadline;
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::results::{Place, Stored, Value};
+use idem_protocol::wal::PackedHash;
 
-use crate::keyspace::{EntryRef, HashValue, ValueRef};
+use crate::keyspace::{EntryRef, ValueRef};
 
 pub(super) const UNREADABLE: &str =
     "IOERR The stored result cannot be read; the key stays. The server's log names the file.";
@@ -21,7 +22,7 @@ pub(crate) struct Found<'k> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Content<'k> {
     String(&'k [u8]),
-    Hash(&'k HashValue),
+    Hash(PackedHash<'k>),
     /// A completed IDEM record of this length that was not read.
     Skipped(usize),
     /// A completed IDEM record that cannot be read.

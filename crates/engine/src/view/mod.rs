@@ -14,13 +14,14 @@ use idem_protocol::horizon::Horizon;
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::results::Read;
 use idem_protocol::slot::slot;
+use idem_protocol::wal::PackedHash;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use self::found::UNREADABLE;
 pub(crate) use self::found::{Content, Found};
 use crate::barrier::Barrier;
 use crate::counters::Lookups;
-use crate::keyspace::{HashValue, Keyspace, PendingPart};
+use crate::keyspace::{Keyspace, PendingPart};
 use crate::prefixes::{KeyPrefix, PendingCounts};
 use crate::results::Lookup;
 use crate::session::Session;
@@ -214,7 +215,7 @@ impl<'k> View<'k> {
     }
 
     /// The key's hash and deadline, or WRONGTYPE.
-    pub(crate) fn hash(&mut self, db: u8, key: &[u8]) -> Result<Option<(&'k HashValue, Deadline)>, Text> {
+    pub(crate) fn hash(&mut self, db: u8, key: &[u8]) -> Result<Option<(PackedHash<'k>, Deadline)>, Text> {
         match self.live(db, key).map(|found| (found.value, found.deadline)) {
             None => Ok(None),
             Some((Content::Hash(hash), deadline)) => Ok(Some((hash, deadline))),

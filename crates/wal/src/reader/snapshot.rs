@@ -275,12 +275,10 @@ fn read_trailer<F: StorageFile>(
     trailer.map_err(|error| damaged(error.to_string(), offset))
 }
 
-/// Keys per database, as the trailer counts them: a hash in several items is one key.
+/// Keys per database, as the trailer counts them.
 #[derive(Default)]
 struct KeyCounts {
     counts: std::collections::BTreeMap<u8, u64>,
-    /// The database and key of the previous item, if it was a hash.
-    hash: Option<(u8, Vec<u8>)>,
     files: Vec<ListedFile>,
     is_past_files: bool,
 }
@@ -297,17 +295,7 @@ impl KeyCounts {
                 return Ok(());
             }
             SnapshotItem::Tombstone(..) | SnapshotItem::Hidden { .. } => return Ok(()),
-            SnapshotItem::Record(Record::StringPut { .. }) => self.hash = None,
-            SnapshotItem::Record(Record::HashPut { key, .. }) => {
-                if self
-                    .hash
-                    .as_ref()
-                    .is_some_and(|(last, name)| *last == db && name == key)
-                {
-                    return Ok(());
-                }
-                self.hash = Some((db, key.to_vec()));
-            }
+            SnapshotItem::Record(Record::StringPut { .. } | Record::HashPut { .. }) => {}
             SnapshotItem::Record(Record::Ownership { .. } | Record::Horizon(_)) => return Ok(()),
             SnapshotItem::Record(other) => {
                 return Err(damaged(

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::snapshot::SnapshotTrailer;
-use idem_protocol::wal::{FrameHeader, Pairs, RawRecord, Record, SegmentHeader};
+use idem_protocol::wal::{FrameHeader, PackedHash, RawRecord, Record, SegmentHeader};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::batch::{Batch, Group, NotReserved};
 use idem_wal::control::ControlFile;
@@ -335,11 +335,11 @@ impl Node {
             value: b"value",
         };
         put.encode(start, now, 0, &mut items);
-        let fields: [(&[u8], &[u8]); 1] = [(b"field", b"value")];
+        let packed = PackedHash::pack([(&b"field"[..], &b"value"[..])]).unwrap();
         let hash = Record::HashPut {
             key: b"hash",
             deadline: Deadline::NONE,
-            fields: Pairs::from(&fields[..]),
+            fields: PackedHash::decode(&packed).unwrap(),
         };
         hash.encode(self.batch.appended(), now, 0, &mut items);
         writer.items(&items).map_err(step_error)?;

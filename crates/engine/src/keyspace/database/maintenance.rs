@@ -5,7 +5,6 @@ use crate::keyspace::arena::Handle;
 use crate::keyspace::entry::DefragStep;
 use crate::keyspace::expired::ExpiryWatch;
 use crate::keyspace::hasher::KeyHasher;
-use crate::keyspace::lazy_free::LazyFree;
 use crate::keyspace::wheel::{SlotId, Wheel, WheelWork};
 
 const INDEX_IS_EXACT: &str = "each handle in a wheel belongs to one entry, which is in the table";
@@ -28,7 +27,6 @@ pub(in crate::keyspace) struct Work {
 pub(in crate::keyspace) struct ExpiryContext<'a> {
     pub(in crate::keyspace) db: u8,
     pub(in crate::keyspace) hasher: &'a KeyHasher,
-    pub(in crate::keyspace) lazy_free: &'a mut LazyFree,
     pub(in crate::keyspace) watch: &'a mut ExpiryWatch,
 }
 
@@ -154,7 +152,7 @@ impl Database {
         self.table
             .remove(hash, |slot| slot.handle == handle)
             .expect(INDEX_IS_EXACT);
-        context.lazy_free.discard(self.release(handle));
+        self.release(handle);
     }
 
     /// Moves the entries of an open slot to finer slots.

@@ -6,7 +6,6 @@ pub(super) use self::maintenance::ExpiryContext;
 
 use super::arena::Handle;
 use super::entry::{Content, Entries, EntryRef};
-use super::hash_value::HashValue;
 use super::lazy_free::FlushedDatabase;
 use super::prefix_counts::{Counts, CountsByPrefix};
 use super::slot::{Slot, upper};
@@ -17,7 +16,7 @@ use crate::prefixes::KeyPrefixes;
 
 #[derive(Debug, Default)]
 pub(super) struct Database {
-    table: Table<Slot>,
+    table: Table,
     entries: Entries,
     wheel: Wheel,
     idem_counts: IdemCounts,
@@ -122,31 +121,24 @@ impl Database {
         self.table.sample(at, &mut |slot| visit(self.entry(*slot)));
     }
 
-    pub(super) fn ordered(&self, from: u64) -> Ordered<'_, Slot> {
+    pub(super) fn ordered(&self, from: u64) -> Ordered<'_> {
         self.table.ordered(from)
     }
 
-    pub(super) fn ordered_where(
-        &self,
-        from: u64,
-        wanted: impl Fn(EntryRef<'_>) -> bool,
-    ) -> Ordered<'_, Slot> {
+    pub(super) fn ordered_where(&self, from: u64, wanted: impl Fn(EntryRef<'_>) -> bool) -> Ordered<'_> {
         self.table.ordered_where(from, |slot| wanted(self.entry(*slot)))
     }
 
     pub(super) fn into_flushed(self) -> FlushedDatabase {
-        let held_bytes = self.held_bytes();
-        let (arena, hashes) = self.entries.into_parts();
         FlushedDatabase {
-            held_bytes,
+            held_bytes: self.held_bytes(),
             table: self.table,
-            arena,
-            hashes,
+            arena: self.entries.into_arena(),
             wheel: self.wheel,
         }
     }
 
-    /// Stores an entry and returns the hash value that it replaced, if any. `time` is the record's time.
+    /// Stores an entry. `time` is the record's time.
     ///
     /// `on_expired` gets the replaced entry if that was a pending record without KEEP, past its deadline.
     pub(super) fn put(
@@ -157,7 +149,7 @@ impl Database {
         content: Content<'_>,
         time: u64,
         on_expired: impl FnOnce(EntryRef<'_>),
-    ) -> Option<HashValue> {
+    ) {
         let handle = self.entries.add(key, deadline, content);
         let new = self.entries.get(handle);
         self.idem_counts.add(new);
@@ -171,9 +163,8 @@ impl Database {
         let entries = &self.entries;
         let Some(slot) = self.table.find_mut(hash, holds_key(entries, hash, key)) else {
             self.table.insert(Slot::new(hash, handle));
-
             self.link(handle, deadline, time);
-            return None;
+            return;
         };
         let old_handle = std::mem::replace(&mut slot.handle, handle);
         let old = entries.get(old_handle);
@@ -198,7 +189,7 @@ impl Database {
             self.unlink(old_deadline, old_location);
             self.link(handle, deadline, time);
         }
-        self.entries.remove(old_handle)
+        self.entries.remove(old_handle);
     }
 
     /// Removes the oldest item, whose key has `hash`.
@@ -208,10 +199,11 @@ impl Database {
         self.release(slot.expect("each item is in the table").handle);
     }
 
-    /// Removes an entry and returns its hash value, if any.
-    pub(super) fn remove(&mut self, hash: u64, key: &[u8]) -> Option<HashValue> {
-        let slot = self.table.remove(hash, holds_key(&self.entries, hash, key))?;
-        self.release(slot.handle)
+    /// Removes an entry, if it exists.
+    pub(super) fn remove(&mut self, hash: u64, key: &[u8]) {
+        if let Some(slot) = self.table.remove(hash, holds_key(&self.entries, hash, key)) {
+            self.release(slot.handle);
+        }
     }
 
     /// Changes the deadline of an existing entry (0 = none).
@@ -229,30 +221,13 @@ impl Database {
         self.link(handle, deadline, time);
     }
 
-    /// Modifies an existing hash and updates the memory accounting.
-    pub(super) fn change_hash<R>(
-        &mut self,
-        hash: u64,
-        key: &[u8],
-        change: impl FnOnce(&mut HashValue) -> R,
-    ) -> Option<R> {
-        let handle = self.locate(hash, key)?;
-        let Some(counts) = self.prefix_counts.of_key(key) else {
-            return self.entries.change_hash(handle, change);
-        };
-        counts.remove(self.entries.get(handle));
-        let result = self.entries.change_hash(handle, change);
-        counts.add(self.entries.get(handle));
-        result
-    }
-
     fn locate(&self, hash: u64, key: &[u8]) -> Option<Handle> {
         let slot = self.table.find(hash, holds_key(&self.entries, hash, key))?;
         Some(slot.handle)
     }
 
     /// Frees an entry that has left the table.
-    fn release(&mut self, handle: Handle) -> Option<HashValue> {
+    fn release(&mut self, handle: Handle) {
         let entry = self.entries.get(handle);
         let (deadline, location) = (entry.deadline_ms(), entry.location());
         self.idem_counts.remove(entry);
@@ -263,7 +238,7 @@ impl Database {
             counts.remove(entry);
         }
         self.unlink(deadline, location);
-        self.entries.remove(handle)
+        self.entries.remove(handle);
     }
 
     fn link(&mut self, handle: Handle, deadline: u64, time: u64) {
@@ -315,7 +290,7 @@ impl Database {
     }
 
     #[cfg(test)]
-    pub(super) fn table(&self) -> &Table<Slot> {
+    pub(super) fn table(&self) -> &Table {
         &self.table
     }
 }

@@ -11,7 +11,7 @@ use crate::keyspace::{Keyspace, ValueRef};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Value {
     String(Bytes),
-    Hash(BTreeMap<Bytes, Bytes>),
+    Hash(Bytes),
 }
 
 /// Deadline and value by database and key.
@@ -50,22 +50,9 @@ impl Model {
                     *old = *deadline;
                 }
             }
-            Operation::HashPut(key, deadline, fields) => {
-                let mut hash = match self.live(&at(key), time) {
-                    Some((_, Value::Hash(hash))) => std::mem::take(hash),
-                    _ => BTreeMap::new(),
-                };
-                hash.extend(fields.iter().cloned());
-                self.content.insert(at(key), (*deadline, Value::Hash(hash)));
-            }
-            Operation::HashDelete(key, fields) => {
-                let Some((_, Value::Hash(hash))) = self.live(&at(key), time) else {
-                    return;
-                };
-                hash.retain(|name, _| !fields.contains(name));
-                if hash.is_empty() {
-                    self.content.remove(&at(key));
-                }
+            Operation::HashPut(key, deadline, packed) => {
+                self.content
+                    .insert(at(key), (*deadline, Value::Hash(packed.clone())));
             }
             Operation::FlushDb => self.content.retain(|(other, _), _| *other != db),
             Operation::FlushAll => self.content.clear(),
@@ -111,19 +98,7 @@ pub(super) fn content(keyspace: &Keyspace) -> Content {
                 assert_eq!(entry.is_idem(), IdemRecord::decode_stored(value).is_ok());
                 Value::String(value.to_vec())
             }
-            ValueRef::Hash(value) => {
-                let fields: BTreeMap<_, _> = value
-                    .iter()
-                    .map(|(name, value)| (name.to_vec(), value.to_vec()))
-                    .collect();
-                assert_eq!(fields.len(), value.len());
-                assert!(
-                    fields
-                        .iter()
-                        .all(|(name, content)| value.get(name) == Some(content))
-                );
-                Value::Hash(fields)
-            }
+            ValueRef::Hash(hash) => Value::Hash(hash.bytes().to_vec()),
         };
         ((db, entry.key().to_vec()), (entry.deadline().get(), value))
     });

@@ -1,7 +1,7 @@
 //! Generates random logs of owned records. They have no items, whose edits need the tombstones of a node.
 
 use idem_protocol::idem::{IdemRecord, IdemState};
-use idem_protocol::wal::{DeleteReason, Record, SubRecords};
+use idem_protocol::wal::{DeleteReason, PackedHash, Record, SubRecords};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
@@ -16,8 +16,8 @@ pub(crate) enum Operation {
     StringPut(Bytes, u64, Bytes),
     Delete(Bytes),
     DeadlinePut(Bytes, u64),
-    HashPut(Bytes, u64, Vec<(Bytes, Bytes)>),
-    HashDelete(Bytes, Vec<Bytes>),
+    /// The last bytes are a packed hash.
+    HashPut(Bytes, u64, Bytes),
     FlushDb,
     FlushAll,
     Clock,
@@ -35,21 +35,10 @@ impl Logged {
     pub(crate) fn apply(&self, keyspace: &mut Keyspace) {
         let time = UnixMs::new(self.time);
         if let [(db, operation)] = self.parts.as_slice() {
-            operation.with_record(|record| keyspace.apply(Lsn::ZERO, time, *db, record));
+            keyspace.apply(Lsn::ZERO, time, *db, &operation.record());
             return;
         }
-        // Each level borrows from the previous one: field lists, then sub-records, then the transaction.
-        let lists: Vec<_> = self
-            .parts
-            .iter()
-            .map(|(_, operation)| operation.lists())
-            .collect();
-        let records: Vec<(u8, Record<'_>)> = self
-            .parts
-            .iter()
-            .zip(&lists)
-            .map(|((db, op), (pairs, strings))| (*db, op.record(pairs, strings)))
-            .collect();
+        let records = Vec::from_iter(self.parts.iter().map(|(db, operation)| (*db, operation.record())));
         keyspace.apply(
             Lsn::ZERO,
             time,
@@ -61,29 +50,8 @@ impl Logged {
     }
 }
 
-type Lists<'a> = (Vec<(&'a [u8], &'a [u8])>, Vec<&'a [u8]>);
-
 impl Operation {
-    fn with_record(&self, use_record: impl FnOnce(&Record<'_>)) {
-        let (pairs, strings) = self.lists();
-        use_record(&self.record(&pairs, &strings));
-    }
-
-    fn lists(&self) -> Lists<'_> {
-        match self {
-            Self::HashPut(_, _, fields) => (
-                fields
-                    .iter()
-                    .map(|(name, value)| (name.as_slice(), value.as_slice()))
-                    .collect(),
-                Vec::new(),
-            ),
-            Self::HashDelete(_, fields) => (Vec::new(), fields.iter().map(Vec::as_slice).collect()),
-            _ => (Vec::new(), Vec::new()),
-        }
-    }
-
-    fn record<'a>(&'a self, pairs: &'a [(&'a [u8], &'a [u8])], strings: &'a [&'a [u8]]) -> Record<'a> {
+    fn record(&self) -> Record<'_> {
         match self {
             Self::StringPut(key, deadline, value) => Record::StringPut {
                 key,
@@ -98,14 +66,10 @@ impl Operation {
                 key,
                 deadline: Deadline::at(*deadline),
             },
-            Self::HashPut(key, deadline, _) => Record::HashPut {
+            Self::HashPut(key, deadline, packed) => Record::HashPut {
                 key,
                 deadline: Deadline::at(*deadline),
-                fields: pairs.into(),
-            },
-            Self::HashDelete(key, _) => Record::HashDelete {
-                key,
-                fields: strings.into(),
+                fields: PackedHash::decode(packed).unwrap(),
             },
             Self::FlushDb => Record::FlushDb,
             Self::FlushAll => Record::FlushAll,
@@ -195,18 +159,9 @@ fn bytes() -> impl Strategy<Value = Bytes> {
 }
 
 fn operation() -> impl Strategy<Value = (Operation, When)> {
-    let fields = || {
-        prop_oneof![
-            6 => prop::collection::vec((field(), bytes()), 1..4),
-            1 => prop::collection::vec((field(), bytes()), 80..200),
-        ]
-    };
-    let names = || {
-        prop_oneof![
-            prop::collection::vec(field(), 1..4),
-            prop::collection::vec(field(), 80..200)
-        ]
-    };
+    let fields = prop::collection::vec((field(), bytes()), 1..20).prop_map(|pairs| {
+        PackedHash::pack(pairs.iter().map(|(field, value)| (&field[..], &value[..]))).unwrap()
+    });
     let state = prop_oneof![
         Just(IdemState::Pending),
         Just(IdemState::Held { until_ms: 7 }),
@@ -216,8 +171,7 @@ fn operation() -> impl Strategy<Value = (Operation, When)> {
         6 => (key(), bytes()).prop_map(|(key, value)| Operation::StringPut(key, 0, value)),
         3 => key().prop_map(Operation::Delete),
         4 => key().prop_map(|key| Operation::DeadlinePut(key, 0)),
-        6 => (key(), fields()).prop_map(|(key, fields)| Operation::HashPut(key, 0, fields)),
-        4 => (key(), names()).prop_map(|(key, names)| Operation::HashDelete(key, names)),
+        6 => (key(), fields).prop_map(|(key, fields)| Operation::HashPut(key, 0, fields)),
         1 => prop_oneof![6 => Just(Operation::FlushDb), 1 => Just(Operation::FlushAll)],
         1 => Just(Operation::Clock),
         6 => (key(), state, bytes()).prop_map(|(key, state, result)| Operation::Idem(key, 0, state, result)),
