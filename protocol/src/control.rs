@@ -17,15 +17,15 @@
 //! | … | epoch history, as in a snapshot trailer |
 //! | 8, 8, 8 | start lsn of the newest snapshot, first lsn of the newest segment, clean mark; 2^64 − 1 = none |
 //! | 1, string | [`PendingChange`] (0 = none) and its details |
-//! | 8 | committed floor; format 3 omits it if it is 0 |
-//! | 1, 1 | cause of a horizon that is due (0 = none), and whether replies precede syncs; not in format 3 |
-//! | 8 | [`Control::expired_until`]; from format 5 on, and omitted if it is 0 |
+//! | 8 | committed floor |
+//! | 1 | cause of a horizon that is due; 0 = none |
+//! | 8 | [`Control::expired_until`] |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
 
 use crate::cursor::{Cursor, put_epoch, put_string, u32_at};
 use crate::horizon::HorizonCause;
 use crate::snapshot::{put_history, read_history};
-use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, OLDEST_FORMAT};
+use crate::wal::{BodyError, FORMAT_VERSION, HeaderError};
 use crate::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
 /// The first eight bytes of each copy.
@@ -191,9 +191,7 @@ impl ControlCopy {
         put_string(&mut body, control.pending_detail.as_bytes());
         body.extend_from_slice(&control.committed.get().to_le_bytes());
         body.push(HorizonCause::encode(control.horizon_due));
-        if control.expired_until.get() > 0 {
-            body.extend_from_slice(&control.expired_until.get().to_le_bytes());
-        }
+        body.extend_from_slice(&control.expired_until.get().to_le_bytes());
 
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
@@ -217,17 +215,15 @@ impl ControlCopy {
             return Err(HeaderError::Damaged);
         }
         match u32_at(slot, 8) {
-            format @ OLDEST_FORMAT..=FORMAT_VERSION => {
-                Self::decode_body(format, &checked[PREFIX_BYTES..]).map_err(|_| HeaderError::Damaged)
-            }
+            FORMAT_VERSION => Self::decode_body(&checked[PREFIX_BYTES..]).map_err(|_| HeaderError::Damaged),
             other => Err(HeaderError::of_format(other)),
         }
     }
 
-    fn decode_body(format: u32, body: &[u8]) -> Result<Self, BodyError> {
+    fn decode_body(body: &[u8]) -> Result<Self, BodyError> {
         let mut cursor = Cursor::new(body);
         let sequence = cursor.u64()?;
-        let mut control = Control {
+        let control = Control {
             node: cursor.node()?,
             cluster: ClusterId(cursor.array()?),
             role: match cursor.u8()? {
@@ -245,15 +241,10 @@ impl ControlCopy {
             clean_end: read_lsn(&mut cursor)?,
             pending_change: PendingChange::decode(cursor.u8()?),
             pending_detail: read_text(&mut cursor)?,
-            ..Control::default()
+            committed: cursor.lsn()?,
+            horizon_due: HorizonCause::decode(cursor.u8()?)?,
+            expired_until: read_time(&mut cursor)?,
         };
-        if format == OLDEST_FORMAT {
-            control.committed = Lsn::new(read_unless_zero(&mut cursor)?);
-        } else {
-            control.committed = cursor.lsn()?;
-            control.horizon_due = HorizonCause::decode(cursor.u8()?)?;
-            control.expired_until = UnixMs::new(read_unless_zero(&mut cursor)?);
-        }
         if cursor.is_at_end() {
             Ok(ControlCopy { sequence, control })
         } else {
@@ -271,14 +262,8 @@ fn read_lsn(cursor: &mut Cursor<'_>) -> Result<Option<Lsn>, BodyError> {
     Ok((lsn != Lsn::MAX).then_some(lsn))
 }
 
-/// Reads a last field that is omitted if it is 0.
-fn read_unless_zero(cursor: &mut Cursor<'_>) -> Result<u64, BodyError> {
-    if cursor.is_at_end() {
-        return Ok(0);
-    }
-    Some(cursor.u64()?)
-        .filter(|number| *number > 0)
-        .ok_or(BodyError::TrailingBytes)
+fn read_time(cursor: &mut Cursor<'_>) -> Result<UnixMs, BodyError> {
+    cursor.time()?.map_err(BodyError::Time)
 }
 
 fn read_text(cursor: &mut Cursor<'_>) -> Result<String, BodyError> {

@@ -20,8 +20,7 @@ pub struct Horizon {
     pub time: UnixMs,
     /// The event.
     pub cause: HorizonCause,
-    /// The time of the last record that has survived the outage. `None` if operations can have run until `time`, or if
-    /// version 0.3.0 has set the horizon.
+    /// The time of the last record that has survived the outage. `None` if operations can have run until `time`.
     pub survived: Option<UnixMs>,
 }
 
@@ -87,26 +86,27 @@ impl Horizon {
 pub struct Loss {
     /// The event.
     pub cause: HorizonCause,
-    /// The time of the preceding record. `None` for a new deployment, and in the logs of version 0.3.0.
-    pub survived: Option<UnixMs>,
+    /// The time of the preceding record. It is zero for a new deployment, whose log cannot contradict the start of an outage.
+    pub survived: UnixMs,
 }
 
 impl Loss {
     /// The loss that an EpochStart at `lsn` carries. Its node knows of the cause `due`, and the log ends at `log_time`.
     pub fn of_epoch(due: Option<HorizonCause>, lsn: Lsn, log_time: UnixMs) -> Option<Loss> {
         let cause = due.or((lsn == Lsn::ZERO).then_some(HorizonCause::NewDeployment))?;
-        let survived = (cause != HorizonCause::NewDeployment).then_some(log_time);
+        let survived = match cause {
+            HorizonCause::NewDeployment => UnixMs::ZERO,
+            _ => log_time,
+        };
         Some(Loss { cause, survived })
     }
 
     /// The horizon that an EpochStart at `time` sets.
     pub fn horizon(self, time: UnixMs) -> Horizon {
-        // A new log has no record that could contradict the start of an outage.
-        let is_new = self.cause == HorizonCause::NewDeployment;
         Horizon {
             time,
             cause: self.cause,
-            survived: self.survived.or(is_new.then_some(UnixMs::ZERO)),
+            survived: Some(self.survived),
         }
     }
 }
@@ -172,7 +172,7 @@ mod tests {
         UnixMs::new(number * OUTAGE_MARGIN_MS)
     }
 
-    fn restore(survived: Option<UnixMs>) -> Horizon {
+    fn restore(survived: UnixMs) -> Horizon {
         let cause = HorizonCause::Restore;
         Loss { cause, survived }.horizon(minute(30))
     }
@@ -180,18 +180,19 @@ mod tests {
     #[test]
     fn only_an_outage_with_a_known_last_record_is_lowered() {
         let lowered = |horizon: Horizon, since| horizon.lowered(minute(since)).map(|horizon| horizon.time);
-        let known = restore(Some(minute(10)));
+        let known = restore(minute(10));
         assert_eq!(lowered(known, 9), Err(NotLowered::StillServed(minute(10))));
         assert_eq!(lowered(known, 10), Ok(minute(11)));
         assert_eq!(lowered(known, 40), Ok(minute(30)));
-        assert_eq!(lowered(restore(None), 10), Err(NotLowered::NoOutage));
-        assert_eq!(lowered(restore(None), 40), Ok(minute(30)));
+        let flush = Horizon::fixed(minute(30), HorizonCause::Flush);
+        assert_eq!(lowered(flush, 10), Err(NotLowered::NoOutage));
+        assert_eq!(lowered(flush, 40), Ok(minute(30)));
     }
 
     #[test]
     fn a_later_horizon_keeps_the_loss_of_an_earlier_one() {
         let (known, merge) = (
-            restore(Some(minute(10))),
+            restore(minute(10)),
             Horizon::fixed(minute(20), HorizonCause::Merge),
         );
         let adopted = Horizon::of_adoption(minute(30), Some(merge));

@@ -14,7 +14,7 @@
 use crate::cursor::{Cursor, put_epoch, u32_at};
 use crate::results::{Bucket, ListedFile, Place};
 use crate::wal::record::encode_with;
-use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, OLDEST_FORMAT, RawRecord, Record};
+use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, RawRecord, Record};
 use crate::{ClusterId, Epoch, HistoryEntry, Lsn, UnixMs};
 
 /// The number of valid snapshots that a directory keeps. It takes as many new ones to free what they hold.
@@ -27,7 +27,7 @@ pub const SNAPSHOT_HEADER_BYTES: usize = 44;
 pub const TRAILER_MARK: u32 = u32::MAX;
 /// The size of the trailer's mark and length.
 pub const TRAILER_PREFIX_BYTES: usize = 8;
-/// These opcodes never appear in a log. Opcode 64 is retired.
+/// These opcodes never appear in a log.
 const FILE_OPCODE: u8 = 65;
 const TOMBSTONE_OPCODE: u8 = 66;
 const HIDDEN_OPCODE: u8 = 67;
@@ -60,7 +60,7 @@ impl SnapshotHeader {
         if bytes[..8] != MAGIC || u32_at(bytes, 40) != crc32fast::hash(&bytes[..40]) {
             return Err(HeaderError::Damaged);
         }
-        if !(OLDEST_FORMAT..=FORMAT_VERSION).contains(&u32_at(bytes, 8)) {
+        if u32_at(bytes, 8) != FORMAT_VERSION {
             return Err(HeaderError::of_format(u32_at(bytes, 8)));
         }
         let mut cursor = Cursor::new(&bytes[12..40]);

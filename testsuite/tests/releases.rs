@@ -2,6 +2,8 @@
 //!
 //! Method: `releases/VERSION.tar.gz` has directories that the release has written, and the replies that it gave for them.
 //! `IDEM_BLESS=1` adds the archive of a new version. **Never change an existing archive.**
+//!
+//! Between two releases, the format can still change. The test then writes a temporary archive with this build, and checks it too.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,12 +21,13 @@ use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, require, walctl};
 
 const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/releases");
+const CHANGELOG: &str = include_str!("../../CHANGELOG.md");
 /// A server without a cluster, and the three nodes of a shard.
 const NODES: [&str; 4] = ["server", "node-0", "node-1", "node-2"];
 
 const LATE: &str = "32503680000000";
 /// Every kind of record. All deadlines move to the year 3000.
-const WRITES: &str = "SET {k}string v; INCR {k}counter; HSET {k}hash a 1 b 2; HDEL {k}hash b; SET {k}gone v; DEL {k}gone; \
+const WRITES: &str = "SET {k}string v; INCR {k}counter; HSET {k}hash a 1 b 2; SET {k}gone v; DEL {k}gone; \
     MULTI; SET {k}first 1; SET {k}second 2; EXEC; ONCE {k}once 600000; LIMIT {k}limit 1 600000; \
     HORIZON SET 0; IDEM {k}kept BEGIN f o 600000 HOLD 1 KEEP; IDEM {k}released BEGIN f o 600000 HOLD 1 KEEP; \
     IDEM {k}forgotten BEGIN f o 600000 HOLD 600000 KEEP AGE 600000; PEXPIREAT {k}forgotten LATE; \
@@ -187,7 +190,7 @@ fn assert_refused(node: &Node, format: u32) {
 
 #[test]
 fn a_directory_in_an_older_or_newer_format_is_refused() {
-    for format in [2, FORMAT_VERSION + 1] {
+    for format in [FORMAT_VERSION - 1, FORMAT_VERSION + 1] {
         let node = Node::primary(options());
         assert_eq!(node.ask("IDEM k BEGIN f o 600000"), "[acquired]");
         node.kill();
@@ -235,15 +238,19 @@ fn check_archive(archive: &Path) {
 fn this_build_reads_the_directories_of_every_release() {
     require::program("tar");
     let own = Path::new(RELEASES).join(concat!(env!("CARGO_PKG_VERSION"), ".tar.gz"));
-    if !own.exists() && std::env::var_os("IDEM_BLESS").is_some() {
+    if CHANGELOG.lines().any(|line| line == "## Unreleased") {
+        let dir = TestDir::new("unreleased", 0);
+        let temporary = dir.path().join("unreleased.tar.gz");
+        create_archive(&temporary);
+        check_archive(&temporary);
+    } else if !own.exists() {
+        let may_write = std::env::var_os("IDEM_BLESS").is_some();
+        assert!(may_write, "{} is missing; IDEM_BLESS=1 writes it", own.display());
+        fs::create_dir_all(RELEASES).unwrap();
         create_archive(&own);
     }
-    assert!(
-        own.exists(),
-        "{} is missing; IDEM_BLESS=1 writes it",
-        own.display()
-    );
-    for archive in fs::read_dir(RELEASES).unwrap() {
+    // The first release creates the folder.
+    for archive in fs::read_dir(RELEASES).into_iter().flatten() {
         check_archive(&archive.unwrap().path());
     }
 }

@@ -140,7 +140,7 @@ pub fn minimum_members(voters: &[Voter]) -> usize {
 
 /// A reason why a node should not be the primary, the most severe one first.
 ///
-/// An older node drops the link on an unknown variant. A further problem therefore needs an optional field in [`NodeStatus`].
+/// A node drops the link on an unknown variant. For a rolling upgrade, a further problem therefore needs an optional field in [`NodeStatus`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Problem {
     /// The log is too damaged for a start, so the node waits for a copy.

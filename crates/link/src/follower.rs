@@ -21,10 +21,6 @@ use crate::node_list::NodeList;
 /// No real log is this long. The bound keeps the arithmetic on lsns from overflowing.
 const LSN_LIMIT: Lsn = Lsn::new(1 << 63);
 
-/// The format of release 0.3.0, with which rolling upgrades begin. Such an upgrade takes the primary last, so a follower must
-/// accept a primary that is older than itself.
-const OLDEST_PRIMARY_FORMAT: u32 = 4;
-
 /// The only source from which a cluster node takes records, a truncation or a full resync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Fence {
@@ -223,9 +219,9 @@ impl Follower {
                 return Err(self.redirection(sanitize(&text), &primary_address));
             }
             (_, Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
-            (Phase::Hello, Message::Hello(hello)) if hello.format < OLDEST_PRIMARY_FORMAT => {
+            (Phase::Hello, Message::Hello(hello)) if hello.format != FORMAT_VERSION => {
                 return Err(LinkError::Rejected(format!(
-                    "the primary has the older log format {}; upgrade it",
+                    "the primary has log format {}, and this version reads only format {FORMAT_VERSION}; run the same version on both",
                     hello.format
                 )));
             }

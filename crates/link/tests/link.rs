@@ -79,11 +79,10 @@ fn stream(replica: &Hello, primary: &Hello, records: &[u8], chunk: usize) -> Vec
     encode(&messages)
 }
 
-/// A rolling upgrade takes the primary last.
 #[test]
-fn a_replica_follows_a_primary_of_every_release_since_0_3_0() {
+fn a_replica_follows_only_a_primary_with_its_own_format() {
     let ((replica, own), (primary, bytes)) = (log("a"), log("aw"));
-    for format in 3..=FORMAT_VERSION {
+    for format in FORMAT_VERSION - 1..=FORMAT_VERSION + 1 {
         let primary = Hello {
             format,
             ..primary.clone()
@@ -91,9 +90,12 @@ fn a_replica_follows_a_primary_of_every_release_since_0_3_0() {
         let wire = stream(&replica, &primary, &bytes[own.len()..], 100);
         let (records, error) = feed(&mut Follower::new(replica.clone(), false), &wire);
         match error {
-            None => assert!(format >= 4 && records == bytes[own.len()..], "{format}"),
+            None => assert!(
+                format == FORMAT_VERSION && records == bytes[own.len()..],
+                "{format}"
+            ),
             Some(error) => assert!(
-                format == 3 && error.to_string().contains("upgrade it"),
+                format != FORMAT_VERSION && error.to_string().contains("reads only format"),
                 "{format}: {error}"
             ),
         }

@@ -47,19 +47,27 @@ impl Horizon {
 /// A loss shares the byte of its cause with the epoch's reason. These functions cover the bytes after that one.
 impl Loss {
     pub(crate) fn encoded_len(loss: Option<Loss>) -> u64 {
-        survived_len(loss.and_then(|loss| loss.survived))
+        survived_len(loss.and_then(Loss::stored_time))
     }
 
     pub(crate) fn put(loss: Option<Loss>, out: &mut Vec<u8>) {
-        put_survived(loss.and_then(|loss| loss.survived), out);
+        put_survived(loss.and_then(Loss::stored_time), out);
     }
 
     pub(crate) fn read(cause: u8, cursor: &mut Cursor<'_>) -> Result<Option<Loss>, BodyError> {
         let Some(cause) = HorizonCause::decode(cause)? else {
             return Ok(None);
         };
-        let survived = read_survived(cursor)?;
+        let survived = match cause {
+            HorizonCause::NewDeployment => UnixMs::ZERO,
+            _ => cursor.time()?.map_err(BodyError::Time)?,
+        };
         Ok(Some(Loss { cause, survived }))
+    }
+
+    /// A new deployment has no earlier record, so it stores no time.
+    fn stored_time(self) -> Option<UnixMs> {
+        (self.cause != HorizonCause::NewDeployment).then_some(self.survived)
     }
 }
 

@@ -17,7 +17,6 @@ pub use opcode::{DeleteReason, EpochReason, Opcode};
 pub use packed_hash::{HASH_BYTES_MAX, PackedHash, Pair};
 pub use raw::{RawRecord, RecordError};
 pub use record::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record, SubRecords};
-pub(crate) use segment_header::OLDEST_FORMAT;
 pub use segment_header::{
     FORMAT_VERSION, HeaderError, Predecessor, SECOND_COPY_OFFSET, SEGMENT_HEADER_BYTES, SegmentHeader,
     parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,

@@ -11,10 +11,8 @@ use crate::cursor::{Cursor, u32_at};
 use crate::wal::Salt;
 use crate::{ClusterId, Epoch, Lsn, NodeId};
 
-/// The version of the disk formats that this build writes.
-pub const FORMAT_VERSION: u32 = 5;
-/// The oldest version that this build reads: that of release 0.2.0.
-pub(crate) const OLDEST_FORMAT: u32 = 3;
+/// The version of the disk formats that this build reads and writes.
+pub const FORMAT_VERSION: u32 = 6;
 /// Bytes before the first frame.
 pub const SEGMENT_HEADER_BYTES: usize = 4096;
 /// The offset of the second header copy.
@@ -59,7 +57,7 @@ pub enum HeaderError {
     #[error("damaged header")]
     Damaged,
     /// Undamaged, but too old or too new.
-    #[error("format {0}, this version reads {OLDEST_FORMAT} to {FORMAT_VERSION}")]
+    #[error("format {0}, this version reads only format {FORMAT_VERSION}")]
     OtherFormat(u32),
 }
 
@@ -124,10 +122,10 @@ impl SegmentHeader {
         if bytes[..8] != MAGIC || u32_at(bytes, 100) != crc32fast::hash(&bytes[..100]) {
             return Err(HeaderError::Damaged);
         }
-        // Every format keeps magic, version and checksum at these offsets, so that older readers can report the
+        // Every format keeps magic, version and checksum at these offsets, so that every build can report the
         // version.
         match u32_at(bytes, 8) {
-            OLDEST_FORMAT..=FORMAT_VERSION => {}
+            FORMAT_VERSION => {}
             other => return Err(HeaderError::of_format(other)),
         }
         let mut cursor = Cursor::new(&bytes[12..100]);
