@@ -16,7 +16,7 @@
 //! | 8 | clock offset, signed milliseconds |
 //! | … | epoch history, as in a snapshot trailer |
 //! | 8, 8, 8 | start lsn of the newest snapshot, first lsn of the newest segment, clean mark; 2^64 − 1 = none |
-//! | 1, string | [`PendingChange`] (0 = none) and its details |
+//! | 1, … | [`PendingChange`]: 0 none; 1 resync; 2 install, string; 3 rewind, lsn, string; 4 restore, time |
 //! | 8 | committed floor |
 //! | 1 | cause of a horizon that is due; 0 = none |
 //! | 8 | [`Control::expired_until`] |
@@ -35,48 +35,91 @@ pub const SLOT_BYTES: usize = 64 << 10;
 /// Bytes before the body: magic, format, length.
 const PREFIX_BYTES: usize = 16;
 
-/// A change of several steps that has begun and is not finished. [`Control::pending_detail`] has its details.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// A change of several steps that has begun and is not finished.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum PendingChange {
     /// No change is in progress.
     #[default]
     None,
     /// REPLICAOF has named a primary. The replica may resync from it, even if that primary lacks some of its records.
     Resync,
-    /// This is the control file of a new copy. The detail names the old log's directory in `diverged/`.
-    Install,
+    /// This is the control file of a new copy.
+    Install {
+        /// The place of the old log.
+        old_log: DivergedName,
+    },
     /// A cluster node is truncating a diverged tail. The next start completes the truncation.
-    Rewind,
-    /// A restored directory has not been started yet. The detail is the restore's UTC date, as `YYYY-MM-DD`.
-    /// A start on that date accepts the old time of the log.
-    Restore,
-    /// A byte that names none of these changes. It has no effect, and is written back as it was read.
-    Unknown(u8),
+    Rewind(Rewind),
+    /// A restored directory has not been started yet. A start on the UTC date of the restore accepts the old time of the log.
+    Restore {
+        /// The wall clock at the restore.
+        at: UnixMs,
+    },
 }
 
+/// The truncation of a diverged tail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rewind {
+    /// The new end of the log.
+    pub lsn: Lsn,
+    /// The place of the tail.
+    pub name: DivergedName,
+}
+
+/// The name of a directory in `diverged/`, such as `<epoch>-<lsn>`, with one `+` for each earlier use of that name.
+/// A start moves files there, so the decoder accepts only these characters, which cannot lead out of `diverged/`.
+pub type DivergedName = String;
+
 impl PendingChange {
-    /// The change that `byte` stands for on disk.
-    pub const fn decode(byte: u8) -> PendingChange {
-        match byte {
-            0 => PendingChange::None,
-            1 => PendingChange::Resync,
-            2 => PendingChange::Install,
-            4 => PendingChange::Rewind,
-            5 => PendingChange::Restore,
-            other => PendingChange::Unknown(other),
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            PendingChange::None => out.push(0),
+            PendingChange::Resync => out.push(1),
+            PendingChange::Install { old_log } => {
+                out.push(2);
+                put_string(out, old_log.as_bytes());
+            }
+            PendingChange::Rewind(Rewind { lsn, name }) => {
+                out.push(3);
+                out.extend_from_slice(&lsn.get().to_le_bytes());
+                put_string(out, name.as_bytes());
+            }
+            PendingChange::Restore { at } => {
+                out.push(4);
+                out.extend_from_slice(&at.get().to_le_bytes());
+            }
         }
     }
 
-    const fn encode(self) -> u8 {
-        match self {
-            PendingChange::None => 0,
-            PendingChange::Resync => 1,
-            PendingChange::Install => 2,
-            PendingChange::Rewind => 4,
-            PendingChange::Restore => 5,
-            PendingChange::Unknown(byte) => byte,
-        }
+    fn read(cursor: &mut Cursor<'_>) -> Result<PendingChange, BodyError> {
+        Ok(match cursor.u8()? {
+            0 => PendingChange::None,
+            1 => PendingChange::Resync,
+            2 => PendingChange::Install {
+                old_log: read_diverged_name(cursor)?,
+            },
+            3 => PendingChange::Rewind(Rewind {
+                lsn: cursor.lsn()?,
+                name: read_diverged_name(cursor)?,
+            }),
+            4 => PendingChange::Restore {
+                at: read_time(cursor)?,
+            },
+            other => return Err(BodyError::Reason(other)),
+        })
     }
+}
+
+/// Whether `name` has the characters of a [`DivergedName`].
+pub fn is_diverged_name(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| b"0123456789-+".contains(&byte))
+}
+
+fn read_diverged_name(cursor: &mut Cursor<'_>) -> Result<DivergedName, BodyError> {
+    let name = read_text(cursor)?;
+    is_diverged_name(&name)
+        .then_some(name)
+        .ok_or(BodyError::DivergedName)
 }
 
 /// The replication role of a node. The numbers are the bytes on disk.
@@ -116,8 +159,6 @@ pub struct Control {
     pub clean_end: Option<Lsn>,
     /// The change that is in progress.
     pub pending_change: PendingChange,
-    /// Details of the pending change.
-    pub pending_detail: String,
     /// The committed floor: the log is synced at least up to here, and no failover can truncate it below.
     pub committed: Lsn,
     /// The log may have lost records, so the next EpochStart must set the horizon. The cause is stored before the node
@@ -187,8 +228,7 @@ impl ControlCopy {
         put_lsn(&mut body, control.newest_snapshot);
         put_lsn(&mut body, control.newest_segment);
         put_lsn(&mut body, control.clean_end);
-        body.push(control.pending_change.encode());
-        put_string(&mut body, control.pending_detail.as_bytes());
+        control.pending_change.put(&mut body);
         body.extend_from_slice(&control.committed.get().to_le_bytes());
         body.push(HorizonCause::encode(control.horizon_due));
         body.extend_from_slice(&control.expired_until.get().to_le_bytes());
@@ -239,8 +279,7 @@ impl ControlCopy {
             newest_snapshot: read_lsn(&mut cursor)?,
             newest_segment: read_lsn(&mut cursor)?,
             clean_end: read_lsn(&mut cursor)?,
-            pending_change: PendingChange::decode(cursor.u8()?),
-            pending_detail: read_text(&mut cursor)?,
+            pending_change: PendingChange::read(&mut cursor)?,
             committed: cursor.lsn()?,
             horizon_due: HorizonCause::decode(cursor.u8()?)?,
             expired_until: read_time(&mut cursor)?,

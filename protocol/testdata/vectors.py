@@ -14,7 +14,7 @@ import zlib
 
 HERE = pathlib.Path(__file__).parent
 NONE = 2**64 - 1
-FORMAT = 5
+FORMAT = 6
 
 NODE_A = bytes(range(0x10, 0x20))
 NODE_B = bytes(range(0x20, 0x30))
@@ -112,13 +112,6 @@ def hash_put(key, deadline, pairs):
     return rows
 
 
-def hash_delete(key, fields):
-    rows = string(key, "key") + u32(len(fields), "field count")
-    for field in fields:
-        rows += string(field, "field")
-    return rows
-
-
 def idempotency_put(key, deadline, rows):
     return string(key, "key") + u64(deadline, "deadline, Unix ms; never 0") + rows
 
@@ -192,7 +185,6 @@ RECORDS = [
     ("deadline-put", 3, "DeadlinePut", 0, string(b"greeting", "key") + u64(DEADLINE, "deadline, Unix ms")),
     ("deadline-put-none", 3, "DeadlinePut", 0, string(b"greeting", "key") + u64(0, "deadline: none")),
     ("hash-put", 4, "HashPut", 1, hash_put(b"cart", DEADLINE, [(b"apple", b"3"), (b"", b"")])),
-    ("hash-delete", 5, "HashDelete", 1, hash_delete(b"cart", [b"apple", b"pear"])),
     ("flush-db", 6, "FlushDb", 9, []),
     ("flush-all", 7, "FlushAll", 0, []),
     (
@@ -206,7 +198,6 @@ RECORDS = [
                 (2, "Delete", 0, u8(0, "reason: command") + string(b"b", "key")),
                 (3, "DeadlinePut", 1, string(b"c", "key") + u64(DEADLINE, "deadline, Unix ms")),
                 (4, "HashPut", 1, hash_put(b"d", 0, [(b"f", b"v")])),
-                (5, "HashDelete", 1, hash_delete(b"d", [b"f"])),
                 (6, "FlushDb", 2, []),
                 (53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, idem(0, b"f", b"o"))),
             ]
@@ -231,11 +222,11 @@ RECORDS = [
     ("idempotency-forgotten", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, FORGOTTEN)),
     ("idempotency-released", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, RELEASED)),
     ("idempotency-merged", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, COMPLETED + u8(1, "mark of a merge"))),
-    ("horizon-set", 54, "Horizon", 0, u8(8, "cause: operator") + u64(TIME - 5000, "horizon, Unix ms")),
+    ("horizon-set", 54, "Horizon", 0, u8(7, "cause: operator") + u64(TIME - 5000, "horizon, Unix ms")),
     ("horizon-clear", 54, "Horizon", 0, u8(0, "cause: no horizon")),
-    ("epoch-forced", 48, "EpochStart", 0, epoch_start(EPOCH, NODE_B, BEFORE, 0x41, "promotion; horizon: forced failover")),
+    ("epoch-forced", 48, "EpochStart", 0, epoch_start(EPOCH, NODE_B, BEFORE, 0x41, "promotion; horizon: forced failover") + SURVIVED),
     ("horizon-outage", 54, "Horizon", 0, u8(2, "cause: restore") + u64(TIME - 5000, "horizon, Unix ms") + SURVIVED),
-    ("epoch-long-stop", 48, "EpochStart", 0, epoch_start(EPOCH, NODE_B, BEFORE, 0xA1, "promotion; horizon: long stop") + SURVIVED),
+    ("epoch-long-stop", 48, "EpochStart", 0, epoch_start(EPOCH, NODE_B, BEFORE, 0x91, "promotion; horizon: long stop") + SURVIVED),
 ]
 
 
@@ -381,7 +372,7 @@ def results():
     return [("file", file), ("snapshot", rows), ("list-of-three-blocks", large)]
 
 
-def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, detail, floor=0, horizon=(0, 0)):
+def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, floor=0, horizon=0, expired=0):
     """One of the two copies in a control file, without its padding."""
     body = u64(sequence, "sequence number") + raw(NODE_A, "node id") + raw(CLUSTER, "cluster id")
     body += u8(role, "role: " + ["primary", "replica", "cluster node"][role]) + string(address, "primary's address")
@@ -394,36 +385,26 @@ def control(sequence, role, address, newest, clock_offset, entries, snapshot_at,
         (clean, "clean mark: end lsn"),
     ]:
         body += u64(value, what + (" (none)" if value == NONE else ""))
-    body += u8(pending, "pending change") + string(detail, "pending change's details")
-    if FORMAT == 3:
-        body += u64(floor, "committed floor") if floor else []
-    else:
-        body += u64(floor, "committed floor") + u8(horizon[0], "cause of a horizon that is due")
-        body += u8(horizon[1], "replies precede syncs")
+    body += pending + u64(floor, "committed floor") + u8(horizon, "cause of a horizon that is due")
+    body += u64(expired, "result files are removed up to this time, Unix ms")
     rows = raw(b"IDEMCTL2", "magic") + u32(FORMAT, f"format {FORMAT}") + u32(len(join(body)), "body length") + body
     return rows + u32(crc(join(rows)), "CRC-32 of all bytes before it")
 
 
 def controls():
-    new = (b"", (0, 0), 0, [], NONE, 0, NONE, 0, b"")
-    full = (b"10.0.0.1:6379", (8, 0x1122), -1500, HISTORY, 5000, 4096, 7000, 2, "zurück".encode())
+    new = (b"", (0, 0), 0, [], NONE, 0, NONE)
+    full = (b"10.0.0.1:6379", (8, 0x1122), -1500, HISTORY, 5000, 4096, 7000)
+    none = u8(0, "pending change: none")
+    install = u8(2, "pending change: install") + string(b"7-5000+", "directory of the old log")
+    rewind = u8(3, "pending change: rewind") + u64(6500, "new end lsn") + string(b"7-6500", "directory of the tail")
+    restore = u8(4, "pending change: restore") + u64(TIME, "time of the restore, Unix ms")
     return [
-        ("new-primary", control(1, 0, *new)),
-        ("replica", control(42, 1, *full)),
-        ("cluster-node", control(2, 2, *new)),
-        ("committed-floor", control(3, 2, *new, floor=6000)),
-        ("horizon-due", control(4, 0, *new, horizon=(2, 1))),
+        ("new-primary", control(1, 0, *new, none)),
+        ("replica", control(42, 1, *full, install, expired=TIME)),
+        ("cluster-node", control(2, 2, *new, none)),
+        ("committed-floor", control(3, 2, *new, rewind, floor=6000)),
+        ("horizon-due", control(4, 0, *new, restore, horizon=2)),
     ]
-
-
-def older_headers(version):
-    """The headers that an earlier release wrote: 3 is 0.2.0, and 4 is 0.3.0."""
-    global FORMAT
-    current, FORMAT = FORMAT, version
-    vectors = [("segment-header", segment_copy(0, (0, 0), None)), ("snapshot", dict(snapshots())["empty"])]
-    vectors += [(name, rows) for name, rows in controls() if name in ("replica", "committed-floor")]
-    FORMAT = current
-    return vectors
 
 
 # --- link ---------------------------------------------------------------------------------------
@@ -533,8 +514,6 @@ def main():
     write("snapshot", "Whole snapshot files", snapshots())
     write("results", "A result file, and a snapshot that lists it", results())
     write("control", "Whole control files", controls())
-    for version in (3, 4):
-        write(f"format-{version}", f"Headers of format {version}, which later versions only read", older_headers(version))
     write("link", "Messages of the link, each type once", links())
     write("shard-link", "Messages between shards", shard_links())
 

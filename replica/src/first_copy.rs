@@ -69,8 +69,7 @@ impl Copied {
         let name = install::unused_name(&self.dir, saved);
         Ok(self.control.publish(|control| {
             control.newest_epoch = control.newest_epoch.max(old_epoch);
-            control.pending_change = PendingChange::Install;
-            control.pending_detail = name;
+            control.pending_change = PendingChange::Install { old_log: name };
         })?)
     }
 }

@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use idem_protocol::control::{Control, PendingChange};
+use idem_protocol::control::{Control, PendingChange, is_diverged_name};
 use idem_protocol::names::NEXT_NAME;
 use idem_protocol::wal::segment_name;
 use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
@@ -75,8 +75,9 @@ pub fn commit_empty(
     let storage = create_next(dir).map_err(io::Error::other)?;
     let prepare = |control: &mut Control| {
         control.newest_epoch = newest_epoch;
-        control.pending_change = PendingChange::Install;
-        control.pending_detail = unused_name(dir, old);
+        control.pending_change = PendingChange::Install {
+            old_log: unused_name(dir, old),
+        };
     };
     create_cluster_log(&storage, params, prepare).map_err(io::Error::other)
 }
@@ -109,10 +110,6 @@ pub(crate) fn unused_name(dir: &Path, saved: Option<(u64, Lsn)>) -> String {
     name
 }
 
-fn is_diverged_name(name: &str) -> bool {
-    !name.is_empty() && name.bytes().all(|byte| b"0123456789-+".contains(&byte))
-}
-
 /// Installs a committed copy, if there is one. Returns the new path of the old log, if this call moved and saved it.
 ///
 /// The caller holds the directory lock and has closed the old log. After an error, the process must exit.
@@ -128,20 +125,18 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
         return Ok(None);
     }
     let control = Control::decode(&fs::read(next.join(CONTROL_NAME))?).ok();
-    let control = control
-        .filter(|control| {
-            control.pending_change == PendingChange::Install && is_diverged_name(&control.pending_detail)
-        })
-        .ok_or_else(|| {
-            io::Error::other("next/control is not the control file of a new copy; move next/ away")
-        })?;
+    let Some(PendingChange::Install { old_log }) = control.map(|control| control.pending_change) else {
+        return Err(io::Error::other(
+            "next/control is not the control file of a new copy; move next/ away",
+        ));
+    };
     // A killed process may have left renames that are visible but not durable.
     sync(&next)?;
     sync(dir)?;
     let mut moved = None;
     if dir.join(CONTROL_NAME).try_exists()? {
         let diverged = dir.join(Dir::Diverged.path());
-        let old = diverged.join(&control.pending_detail);
+        let old = diverged.join(&old_log);
         create_directory(&old)?;
         sync(&diverged)?;
         sync(dir)?;
@@ -152,7 +147,7 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     remove_next(dir)?;
     // The remaining steps only free space, so a failure must not stop the start.
     remove_discarded(dir);
-    if is_discarded(&control.pending_detail) {
+    if is_discarded(&old_log) {
         return Ok(None);
     }
     if let Some(old) = &moved {
@@ -327,17 +322,20 @@ mod tests {
             .unwrap();
         fs::write(dir.join("snap/snapshot"), detail).unwrap();
         let control = Control {
-            pending_change: PendingChange::Install,
-            pending_detail: detail.to_owned(),
+            pending_change: PendingChange::Install {
+                old_log: detail.to_owned(),
+            },
             ..Control::default()
         };
         fs::write(dir.join(CONTROL_NAME), control.encode()).unwrap();
     }
 
     fn detail(dir: &Path) -> String {
-        Control::decode(&fs::read(dir.join(CONTROL_NAME)).unwrap())
-            .unwrap()
-            .pending_detail
+        let control = Control::decode(&fs::read(dir.join(CONTROL_NAME)).unwrap()).unwrap();
+        let PendingChange::Install { old_log } = control.pending_change else {
+            panic!("expected the control file of a copy")
+        };
+        old_log
     }
 
     #[test]
@@ -350,7 +348,7 @@ mod tests {
                 let temporary = tempfile::tempdir().unwrap();
                 let dir = temporary.path();
                 let (next, old) = (dir.join(NEXT_NAME), dir.join("diverged/1-73"));
-                create_log(dir, 100, "");
+                create_log(dir, 100, "1-24");
                 create_log(&next, 200, "1-73");
                 create_directory(&old).unwrap();
                 let renames = [(dir, &*old), (&*next, dir)]
@@ -361,7 +359,7 @@ mod tests {
                 finish(dir).unwrap();
                 discard_incomplete(dir, Keep::ResultFiles).unwrap();
                 assert_eq!((log_bytes(dir), detail(dir)), (204, "1-73".to_owned()));
-                assert_eq!((log_bytes(&old), detail(&old)), (100, String::new()));
+                assert_eq!((log_bytes(&old), detail(&old)), (104, "1-24".to_owned()));
                 assert!(!next.exists());
             }
         }
@@ -379,8 +377,8 @@ mod tests {
     fn keeps_the_newest_old_log_and_older_ones_within_the_limit() {
         let temporary = tempfile::tempdir().unwrap();
         let dir = temporary.path();
-        create_log(dir, 1, "");
-        for (next_bytes, saved) in [(2, vec![1]), (2 << 30, vec![1, 6]), (3, vec![(2 << 30) + 5])] {
+        create_log(dir, 1, "1-24");
+        for (next_bytes, saved) in [(2, vec![5]), (2 << 30, vec![5, 6]), (3, vec![(2 << 30) + 5])] {
             create_log(
                 &dir.join(NEXT_NAME),
                 next_bytes,

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use idem_cli::text::now_ms;
-use idem_protocol::control::Control;
+use idem_protocol::control::{Control, PendingChange, Rewind};
 use idem_protocol::results::{Checksum, ListedFile};
 use idem_protocol::wal::{HeaderError, SegmentHeader, segment_name, snapshot_name};
 use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs, clock};
@@ -27,7 +27,6 @@ use idem_replica::BACKUP_MARKER;
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::is_locked;
 use idem_wal::reader::HeaderPage;
-use idem_wal::recovery::rewind::Rewind;
 use idem_wal::recovery::unfinished;
 use idem_wal::results;
 use idem_wal::storage::durable::{list_lsns, read_exact_or_end};
@@ -357,7 +356,10 @@ impl Source {
 
     /// The truncation that a cluster node has begun. The log may still contain the records that it removes.
     pub(crate) fn pending_rewind(&self) -> Option<Rewind> {
-        Rewind::pending(&self.control()?)
+        match self.control()?.pending_change {
+            PendingChange::Rewind(rewind) => Some(rewind),
+            _ => None,
+        }
     }
 
     /// The ids in the control file or, without one, in the newest valid segment header.

@@ -9,7 +9,7 @@
 
 use idem_protocol::repl::{self, Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::results::FileId;
-use idem_protocol::wal::{RawRecord, Record, RecordError};
+use idem_protocol::wal::{FORMAT_VERSION, RawRecord, Record, RecordError};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
 use crate::error::{LinkError, Refusal, sanitize};

@@ -38,6 +38,9 @@ pub enum BodyError {
     /// An address is not valid UTF-8.
     #[error("address is not valid UTF-8")]
     AddressNotUtf8,
+    /// A directory of `diverged/` has a name that the server never gives.
+    #[error("invalid name of a directory in diverged/")]
+    DivergedName,
     /// A bucket number is too high.
     #[error("bucket {0} does not exist")]
     Bucket(u16),

@@ -12,7 +12,7 @@ use crate::support::formats::{FORMATS, fix_record_crc};
 use crate::support::golden;
 use idem_protocol::idem::transition::{Begin, abort, begin, complete};
 use idem_protocol::idem::{IdemRecord, IdemState};
-use idem_protocol::wal::{Pair, Pairs, RawRecord, Record};
+use idem_protocol::wal::{PackedHash, Pair, RawRecord, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -127,7 +127,6 @@ fn walk(record: Record<'_>) -> usize {
             .iter()
             .map(|(field, value)| field.len() + value.len())
             .sum(),
-        Record::HashDelete { fields, .. } => fields.iter().map(<[u8]>::len).sum(),
         Record::Transaction { records } => records.iter().map(|(_, part)| walk(part)).sum(),
         Record::IdempotencyPut { record, .. } => record.result.len(),
         _ => 0,
@@ -174,10 +173,11 @@ fn encoding_into_a_buffer_with_capacity_does_not_allocate() {
         is_merged: false,
     };
     let pairs: [Pair<'_>; 2] = [(b"a", b"1"), (b"b", b"2")];
+    let packed = PackedHash::pack(pairs).unwrap();
     let hash = Record::HashPut {
         key: b"h",
         deadline: Deadline::NONE,
-        fields: Pairs::Slice(&pairs),
+        fields: PackedHash::decode(&packed).unwrap(),
     };
     let mut buffer = Vec::with_capacity(4096);
     let (requests, _) = measure(|| {

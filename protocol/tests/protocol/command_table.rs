@@ -268,16 +268,9 @@ fn commands_that_join_the_open_group() {
         "pttl",
         "ttl",
         "type",
-        "hdel",
-        "hexists",
         "hget",
-        "hincrby",
-        "hlen",
-        "hmget",
-        "hmset",
+        "hgetall",
         "hset",
-        "hsetnx",
-        "hstrlen",
     ];
     assert_eq!(joining, reviewed);
     for spec in command::all().iter().filter(|spec| spec.joins_group) {

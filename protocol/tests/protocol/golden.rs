@@ -277,18 +277,3 @@ fn every_vector_is_accepted() {
         }
     }
 }
-
-#[test]
-fn reads_the_headers_of_older_formats() {
-    for file in ["format-3", "format-4"] {
-        let old = |name| bytes(file, name);
-        let segment = SegmentHeader::decode(&bytes("segment-header", "first")).unwrap();
-        assert_eq!(SegmentHeader::decode(&old("segment-header")), Ok(segment));
-        let snapshot = SnapshotHeader::decode(&bytes("snapshot", "empty")).unwrap();
-        assert_eq!(SnapshotHeader::decode(&old("snapshot")), Ok(snapshot));
-        for name in ["replica", "committed-floor"] {
-            let control = ControlCopy::decode(&bytes("control", name)).unwrap();
-            assert_eq!(ControlCopy::decode(&old(name)), Ok(control));
-        }
-    }
-}

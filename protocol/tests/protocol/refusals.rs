@@ -156,27 +156,64 @@ fn validates_the_sub_records_of_a_transaction() {
 
 #[test]
 fn rejects_wrong_list_counts() {
-    for (name, count) in [("hash-put", 24 + 4 + 4 + 8), ("hash-delete", 24 + 4 + 4)] {
-        let vector = bytes("record", name);
-        assert_eq!(
-            vector[count..count + 4],
-            2u32.to_le_bytes(),
-            "{name}: wrong offset of the count"
+    let (name, count) = ("hash-put", 24 + 4 + 4 + 8);
+    let vector = bytes("record", name);
+    assert_eq!(
+        vector[count..count + 4],
+        2u32.to_le_bytes(),
+        "{name}: wrong offset of the count"
+    );
+    for (declared, error) in [(0, "empty"), (1, "left"), (3, "early"), (u32::MAX, "early")] {
+        let mut bytes = vector.clone();
+        bytes[count..count + 4].copy_from_slice(&declared.to_le_bytes());
+        fix_record_crc(&mut bytes);
+        let found = RawRecord::parse(&bytes)
+            .unwrap()
+            .decode()
+            .map(Owned::of)
+            .unwrap_err();
+        assert!(
+            found.to_string().contains(error),
+            "{name} with count {declared}: {found}"
         );
-        for (declared, error) in [(0, "empty"), (1, "left"), (3, "early"), (u32::MAX, "early")] {
-            let mut bytes = vector.clone();
-            bytes[count..count + 4].copy_from_slice(&declared.to_le_bytes());
-            fix_record_crc(&mut bytes);
-            let found = RawRecord::parse(&bytes)
-                .unwrap()
-                .decode()
-                .map(Owned::of)
-                .unwrap_err();
-            assert!(
-                found.to_string().contains(error),
-                "{name} with count {declared}: {found}"
-            );
-        }
+    }
+}
+
+#[test]
+fn rejects_a_hash_above_its_limit() {
+    use idem_protocol::wal::{HASH_BYTES_MAX, PackedHash};
+
+    let value = [b'v'; HASH_BYTES_MAX];
+    let pack = |bytes: usize| PackedHash::pack([(&b""[..], &value[..bytes])]);
+    let mut largest = pack(HASH_BYTES_MAX - 12).unwrap();
+    assert_eq!(
+        PackedHash::decode(&largest).unwrap().bytes().len(),
+        HASH_BYTES_MAX
+    );
+    assert_eq!(pack(HASH_BYTES_MAX - 11), None);
+    // The value gets one more byte.
+    largest[8] += 1;
+    largest.push(b'v');
+    assert_eq!(PackedHash::decode(&largest), Err(BodyError::LargeHash));
+}
+
+/// A start moves files into this directory.
+#[test]
+fn rejects_a_pending_change_that_leads_out_of_diverged() {
+    use idem_protocol::control::{Control, PendingChange};
+
+    for name in ["", "..", "1-73/../..", "/tmp"] {
+        let control = Control {
+            pending_change: PendingChange::Install {
+                old_log: name.to_owned(),
+            },
+            ..Control::default()
+        };
+        assert_eq!(
+            Control::decode(&control.encode()),
+            Err(HeaderError::Damaged),
+            "{name}"
+        );
     }
 }
 

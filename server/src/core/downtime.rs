@@ -147,6 +147,6 @@ fn timestamp(time: UnixMs) -> Timestamp {
     Timestamp::from_millisecond(time.get().cast_signed()).unwrap_or(Timestamp::MAX)
 }
 
-fn utc_date(time: UnixMs) -> Date {
+pub(crate) fn utc_date(time: UnixMs) -> Date {
     TimeZone::UTC.to_datetime(timestamp(time)).date()
 }

@@ -49,7 +49,7 @@ pub use self::action::ServerAction;
 pub(crate) use self::backend::Backend;
 pub(crate) use self::configure::configure_node;
 pub(crate) use self::core_loop::CoreLoop;
-pub(crate) use self::downtime::LongDowntime;
+pub(crate) use self::downtime::{LongDowntime, utc_date};
 use self::events::Event;
 pub(crate) use self::moves::Moves;
 pub(crate) use self::serving::Ending;

@@ -7,7 +7,7 @@ use idem_wal::storage::DiskStorage;
 use super::error::StartError;
 use super::recover::Rebuild;
 use crate::config::Options;
-use crate::core::LongDowntime;
+use crate::core::{LongDowntime, utc_date};
 use crate::os::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
 use crate::os::exit::Exit;
 
@@ -31,8 +31,10 @@ pub(super) fn start(
     let Some(downtime) = LongDowntime::detect(&clock, report.log_time, options.max_downtime) else {
         return Ok(clock);
     };
-    let restored_on = control.pending_detail.parse().ok();
-    let restored_on = restored_on.filter(|_| control.pending_change == PendingChange::Restore);
+    let restored_on = match control.pending_change {
+        PendingChange::Restore { at } => Some(utc_date(at)),
+        _ => None,
+    };
     let mut dates = options.confirm_date.into_iter().chain(restored_on);
     if dates.any(|date| downtime.is_confirmed_by(date)) {
         return Ok(clock);

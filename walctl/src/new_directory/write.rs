@@ -1,15 +1,14 @@
 //! Writes a state into an empty directory.
 
+use idem_cli::text::now_ms;
 use idem_engine::snapshot::SnapshotCursor;
-use idem_protocol::Lsn;
 use idem_protocol::control::{Control, PendingChange};
 use idem_protocol::snapshot::SnapshotTrailer;
+use idem_protocol::{Lsn, UnixMs};
 use idem_wal::control::ControlFile;
 use idem_wal::recovery::OpenParams;
 use idem_wal::recovery::restore::{Origin, Restoration};
 use idem_wal::storage::Storage;
-use jiff::Timestamp;
-use jiff::tz::TimeZone;
 
 use crate::exit::{Context, Result};
 use crate::state::State;
@@ -70,11 +69,11 @@ pub(crate) fn write(storage: &impl Storage, state: &State, origin: &Origin) -> R
     Ok(opened.control.read())
 }
 
-/// Stores today's date. The server would otherwise take the age of the backup for a wrong clock, and refuse to start.
+/// Stores the present time. The server would otherwise take the age of the backup for a wrong clock, and refuse to start.
 pub(crate) fn confirm_date(storage: &impl Storage, mut control: Control) -> Result<()> {
-    let today = TimeZone::UTC.to_datetime(Timestamp::now()).date();
-    control.pending_change = PendingChange::Restore;
-    control.pending_detail = today.to_string();
+    control.pending_change = PendingChange::Restore {
+        at: UnixMs::new(now_ms()),
+    };
     ControlFile::create(storage.clone(), control).context("writing the control file")?;
     Ok(())
 }

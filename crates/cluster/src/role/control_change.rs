@@ -43,12 +43,10 @@ impl ControlChange {
                     None => (Role::Primary, PendingChange::None),
                 };
                 control.primary_address = primary.clone().unwrap_or_default();
-                control.pending_detail.clear();
             }
             ControlChange::LosslessPromotion => {
                 (control.role, control.pending_change) = (Role::Primary, PendingChange::None);
                 control.primary_address.clear();
-                control.pending_detail.clear();
             }
             ControlChange::PrimaryAddress(field) => control.primary_address.clone_from(field),
             ControlChange::ClusterRole => {
@@ -63,7 +61,6 @@ impl ControlChange {
                 control.newest_epoch = control.newest_epoch.max(*epoch);
                 control.clock_offset_ms = *clock_offset_ms;
                 control.pending_change = PendingChange::None;
-                control.pending_detail = String::new();
                 control.horizon_due = None;
             }
             ControlChange::ForcedFailover => control.horizon_due = Some(HorizonCause::ForcedFailover),

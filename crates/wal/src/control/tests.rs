@@ -134,7 +134,7 @@ fn a_failed_sync_of_either_copy_is_fatal() {
 #[test]
 fn a_state_larger_than_a_slot_is_rejected() {
     let (disk, file) = create();
-    let result = file.try_update(|control| control.pending_detail = "x".repeat(SLOT_BYTES));
+    let result = file.try_update(|control| control.primary_address = "x".repeat(SLOT_BYTES));
     assert!(result.is_err());
     assert_eq!(parse_control(&disk), version(0));
 }

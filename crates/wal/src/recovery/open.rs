@@ -220,9 +220,8 @@ fn recover_log<S: Storage>(
         .clone()
         .expect("an accepted log has a control file");
     // Otherwise the next start would truncate the records of this run.
-    assert_ne!(
-        control.pending_change,
-        PendingChange::Rewind,
+    assert!(
+        !matches!(control.pending_change, PendingChange::Rewind(_)),
         "the caller has finished the rewind"
     );
     let (lsn, writer) = (report.end_lsn, writer_position(report, end));
@@ -284,9 +283,8 @@ fn recover_log<S: Storage>(
             control.clean_end = None;
             control.newest_segment = Some(end.segment_first);
             control.history = merged_history(&control.history, &report.epochs, lsn);
-            if control.pending_change == PendingChange::Restore {
+            if let PendingChange::Restore { .. } = control.pending_change {
                 control.pending_change = PendingChange::None;
-                control.pending_detail = String::new();
             }
         })
         .map_err(OpenError::control)?;

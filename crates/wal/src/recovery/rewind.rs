@@ -15,7 +15,7 @@ use std::io;
 
 use idem_protocol::Lsn;
 use idem_protocol::UnixMs;
-use idem_protocol::control::{Control, PendingChange};
+use idem_protocol::control::{Control, PendingChange, Rewind};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record, SegmentHeader, parse_segment_name, segment_name, snapshot_name};
 
@@ -35,28 +35,6 @@ use crate::storage::{Dir, Storage};
 
 /// The free space in the replaced segment. Zeroing a whole segment would delay the node's return.
 const FREE_BYTES_MAX: u64 = 4 << 20;
-
-/// A rewind that is noted in a control file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rewind {
-    /// The new end of the log.
-    pub lsn: Lsn,
-    /// The directory in `diverged/` that holds the tail: `<epoch>-<lsn>`, with one `+` for each earlier use of that name.
-    pub name: String,
-}
-
-impl Rewind {
-    /// Returns `None` unless `control` holds a valid note.
-    pub fn pending(control: &Control) -> Option<Rewind> {
-        let name = control.pending_detail.as_str();
-        let (epoch, lsn) = name.trim_end_matches('+').split_once('-')?;
-        let lsn = Lsn::new(epoch.parse::<u64>().and(lsn.parse()).ok()?);
-        (control.pending_change == PendingChange::Rewind).then(|| Rewind {
-            lsn,
-            name: name.to_owned(),
-        })
-    }
-}
 
 /// Saves the records from `lsn` on, and commits to removing them. The log must be synced and closed.
 ///
@@ -108,8 +86,7 @@ pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
     save_tail(storage, segments, &control, &rewind)
         .map_err(|error| OpenError::io("saving the diverged tail", error))?;
 
-    control.pending_change = PendingChange::Rewind;
-    control.pending_detail = rewind.name;
+    control.pending_change = PendingChange::Rewind(rewind);
     ControlFile::create(storage.clone(), control).map_err(OpenError::control)?;
     Ok(true)
 }
@@ -120,11 +97,13 @@ pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
 /// An I/O call fails, or the last segment is damaged below the lsn. The note stays, and the call can be repeated
 /// unless a sync has failed.
 pub fn finish<S: Storage>(storage: &S) -> Result<Option<Rewind>, OpenError> {
-    let control = match read_control(storage, &mut Vec::new()) {
-        ControlStatus::Valid(control) if control.pending_change == PendingChange::Rewind => *control,
-        _ => return Ok(None),
+    let ControlStatus::Valid(control) = read_control(storage, &mut Vec::new()) else {
+        return Ok(None);
     };
-    let (Some(rewind), Some(last_retained)) = (Rewind::pending(&control), control.newest_segment) else {
+    let PendingChange::Rewind(rewind) = control.pending_change.clone() else {
+        return Ok(None);
+    };
+    let Some(last_retained) = control.newest_segment else {
         return Err(OpenError::io(
             "the pending change in the control file",
             io::ErrorKind::InvalidData.into(),
@@ -132,7 +111,7 @@ pub fn finish<S: Storage>(storage: &S) -> Result<Option<Rewind>, OpenError> {
     };
     let base = control.newest_snapshot;
     // A killed process may have left a note that is visible but not durable.
-    let control = ControlFile::create(storage.clone(), control).map_err(OpenError::control)?;
+    let control = ControlFile::create(storage.clone(), *control).map_err(OpenError::control)?;
     move_snapshots(storage, base, &rewind)
         .map_err(|error| OpenError::io("moving the diverged snapshots", error))?;
     remove_segments(storage, last_retained)
@@ -143,7 +122,6 @@ pub fn finish<S: Storage>(storage: &S) -> Result<Option<Rewind>, OpenError> {
     sync_directory(storage, Dir::Wal)?;
     let clear = |control: &mut Control| {
         control.pending_change = PendingChange::None;
-        control.pending_detail = String::new();
         control.clean_end = Some(rewind.lsn);
     };
     control.try_update(clear).map_err(OpenError::control)?;

@@ -93,12 +93,6 @@ impl Format {
         let Some(again) = (self.reencode)(bytes) else {
             return false;
         };
-        // A header of format 4 has today's layout, and is written again with today's number.
-        let mut bytes = bytes.to_vec();
-        if bytes.starts_with(b"IDEM") && bytes.get(8..12) == Some(&4_u32.to_le_bytes()) {
-            bytes[8..12].copy_from_slice(&idem_protocol::wal::FORMAT_VERSION.to_le_bytes());
-            (self.fix_crcs)(&mut bytes);
-        }
         assert!(
             bytes.starts_with(&again),
             "{}: accepted non-canonical input {bytes:02x?}, which encodes as {again:02x?}",

@@ -4,7 +4,7 @@ use idem_protocol::horizon::{Horizon, Loss};
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::results::{FileId, Place};
 use idem_protocol::shard::Ownership;
-use idem_protocol::wal::{DeleteReason, EpochReason, Pairs, Record, Strings, SubRecords};
+use idem_protocol::wal::{DeleteReason, EpochReason, PackedHash, Record, SubRecords};
 use idem_protocol::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 
 /// An [`IdemRecord`] that owns its bytes.
@@ -67,11 +67,7 @@ pub(crate) enum Owned {
     HashPut {
         key: Vec<u8>,
         deadline: u64,
-        fields: Vec<(Vec<u8>, Vec<u8>)>,
-    },
-    HashDelete {
-        key: Vec<u8>,
-        fields: Vec<Vec<u8>>,
+        packed: Vec<u8>,
     },
     FlushDb,
     FlushAll,
@@ -97,13 +93,6 @@ pub(crate) enum Owned {
     },
 }
 
-/// Slices that a borrowed record points to.
-#[derive(Default)]
-struct Lists<'a> {
-    pairs: Vec<(&'a [u8], &'a [u8])>,
-    strings: Vec<&'a [u8]>,
-}
-
 impl Owned {
     /// Copies a decoded record.
     pub(crate) fn of(record: Record<'_>) -> Self {
@@ -125,29 +114,11 @@ impl Owned {
                 key,
                 deadline,
                 fields,
-            } => {
-                let pairs: Vec<_> = fields
-                    .iter()
-                    .map(|(field, value)| (field.to_vec(), value.to_vec()))
-                    .collect();
-                assert_eq!((pairs.len(), pairs.is_empty()), (fields.len(), fields.is_empty()));
-                Owned::HashPut {
-                    key: key.to_vec(),
-                    deadline: deadline.get(),
-                    fields: pairs,
-                }
-            }
-            Record::HashDelete { key, fields } => {
-                let strings: Vec<_> = fields.iter().map(<[u8]>::to_vec).collect();
-                assert_eq!(
-                    (strings.len(), strings.is_empty()),
-                    (fields.len(), fields.is_empty())
-                );
-                Owned::HashDelete {
-                    key: key.to_vec(),
-                    fields: strings,
-                }
-            }
+            } => Owned::HashPut {
+                key: key.to_vec(),
+                deadline: deadline.get(),
+                packed: PackedHash::pack(fields.iter()).unwrap(),
+            },
             Record::FlushDb => Owned::FlushDb,
             Record::FlushAll => Owned::FlushAll,
             Record::Transaction { records } => {
@@ -191,28 +162,8 @@ impl Owned {
         }
     }
 
-    fn lists(&self) -> Lists<'_> {
-        match self {
-            Owned::HashPut { fields, .. } => {
-                let pairs = fields
-                    .iter()
-                    .map(|(field, value)| (field.as_slice(), value.as_slice()))
-                    .collect();
-                Lists {
-                    pairs,
-                    strings: Vec::new(),
-                }
-            }
-            Owned::HashDelete { fields, .. } => Lists {
-                pairs: Vec::new(),
-                strings: fields.iter().map(Vec::as_slice).collect(),
-            },
-            _ => Lists::default(),
-        }
-    }
-
     /// Panics for a transaction; see [`Owned::with`].
-    fn borrow<'a>(&'a self, lists: &'a Lists<'a>) -> Record<'a> {
+    fn borrow(&self) -> Record<'_> {
         match self {
             Owned::StringPut { key, deadline, value } => Record::StringPut {
                 key,
@@ -224,17 +175,14 @@ impl Owned {
                 key,
                 deadline: Deadline::at(*deadline),
             },
-            Owned::HashPut { key, deadline, .. } => {
-                let fields = Pairs::from(lists.pairs.as_slice());
-                Record::HashPut {
-                    key,
-                    deadline: Deadline::at(*deadline),
-                    fields,
-                }
-            }
-            Owned::HashDelete { key, .. } => Record::HashDelete {
+            Owned::HashPut {
                 key,
-                fields: Strings::from(lists.strings.as_slice()),
+                deadline,
+                packed,
+            } => Record::HashPut {
+                key,
+                deadline: Deadline::at(*deadline),
+                fields: PackedHash::decode(packed).unwrap(),
             },
             Owned::FlushDb => Record::FlushDb,
             Owned::FlushAll => Record::FlushAll,
@@ -275,14 +223,9 @@ impl Owned {
     /// Calls `visit` with the borrowed form of this record.
     pub(crate) fn with<T>(&self, visit: impl FnOnce(&Record<'_>) -> T) -> T {
         let Owned::Transaction(parts) = self else {
-            return visit(&self.borrow(&self.lists()));
+            return visit(&self.borrow());
         };
-        let lists: Vec<Lists<'_>> = parts.iter().map(|(_, part)| part.lists()).collect();
-        let records: Vec<(u8, Record<'_>)> = parts
-            .iter()
-            .zip(&lists)
-            .map(|((db, part), lists)| (*db, part.borrow(lists)))
-            .collect();
+        let records = Vec::from_iter(parts.iter().map(|(db, part)| (*db, part.borrow())));
         visit(&Record::Transaction {
             records: SubRecords::Slice(&records),
         })

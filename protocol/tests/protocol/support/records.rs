@@ -5,7 +5,7 @@ use super::values::{BEFORE, DEADLINE, EPOCH, FILE, HELD, NO_EPOCH, TIME, idem, n
 use idem_protocol::horizon::{Horizon, HorizonCause, Loss};
 use idem_protocol::idem::{IdemState, Kept, Origin};
 use idem_protocol::results::Place;
-use idem_protocol::wal::{DeleteReason, EpochReason};
+use idem_protocol::wal::{DeleteReason, EpochReason, PackedHash};
 use idem_protocol::{Deadline, Epoch, UnixMs};
 
 pub(crate) fn string_put(key: &[u8], deadline: u64, value: &[u8]) -> Owned {
@@ -24,21 +24,10 @@ fn delete(reason: DeleteReason, key: &[u8]) -> Owned {
 }
 
 pub(crate) fn hash_put(key: &[u8], deadline: u64, fields: &[(&[u8], &[u8])]) -> Owned {
-    let fields = fields
-        .iter()
-        .map(|(field, value)| (field.to_vec(), value.to_vec()))
-        .collect();
     Owned::HashPut {
         key: key.to_vec(),
         deadline,
-        fields,
-    }
-}
-
-fn hash_delete(key: &[u8], fields: &[&[u8]]) -> Owned {
-    Owned::HashDelete {
-        key: key.to_vec(),
-        fields: fields.iter().map(|field| field.to_vec()).collect(),
+        packed: PackedHash::pack(fields.iter().copied()).unwrap(),
     }
 }
 
@@ -69,7 +58,6 @@ fn transaction() -> Owned {
             },
         ),
         (1, hash_put(b"d", 0, &[(b"f", b"v")])),
-        (1, hash_delete(b"d", &[b"f"])),
         (2, Owned::FlushDb),
         (0, transition(b"order:1", short)),
     ])
@@ -131,7 +119,6 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
             1,
             hash_put(b"cart", DEADLINE, &[(b"apple", b"3"), (b"", b"")]),
         ),
-        ("hash-delete", 1, hash_delete(b"cart", &[b"apple", b"pear"])),
         ("flush-db", 9, Owned::FlushDb),
         ("flush-all", 0, Owned::FlushAll),
         ("transaction", 0, transaction()),
@@ -238,7 +225,7 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
                 reason: EpochReason::Promotion,
                 horizon: Some(Loss {
                     cause: HorizonCause::ForcedFailover,
-                    survived: None,
+                    survived: UnixMs::new(TIME - 9000),
                 }),
             },
         ),
@@ -261,7 +248,7 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
                 reason: EpochReason::Promotion,
                 horizon: Some(Loss {
                     cause: HorizonCause::LongStop,
-                    survived: Some(UnixMs::new(TIME - 9000)),
+                    survived: UnixMs::new(TIME - 9000),
                 }),
             },
         ),

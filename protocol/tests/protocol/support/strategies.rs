@@ -1,12 +1,12 @@
 //! Proptest strategies for every format, biased towards boundary values.
 
 use super::owned::{Owned, OwnedIdem};
-use idem_protocol::control::{Control, PendingChange, Role};
-use idem_protocol::horizon::{HorizonCause, Loss};
+use idem_protocol::control::{Control, PendingChange, Rewind, Role};
+use idem_protocol::horizon::{Horizon, HorizonCause, Loss};
 use idem_protocol::idem::{IdemState, Kept, Origin, TOKEN_BYTES_MAX};
 use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::snapshot::SnapshotTrailer;
-use idem_protocol::wal::{DeleteReason, EpochReason};
+use idem_protocol::wal::{DeleteReason, EpochReason, PackedHash};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 use proptest::prelude::*;
 
@@ -60,8 +60,7 @@ fn cause() -> impl Strategy<Value = Option<HorizonCause>> {
 }
 
 fn loss() -> impl Strategy<Value = Option<Loss>> {
-    (cause(), prop::option::of(time()))
-        .prop_map(|(cause, survived)| cause.map(|cause| Loss { cause, survived }))
+    (cause(), time()).prop_map(|(cause, log_time)| Loss::of_epoch(cause, Lsn::MAX, log_time))
 }
 
 fn origin() -> impl Strategy<Value = Origin> {
@@ -119,18 +118,26 @@ pub(crate) fn change() -> impl Strategy<Value = Owned> {
         }),
         (reason, bytes()).prop_map(|(reason, key)| Owned::Delete { reason, key }),
         (bytes(), number()).prop_map(|(key, deadline)| Owned::DeadlinePut { key, deadline }),
-        (bytes(), number(), prop::collection::vec((bytes(), bytes()), 1..6)).prop_map(
-            |(key, deadline, fields)| Owned::HashPut {
-                key,
-                deadline,
-                fields
+        (bytes(), number(), prop::collection::vec((bytes(), bytes()), 1..4)).prop_map(
+            |(key, deadline, pairs)| {
+                let packed =
+                    PackedHash::pack(pairs.iter().map(|(field, value)| (&field[..], &value[..]))).unwrap();
+                Owned::HashPut {
+                    key,
+                    deadline,
+                    packed,
+                }
             }
         ),
-        (bytes(), prop::collection::vec(bytes(), 1..6))
-            .prop_map(|(key, fields)| Owned::HashDelete { key, fields }),
         Just(Owned::FlushDb),
         Just(Owned::FlushAll),
-        (loss(), time()).prop_map(|(loss, time)| Owned::Horizon(loss.map(|loss| loss.horizon(time)))),
+        (cause(), time(), prop::option::of(time())).prop_map(|(cause, time, survived)| Owned::Horizon(
+            cause.map(|cause| Horizon {
+                time,
+                cause,
+                survived
+            })
+        )),
         (bytes(), 1..=u64::MAX, idem(), any::<bool>()).prop_map(|(key, deadline, record, is_merged)| {
             Owned::IdempotencyPut {
                 key,
@@ -172,6 +179,18 @@ pub(crate) fn trailer() -> impl Strategy<Value = SnapshotTrailer> {
     )
 }
 
+fn pending_change() -> impl Strategy<Value = PendingChange> {
+    const NAME: &str = "[0-9+-]{1,20}";
+    prop_oneof![
+        Just(PendingChange::None),
+        Just(PendingChange::Resync),
+        NAME.prop_map(|old_log| PendingChange::Install { old_log }),
+        (any::<u64>().prop_map(Lsn::new), NAME)
+            .prop_map(|(lsn, name)| PendingChange::Rewind(Rewind { lsn, name })),
+        time().prop_map(|at| PendingChange::Restore { at }),
+    ]
+}
+
 pub(crate) fn control() -> impl Strategy<Value = Control> {
     let names = (
         node(),
@@ -186,8 +205,8 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
         names,
         epochs,
         (position(), position(), position()),
-        (any::<u8>(), "\\PC{0,20}", position()),
-        (cause(), any::<bool>(), 0..3_u64),
+        (pending_change(), position()),
+        (cause(), time()),
     )
         .prop_map(|(names, epochs, positions, pending, losses)| Control {
             node: names.0,
@@ -200,12 +219,10 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
             newest_snapshot: positions.0,
             newest_segment: positions.1,
             clean_end: positions.2,
-            pending_change: PendingChange::decode(pending.0),
-            pending_detail: pending.1,
-            committed: pending.2.unwrap_or_default(),
+            pending_change: pending.0,
+            committed: pending.1.unwrap_or_default(),
             horizon_due: losses.0,
-            replies_before_sync: losses.1,
-            expired_until: UnixMs::new(losses.2),
+            expired_until: losses.1,
         })
 }
 

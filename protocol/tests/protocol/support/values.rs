@@ -3,7 +3,7 @@
 use super::owned::{Owned, OwnedIdem};
 use super::records::{hash_put, string_put};
 use super::snapshot::SnapshotFile;
-use idem_protocol::control::{Control, ControlCopy, PendingChange, Role};
+use idem_protocol::control::{Control, ControlCopy, PendingChange, Rewind, Role};
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::idem::IdemState;
 use idem_protocol::limit::{LimitRecord, Usage};
@@ -208,8 +208,10 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
         newest_snapshot: Some(Lsn::new(5000)),
         newest_segment: Some(Lsn::new(4096)),
         clean_end: Some(Lsn::new(7000)),
-        pending_change: PendingChange::Install,
-        pending_detail: "zurück".to_owned(),
+        pending_change: PendingChange::Install {
+            old_log: "7-5000+".to_owned(),
+        },
+        expired_until: UnixMs::new(TIME),
         ..Control::default()
     };
     let cluster_node = Control {
@@ -227,6 +229,10 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
                 3,
                 Control {
                     committed: Lsn::new(6000),
+                    pending_change: PendingChange::Rewind(Rewind {
+                        lsn: Lsn::new(6500),
+                        name: "7-6500".to_owned(),
+                    }),
                     ..cluster_node
                 },
             ),
@@ -237,7 +243,9 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
                 4,
                 Control {
                     horizon_due: Some(HorizonCause::Restore),
-                    replies_before_sync: true,
+                    pending_change: PendingChange::Restore {
+                        at: UnixMs::new(TIME),
+                    },
                     ..new
                 },
             ),

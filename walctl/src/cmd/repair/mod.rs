@@ -136,7 +136,8 @@ fn check_backup(own: &Source, backups: &[Source]) -> Result<()> {
 /// Whether a restore or a repair has written this log, and no server has opened it yet.
 fn is_unused_new_log(report: &LogReport) -> bool {
     let control = report.control.as_ref();
-    report.verdict.starts() && control.is_some_and(|control| control.pending_change == PendingChange::Restore)
+    report.verdict.starts()
+        && control.is_some_and(|control| matches!(control.pending_change, PendingChange::Restore { .. }))
 }
 
 /// Reports a directory that keeps its log.
