@@ -387,7 +387,6 @@ fn variadic_commands() -> Vec<(&'static str, Vec<&'static str>, &'static str)> {
         ("options", vec!["CLIENT", "KILL"], "ID"),
         ("names", vec!["HELLO", "3"], "SETNAME"),
         ("patterns", vec!["SCAN", "0"], "MATCH"),
-        ("patterns", vec!["HSCAN", "h", "0"], "MATCH"),
         ("conditions", vec!["SET", "k", "v"], "NX"),
         ("conditions", vec!["EXPIRE", "k", "1"], "NX"),
     ]);

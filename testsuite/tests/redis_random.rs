@@ -30,9 +30,8 @@ const COMMAND_LINES: &str = "get K, set K V, set K V O?, set K V O T, setnx K V,
     del K*, unlink K*, exists K*, type K, keys P, \
     scan C S*, dbsize, expire K T N?, pexpire K T, expireat K A G?, pexpireat K A G?, persist K, \
     ttl K, pttl K, expiretime K, pexpiretime K, hset K F V, \
-    hset K F V F V, hset K F*, hmset K F V, hmset K F V F, hsetnx K F V, hincrby K F I, hget K F, hmget K F*, \
-    hlen K, hexists K F, hstrlen K F, hkeys K, hvals K, hgetall K, hdel K F*, hscan K C S*, hlen K*, hget K, \
-    hsetnx K F, select D, select 0, select 0, flushdb O?, ping V?, echo V?, config get Q*, time V, \
+    hset K F V F V, hset K F*, hget K F, hgetall K, hget K, hgetall K*, \
+    select D, select 0, select 0, flushdb O?, ping V?, echo V?, config get Q*, time V, \
     client getname O?, client O, command O V";
 
 /// The expansions of each letter. `T` is far in the future both as a relative and as an absolute time, because Redis
@@ -134,7 +133,7 @@ fn random_command(rng: &mut Rng, lines: &[&'static str]) -> Vec<&'static str> {
 fn normalize(command: &str, reply: Value) -> Value {
     match (command, reply) {
         ("ttl" | "pttl" | "expiretime" | "pexpiretime", Value::Int(left)) if left > 0 => Value::Int(1),
-        ("keys" | "hkeys" | "hvals" | "hgetall" | "scan" | "hscan" | "config", reply) => sorted(reply),
+        ("keys" | "hgetall" | "scan" | "config", reply) => sorted(reply),
         (_, reply) => reply,
     }
 }

@@ -255,7 +255,7 @@ const REVEALING_QUERIES: &[(&str, &str, &str, &str)] = &[
     ("SET k v", "DEL k", "GET k", "Null"),
     ("SET k v", "FLUSHALL", "EXISTS k", "Int(0)"),
     ("", "HSET k f value", "HGET k f", "value"),
-    ("HSET k f v", "HDEL k f", "HGETALL k", "[]"),
+    ("HSET k f v", "DEL k", "HGETALL k", "[]"),
 ];
 
 /// Every reply that reveals a write waits for its sync, on any connection. Reads of already synced keys do not wait.

@@ -6,7 +6,7 @@ use crate::support::*;
 use idem_harness::rng::Rng;
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemState;
-use idem_protocol::wal::{DeleteReason, Pairs, Record, Strings, SubRecords};
+use idem_protocol::wal::{DeleteReason, Record, SubRecords};
 use serde_json::Value;
 
 /// An expected line.
@@ -33,7 +33,6 @@ fn key(record: &Record<'_>) -> Option<String> {
         | Record::Delete { key, .. }
         | Record::DeadlinePut { key, .. }
         | Record::HashPut { key, .. }
-        | Record::HashDelete { key, .. }
         | Record::IdempotencyPut { key, .. } => *key,
         _ => return None,
     };
@@ -78,7 +77,6 @@ impl Generator {
     /// A record with a key.
     fn part(&self, rng: &mut Rng, ms: u64) -> Record<'_> {
         const PAIRS: [(&[u8], &[u8]); 2] = [(b"f", b"1"), (b"g", b"")];
-        const FIELDS: [&[u8]; 2] = [b"f", b"nope"];
         let key = KEYS[rng.index(4)].0;
         let deadline_ms = ms + 1 + rng.below(500);
         let deadline = Deadline::at(START_MS + deadline_ms);
@@ -88,14 +86,10 @@ impl Generator {
                 key,
             },
             1 => Record::DeadlinePut { key, deadline },
-            2 => Record::HashPut {
+            2 | 3 => Record::HashPut {
                 key,
                 deadline,
-                fields: Pairs::from(&PAIRS[..]),
-            },
-            3 => Record::HashDelete {
-                key,
-                fields: Strings::from(&FIELDS[..]),
+                fields: packed(PAIRS),
             },
             4 => {
                 let state = IdemState::pending((rng.below(2) == 0).then_some(START_MS + deadline_ms));

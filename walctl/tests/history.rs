@@ -7,7 +7,7 @@ use crate::support::model::{Logged, Model, random_log, records};
 use crate::support::*;
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemState::{Aborted, Completed, Pending};
-use idem_protocol::wal::{DeleteReason, Pairs, Record, Strings, SubRecords};
+use idem_protocol::wal::{DeleteReason, Record, SubRecords};
 use serde_json::Value;
 
 fn history(dir: &Path, key: &str, options: &[&str]) -> Output {
@@ -59,11 +59,10 @@ fn eventful() -> TestLog {
         (66_000, 0, Record::Clock),
     ]);
     let pairs: [(&[u8], &[u8]); 2] = [(b"name", b"Ada"), (b"born", b"1815")];
-    let removed: [&[u8]; 2] = [b"name", b"born"];
     let hash = Record::HashPut {
         key: KEY,
         deadline: Deadline::NONE,
-        fields: Pairs::from(&pairs[..]),
+        fields: packed(pairs),
     };
     let parts = [
         (3, put(80_000, Pending, b"worker-5", b"")),
@@ -72,22 +71,7 @@ fn eventful() -> TestLog {
     ];
     log.group(&[
         (67_000, 3, hash),
-        (
-            67_001,
-            3,
-            Record::HashDelete {
-                key: KEY,
-                fields: Strings::from(&removed[..1]),
-            },
-        ),
-        (
-            67_002,
-            3,
-            Record::HashDelete {
-                key: KEY,
-                fields: Strings::from(&removed[1..]),
-            },
-        ),
+        (67_001, 3, delete(DeleteReason::Command)),
         (
             67_003,
             3,
@@ -185,7 +169,6 @@ fn expected(all: &[Logged], key: &[u8]) -> Vec<EventSummary> {
         | Record::Delete { key: name, .. }
         | Record::DeadlinePut { key: name, .. }
         | Record::HashPut { key: name, .. }
-        | Record::HashDelete { key: name, .. }
         | Record::IdempotencyPut { key: name, .. } => *name == key,
         _ => false,
     };

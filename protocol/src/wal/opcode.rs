@@ -19,7 +19,7 @@ pub enum Opcode {
     FlushAll = 7,
     /// Hides one item of a result file.
     Tombstone = 8,
-    /// Applies several changes (opcodes 1–8, 53 and 54) atomically.
+    /// Applies several changes of keys or of the horizon atomically.
     Transaction = 32,
     /// Starts a primary's epoch.
     EpochStart = 48,

@@ -250,7 +250,7 @@ fn names_and_patterns_are_bounded() {
         check_length(words, 64 << 10, names);
     }
     let pattern = "-ERR the pattern has more than 1024 bytes";
-    for words in ["KEYS PATTERN", "SCAN 0 MATCH PATTERN", "HSCAN h 0 MATCH PATTERN"] {
+    for words in ["KEYS PATTERN", "SCAN 0 MATCH PATTERN"] {
         check_length(words, 1024, pattern);
     }
     // COMMAND GETKEYS only echoes its arguments and has no such limit.

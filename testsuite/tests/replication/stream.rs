@@ -16,7 +16,7 @@ fn a_single_write_arrives_whole_on_an_idle_link() {
     for n in 0..5 {
         writer.ask(&format!("HSET {n} {}", fields.join(" ")));
         wait_until("the write arrives", || {
-            text(&reader.ask(&format!("HLEN {n}"))) == ":25"
+            text(&reader.ask(&format!("HGETALL {n}"))) == format!("[{}]", fields.join(" "))
         });
     }
     stop_and_compare(&primary, &replica);

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use idem_protocol::idem::{IdemRecord, IdemState};
-use idem_protocol::wal::{DeleteReason, Pairs, Record, Strings, SubRecords};
+use idem_protocol::wal::{DeleteReason, PackedHash, Pair, Record, SubRecords};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::batch::{NotReserved, Spare};
 use idem_wal::recovery::{NullSink, OpenParams, Opened, VerifyOptions, open, verify_log};
@@ -235,15 +235,16 @@ pub fn sample() -> TestLog {
             Record::HashPut {
                 key: b"user:1",
                 deadline: Deadline::NONE,
-                fields: Pairs::from(&fields[..]),
+                fields: packed(fields),
             },
         ),
         (
             1003,
             0,
-            Record::HashDelete {
+            Record::HashPut {
                 key: b"user:1",
-                fields: Strings::from(&[&b"born"[..]][..]),
+                deadline: Deadline::NONE,
+                fields: packed([fields[0]]),
             },
         ),
         (
@@ -284,4 +285,9 @@ pub fn sample() -> TestLog {
     ]);
     log.shut_down();
     log
+}
+
+/// A hash for a record of any lifetime.
+pub fn packed<'a>(pairs: impl IntoIterator<Item = Pair<'a>>) -> PackedHash<'static> {
+    PackedHash::decode(PackedHash::pack(pairs).unwrap().leak()).unwrap()
 }

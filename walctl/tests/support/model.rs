@@ -10,14 +10,14 @@ use idem_engine::snapshot::SnapshotCursor;
 use idem_harness::rng::Rng;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::snapshot::{SnapshotItem, SnapshotTrailer};
-use idem_protocol::wal::{DeleteReason, Pairs, RawRecord, Record, Strings, SubRecords, snapshot_name};
+use idem_protocol::wal::{DeleteReason, PackedHash, RawRecord, Record, SubRecords, snapshot_name};
 use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
 use idem_wal::reader::{LogReader, LogStep, frame_records};
 use idem_wal::snapshot::SnapshotWriter;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use super::snapshots::cluster_of;
-use super::{BINARY_KEY, START_MS, TestLog};
+use super::{BINARY_KEY, START_MS, TestLog, packed};
 
 /// An owned copy of a log record.
 #[derive(Clone)]
@@ -59,7 +59,7 @@ pub fn records(dir: &Path) -> Vec<Logged> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     String(Vec<u8>),
-    Hash(BTreeMap<Vec<u8>, Vec<u8>>),
+    Hash(PackedHash<'static>),
 }
 
 /// The expected state, as a plain map.
@@ -86,24 +86,17 @@ impl Model {
     pub fn digest(&self) -> String {
         let mut keyspace = Keyspace::new(256, [7; 4]);
         for ((db, key), (deadline, value)) in self.live() {
-            let pairs: Vec<(&[u8], &[u8])>;
             let record = match value {
                 Value::String(value) => Record::StringPut {
                     key,
                     deadline: *deadline,
                     value,
                 },
-                Value::Hash(fields) => {
-                    pairs = fields
-                        .iter()
-                        .map(|(field, value)| (&field[..], &value[..]))
-                        .collect();
-                    Record::HashPut {
-                        key,
-                        deadline: *deadline,
-                        fields: Pairs::from(&pairs[..]),
-                    }
-                }
+                Value::Hash(fields) => Record::HashPut {
+                    key,
+                    deadline: *deadline,
+                    fields: *fields,
+                },
             };
             keyspace.load(UnixMs::ZERO, *db, &SnapshotItem::Record(record));
         }
@@ -131,33 +124,8 @@ impl Model {
                 deadline,
                 fields,
             } => {
-                let entry = self
-                    .keys
-                    .entry(at(key))
-                    .or_insert((deadline, Value::Hash(BTreeMap::new())));
-                if entry.0.has_expired(time) || matches!(entry.1, Value::String(_)) {
-                    entry.1 = Value::Hash(BTreeMap::new());
-                }
-                entry.0 = deadline;
-                if let Value::Hash(hash) = &mut entry.1 {
-                    hash.extend(
-                        fields
-                            .iter()
-                            .map(|(field, value)| (field.to_vec(), value.to_vec())),
-                    );
-                }
-            }
-            Record::HashDelete { key, fields } => {
-                let Some((deadline, Value::Hash(hash))) = self.keys.get_mut(&at(key)) else {
-                    return;
-                };
-                if deadline.has_expired(time) {
-                    return;
-                }
-                hash.retain(|field, _| fields.iter().all(|gone| gone != field));
-                if hash.is_empty() {
-                    self.keys.remove(&at(key));
-                }
+                self.keys
+                    .insert(at(key), (deadline, Value::Hash(packed(fields.iter()))));
             }
             Record::FlushDb => self.keys.retain(|(of, _), _| *of != db),
             Record::FlushAll => self.keys.clear(),
@@ -279,7 +247,7 @@ fn with_tombstones(state: &Keyspace, time: UnixMs, db: u8, record: Record<'_>) -
             .key()
             .and_then(|key| state.get(db, key))
             .filter(|entry| !entry.deadline().has_expired(time));
-        if let Some(entry) = entry.filter(|_| !matches!(edit, Record::HashDelete { .. })) {
+        if let Some(entry) = entry {
             parts.extend(entry.item().map(|item| {
                 (
                     db,
@@ -379,14 +347,10 @@ fn random_record(rng: &mut Rng, ms: u64, long: &[u8], take: &mut dyn FnMut(&Reco
         4..8 => take(&put),
         8 => take(&delete),
         9 => take(&Record::DeadlinePut { key, deadline }),
-        10 | 11 => take(&Record::HashPut {
+        10..13 => take(&Record::HashPut {
             key,
             deadline,
-            fields: Pairs::from(&pairs[..]),
-        }),
-        12 => take(&Record::HashDelete {
-            key,
-            fields: Strings::from(&[pairs[0].0][..]),
+            fields: packed(pairs),
         }),
         13 => take(&Record::Clock),
         14 => {

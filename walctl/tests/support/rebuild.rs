@@ -3,7 +3,7 @@
 use idem_engine::Keyspace;
 use idem_protocol::escape::unescape;
 use idem_protocol::idem::{IdemRecord, IdemState};
-use idem_protocol::wal::{DeleteReason, Pairs, Record, Strings};
+use idem_protocol::wal::{DeleteReason, Record};
 use idem_protocol::{Deadline, UnixMs};
 use serde_json::Value as Json;
 
@@ -21,12 +21,6 @@ pub fn apply_line(keyspace: &mut Keyspace, line: &Json) {
         .iter()
         .map(|pair| (bytes(&pair[0]), bytes(&pair[1])))
         .collect();
-    let pairs: Vec<(&[u8], &[u8])> = pairs
-        .iter()
-        .map(|(field, value)| (&field[..], &value[..]))
-        .collect();
-    let fields: Vec<Vec<u8>> = list(&line["value"]).iter().map(bytes).collect();
-    let fields: Vec<&[u8]> = fields.iter().map(|field| &field[..]).collect();
     let record = match line["name"].as_str().unwrap() {
         "StringPut" => Record::StringPut {
             key: &key,
@@ -41,11 +35,7 @@ pub fn apply_line(keyspace: &mut Keyspace, line: &Json) {
         "HashPut" => Record::HashPut {
             key: &key,
             deadline,
-            fields: Pairs::from(&pairs[..]),
-        },
-        "HashDelete" => Record::HashDelete {
-            key: &key,
-            fields: Strings::from(&fields[..]),
+            fields: super::packed(pairs.iter().map(|(field, value)| (&field[..], &value[..]))),
         },
         "FlushDb" => Record::FlushDb,
         "FlushAll" => Record::FlushAll,

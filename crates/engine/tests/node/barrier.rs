@@ -4,7 +4,7 @@
 //! the reply's lsn, with the earliest possible clock. That node must give the same reply, because any later crash keeps
 //! at least this prefix.
 
-use idem_engine::{Durability, Log};
+use idem_engine::Log;
 use idem_protocol::{Lsn, UnixMs};
 use proptest::prelude::*;
 
@@ -33,7 +33,6 @@ fn command() -> impl Strategy<Value = String> {
         2 => (key(), ttl()).prop_map(|(k, t)| format!("PEXPIRE {k} {t} NX")),
         1 => key().prop_map(|k| format!("PERSIST {k}")),
         3 => (key(), word(), word()).prop_map(|(k, f, v)| format!("HSET {k} {f} {v}")),
-        1 => (key(), word()).prop_map(|(k, f)| format!("HDEL {k} {f}")),
         2 => (key(), word(), word(), ttl()).prop_map(|(k, f, o, t)| format!("IDEM {k} BEGIN {f} {o} {t}")),
         4 => (key(), word(), ttl()).prop_map(|(k, o, t)| format!("IDEM {k} BEGIN x {o} 60 HOLD {t}")),
         2 => (key(), word()).prop_map(|(k, o)| format!("IDEM {k} BEGIN x {o} 60 RETRYABLE")),
@@ -95,11 +94,8 @@ fn part_way(world: &World, from: Lsn, to: Lsn, share: u64) -> Lsn {
         .map_or(from, |end| end.max(from))
 }
 
-fn replies_reveal_only_what_they_depend_on(
-    policy: Durability,
-    steps: Vec<ReplyAction>,
-) -> Result<(), TestCaseError> {
-    let mut world = World::new(policy);
+fn replies_reveal_only_what_they_depend_on(steps: Vec<ReplyAction>) -> Result<(), TestCaseError> {
+    let mut world = World::new();
     world.sync();
     let opened = world.node.appended();
     world.now = 100;
@@ -146,7 +142,7 @@ fn replies_reveal_only_what_they_depend_on(
                 );
                 prop_assert!(again.written.is_empty(), "{} found nothing new to write", line);
                 // A read waits only for a record above the barrier.
-                if result.depends_on > barrier && !line.starts_with("SCAN") && policy == Durability::Always {
+                if result.depends_on > barrier && !line.starts_with("SCAN") {
                     let ends = world.log.ends();
                     let before = ends
                         .into_iter()
@@ -162,16 +158,11 @@ fn replies_reveal_only_what_they_depend_on(
 }
 
 proptest! {
-    #![proptest_config(seeded(150))]
+    #![proptest_config(seeded(300))]
 
     #[test]
-    fn always(steps in steps()) {
-        replies_reveal_only_what_they_depend_on(Durability::Always, steps)?;
-    }
-
-    #[test]
-    fn everysec(steps in steps()) {
-        replies_reveal_only_what_they_depend_on(Durability::Everysec, steps)?;
+    fn every_reply_waits_for_what_it_reveals(steps in steps()) {
+        replies_reveal_only_what_they_depend_on(steps)?;
     }
 }
 
@@ -192,7 +183,7 @@ fn check_waits(world: &mut World, table: &[(&str, bool)]) {
 /// Reads wait only for keys with unsynced changes.
 #[test]
 fn stable_keys_do_not_wait() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"
@@ -267,7 +258,7 @@ fn stable_keys_do_not_wait() {
 /// A repeated COMPLETE that finds its result in flight waits for it, although it writes nothing.
 #[test]
 fn a_repeated_complete_waits_for_the_first() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         "@1000\nIDEM k BEGIN f a 5000 => [\"acquired\"]\n!sync\nIDEM k COMPLETE f a r => 1",
@@ -279,7 +270,7 @@ fn a_repeated_complete_waits_for_the_first() {
 
 #[test]
 fn reads_depend_on_at_least_the_epoch_start() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     let opened = world.log.appended();
     assert_eq!(world.line("GET k").depends_on, opened);
     assert_eq!(world.node.barrier(), opened);

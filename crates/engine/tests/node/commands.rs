@@ -175,26 +175,20 @@ fn hashes() {
         @1000
         HGET h f => nil
         HGETALL h => []
-        HDEL h f => 0 ~ nothing
         HSET h f 1 g 2 => 2 ~ hash h 0 f=1,g=2
-        HSET h f 3 => 0 ~ hash h 0 f=3
-        HSET h f 4 x 1 x 2 => 1 ~ hash h 0 f=4,x=1,x=2
+        HSET h f 3 => 0 ~ hash h 0 f=3,g=2
+        HSET h f 4 x 1 x 2 => 1 ~ hash h 0 f=4,g=2,x=2
         HGET h x => "2"
         HGET h none => nil
-        HDEL h none => 0 ~ nothing
-        HDEL h x x none => 1 ~ hashdelete h x
         PEXPIRE h 100 => 1
-        HSET h y 1 => 1 ~ hash h 1100 y=1
-        HDEL h y g => 2
-        HGETALL h => ["f" "4"]
-        HDEL h f => 1 ~ hashdelete h f
-        EXISTS h => 0
+        HSET h y 1 => 1 ~ hash h 1100 f=4,g=2,x=2,y=1
+        HGETALL h => ["f" "4" "g" "2" "x" "2" "y" "1"]
+        DEL h => 1
         HSET h f => -ERR wrong number of arguments for 'hset' command
         HSET h f 1 g => -ERR wrong number of arguments for 'hset' command ~ nothing
         SET s v => OK
         HSET s f v => -WRONGTYPE ~ nothing
         HGET s f => -WRONGTYPE
-        HDEL s f => -WRONGTYPE
         HGETALL s => -WRONGTYPE
         HSET h f v => 1
         PEXPIRE h 100 => 1

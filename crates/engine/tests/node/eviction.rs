@@ -70,15 +70,15 @@ fn replies_depend_on_evictions() {
 #[test]
 fn a_command_does_not_evict_its_own_key() {
     let mut world = full("HSET h a 1 b 2 => 2", EvictionPolicy::AllkeysRandom);
-    check_in(&mut world, &format!("HSET h c 3 => {OOM} ~ nothing\nHLEN h => 2"));
+    check_in(
+        &mut world,
+        &format!("HSET h c 3 => {OOM} ~ nothing\nHGET h a => \"1\""),
+    );
     let mut world = full(
         "HSET h a 1 b 2 => 2\nSET s value => OK",
         EvictionPolicy::AllkeysRandom,
     );
-    check_in(
-        &mut world,
-        "HSET h c 3 => 1 ~ delete s; hash h 0 c=3\nHLEN h => 3",
-    );
+    check_in(&mut world, "HSET h c 3 => 1 ~ delete s; hash h 9000 a=1,b=2,c=3");
     // The same name in another database is not protected.
     let mut world = full("SET k value => OK\nSELECT 1 => OK", EvictionPolicy::AllkeysRandom);
     check_in(&mut world, "SET k other => OK ~ delete k; put k 0 other");

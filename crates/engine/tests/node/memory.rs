@@ -100,7 +100,6 @@ fn noeviction_refuses_only_writes() {
         IDEM p ABORT f A => 1 ~ idem p 101000 aborted
         PEXPIRE s 1000 => 1
         PERSIST s => 1
-        HDEL h f => 1
         DEL s => 1
         IDEM new BEGIN f A 1000 => [\x22acquired\x22]
         "

@@ -91,8 +91,7 @@ fn the_worst_pattern_ends_a_step_early_or_fails_it() {
         b"PX",
         b"5000",
     ]);
-    world.run(&[b"HSET", b"hash", long.as_bytes(), b"value"]);
-    for command in ["IDEMSCAN", "SCAN", "HSCAN hash"] {
+    for command in ["IDEMSCAN", "SCAN"] {
         assert!(
             world
                 .line(&format!("{command} 0 {pattern}"))

@@ -197,7 +197,6 @@ const COMMANDS: &[&str] = &[
     "IDEM KEY ABORT f o",
     "SET KEY value PX 2500",
     "HSET KEY KEY value",
-    "HDEL KEY KEY",
     "DEL KEY",
 ];
 

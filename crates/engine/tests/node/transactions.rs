@@ -124,27 +124,23 @@ fn hashes_inside() {
         HSET h a 1 b 2 c 3 => 3
         SET s x => OK
         MULTI => OK
-        HDEL h a => QUEUED
         HSET h b two d 4 => QUEUED
-        HSET h a back => QUEUED
-        HDEL h c => QUEUED
-        HGET h c => QUEUED
-        HLEN h => QUEUED
+        HSET h a again => QUEUED
+        HGET h e => QUEUED
         PEXPIRE h 1000 => QUEUED
-        HMGET h a b c d => QUEUED
+        HGETALL h => QUEUED
         TYPE h => QUEUED
-        HDEL h a b d => QUEUED
+        DEL h => QUEUED
         EXISTS h => QUEUED
         HSET h z 1 => QUEUED
         PTTL h => QUEUED
         HGETALL h => QUEUED
         DEL s => QUEUED
         HSET s f v => QUEUED
-        HSCAN s 0 => QUEUED
         SCAN 0 MATCH h => QUEUED
         SCAN 0 MATCH s => QUEUED
         DBSIZE => QUEUED
-        EXEC => [1 1 1 1 nil 3 1 ["back" "two" nil "4"] hash 3 0 1 -1 ["z" "1"] 1 1 ["0" ["f" "v"]] ["0" ["h"]] ["0" ["s"]] 2]
+        EXEC => [1 0 nil 1 ["a" "again" "b" "two" "c" "3" "d" "4"] hash 1 0 1 -1 ["z" "1"] 1 1 ["0" ["h"]] ["0" ["s"]] 2]
         HGETALL h => ["z" "1"]
         TYPE s => hash
         "#,
@@ -167,8 +163,8 @@ fn watching() {
         ("DEL k", "SET k 1", false),
         ("DEL k", "DEL k", true),
         ("HSET k f v", "HSET k f v", false),
-        ("HSET k f v", "HDEL k none", true),
-        ("HSET k f v", "HDEL k f", false),
+        ("HSET k f v", "HGET k f", true),
+        ("HSET k f v", "HSET k f w", false),
         ("IDEM k BEGIN f a 1000", "IDEM k BEGIN f b 1000", true),
         ("IDEM k BEGIN f a 1000", "IDEM k COMPLETE f a r", false),
         ("IDEM k BEGIN f a 1000", "IDEM k ABORT f a", false),
@@ -275,10 +271,7 @@ fn command() -> impl Strategy<Value = String> {
         key().prop_map(|k| format!("TYPE {k}")),
         (key(), field(), 0..9_u8).prop_map(|(k, f, v)| format!("HSET {k} {f} {v}")),
         (key(), field(), field()).prop_map(|(k, f, g)| format!("HSET {k} {f} 1 {g} 2")),
-        (key(), field()).prop_map(|(k, f)| format!("HINCRBY {k} {f} 3")),
-        (key(), field(), field()).prop_map(|(k, f, g)| format!("HDEL {k} {f} {g}")),
         (key(), field()).prop_map(|(k, f)| format!("HGET {k} {f}")),
-        key().prop_map(|k| format!("HLEN {k}")),
         (key(), 1..60_u8).prop_map(|(k, ms)| format!("IDEM {k} BEGIN f a {ms}")),
         key().prop_map(|k| format!("IDEM {k} COMPLETE f a r")),
         key().prop_map(|k| format!("IDEM {k} ABORT f a")),

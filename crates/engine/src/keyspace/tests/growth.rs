@@ -30,16 +30,6 @@ fn delete(keyspace: &mut Keyspace, key: u32) {
     );
 }
 
-fn put_field(keyspace: &mut Keyspace, field: u32) {
-    let fields = [(&field.to_be_bytes()[..], &b"value"[..])];
-    let record = Record::HashPut {
-        key: b"hash",
-        deadline: Deadline::NONE,
-        fields: fields[..].into(),
-    };
-    keyspace.apply(Lsn::ZERO, NOW, 0, &record);
-}
-
 /// No insertion moves more than two partitions' worth of entries, however large the keyspace has become.
 #[test]
 fn no_growth_step_is_large() {
@@ -124,18 +114,8 @@ fn delete_expiry_flush_and_clear_release_memory() {
     for (way, free) in ways.iter().enumerate() {
         for mut keyspace in keyspaces().into_iter().take(1) {
             (0..50_000).for_each(|key| put(&mut keyspace, key, NOW.get() + u64::from(key % 9000)));
-            (0..50_000).for_each(|field| put_field(&mut keyspace, field));
             let full = keyspace.memory_bytes();
-            assert!(full > 50_000 * 100);
-            keyspace.apply(
-                Lsn::ZERO,
-                NOW,
-                0,
-                &Record::Delete {
-                    reason: DeleteReason::Command,
-                    key: b"hash",
-                },
-            );
+            assert!(full > 50_000 * 50);
             while keyspace.maintain(NOW, 1000) {}
             free(&mut keyspace);
             keyspace.check();
@@ -154,7 +134,6 @@ fn delete_expiry_flush_and_clear_release_memory() {
 fn a_flush_frees_lazily() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
     (0..100_000).for_each(|key| put(&mut keyspace, key, NOW.get() + 1000));
-    (0..20_000).for_each(|field| put_field(&mut keyspace, field));
     let full = keyspace.memory_bytes();
     keyspace.apply(Lsn::ZERO, NOW, 0, &Record::FlushDb);
     assert!(keyspace.memory_bytes() >= full);
@@ -198,7 +177,6 @@ fn defragmentation_releases_sparse_pages() {
                 model.remove(&gone);
             }
         }
-        put_field(&mut keyspace, round);
         // Run maintenance with varying budgets, and change keys in between.
         let mut steps = 0;
         while keyspace.maintain(NOW, 1 + steps % 97) {
@@ -216,7 +194,7 @@ fn defragmentation_releases_sparse_pages() {
     }
     let (used, held) = (keyspace.memory_bytes(), keyspace.held_bytes());
     assert!(held <= used + used / 4 + (1 << 20), "{held} held for {used}");
-    assert_eq!(keyspace.len(0), model.len() as u64 + 1);
+    assert_eq!(keyspace.len(0), model.len() as u64);
     for (key, value) in &model {
         let entry = keyspace
             .get(0, &key.to_be_bytes())

@@ -2,7 +2,7 @@
 
 use idem_engine::Keyspace;
 use idem_protocol::idem::{IdemRecord, IdemState};
-use idem_protocol::wal::{DeleteReason, Record};
+use idem_protocol::wal::{DeleteReason, PackedHash, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::HELD;
@@ -42,9 +42,9 @@ fn string(keyspace: &mut Keyspace, key: u32, bytes: usize) {
     );
 }
 
-fn field(keyspace: &mut Keyspace, key: u32, field: u32, bytes: usize) {
+fn hash(keyspace: &mut Keyspace, key: u32, bytes: usize) {
     let value = vec![b'v'; bytes];
-    let fields = [(&field.to_be_bytes()[..], &value[..])];
+    let packed = PackedHash::pack([(&b"field"[..], &value[..])]).unwrap();
     keyspace.apply(
         Lsn::ZERO,
         NOW,
@@ -52,7 +52,7 @@ fn field(keyspace: &mut Keyspace, key: u32, field: u32, bytes: usize) {
         &Record::HashPut {
             key: &key.to_be_bytes(),
             deadline: Deadline::NONE,
-            fields: fields[..].into(),
+            fields: PackedHash::decode(&packed).unwrap(),
         },
     );
 }
@@ -87,11 +87,8 @@ const FILLS: &[Fill] = &[
     ("large values", |keyspace| {
         (0..40).for_each(|key| string(keyspace, key, 300_000 + 10_000 * key as usize));
     }),
-    ("many small hashes", |keyspace| {
-        (0..20_000).for_each(|key| (0..1 + key % 9).for_each(|name| field(keyspace, key, name, 11)));
-    }),
-    ("one large hash", |keyspace| {
-        (0..60_000).for_each(|name| field(keyspace, 0, name, name as usize % 90));
+    ("hashes", |keyspace| {
+        (0..20_000).for_each(|key| hash(keyspace, key, 11 * (key as usize % 9)));
     }),
 ];
 

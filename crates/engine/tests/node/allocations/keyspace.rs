@@ -5,7 +5,7 @@ use std::hint::black_box;
 use idem_engine::Keyspace;
 use idem_engine::keyspace::ValueRef;
 use idem_protocol::idem::{IdemRecord, IdemState};
-use idem_protocol::wal::Record;
+use idem_protocol::wal::{PackedHash, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::ALLOCATIONS;
@@ -47,18 +47,13 @@ fn lookups_allocate_nothing() {
         result: &result,
     };
     put_record(&mut keyspace, now, b"large", record);
-    for fields in [10_u32, 1000] {
-        for field in 0..fields {
-            let fields_put = [(&field.to_be_bytes()[..], &b"value"[..])];
-            let key = fields.to_string();
-            let record = Record::HashPut {
-                key: key.as_bytes(),
-                deadline: Deadline::at(now.get() + 1000),
-                fields: fields_put[..].into(),
-            };
-            keyspace.apply(Lsn::ZERO, now, 0, &record);
-        }
-    }
+    let packed = PackedHash::pack([(&b"first"[..], &b"value"[..]), (b"second", b"value")]).unwrap();
+    let record = Record::HashPut {
+        key: b"hash",
+        deadline: Deadline::at(now.get() + 1000),
+        fields: PackedHash::decode(&packed).unwrap(),
+    };
+    keyspace.apply(Lsn::ZERO, now, 0, &record);
     // Check that the counter works.
     assert_eq!(allocations(|| _ = black_box(vec![1_u8])), 1);
 
@@ -74,13 +69,10 @@ fn lookups_allocate_nothing() {
         assert!(
             large.is_idem() && IdemRecord::decode_stored(value).is_ok_and(|record| record.result == result)
         );
-        for fields in [&b"10"[..], b"1000"] {
-            let ValueRef::Hash(hash) = keyspace.get(0, fields).expect("it was stored").value() else {
-                panic!("expected a hash")
-            };
-            assert!((0..10_u32).all(|field| hash.get(&field.to_be_bytes()) == Some(b"value")));
-            assert!(hash.iter().count() == hash.len());
-        }
+        let ValueRef::Hash(hash) = keyspace.get(0, b"hash").expect("it was stored").value() else {
+            panic!("expected a hash")
+        };
+        assert!(hash.get(b"second") == Some(b"value") && hash.iter().count() == 2);
         assert!(!keyspace.due(now));
     });
     assert_eq!(probed, 0);

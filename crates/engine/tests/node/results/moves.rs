@@ -247,23 +247,6 @@ fn a_move_reads_a_file_in_several_steps() {
     shards.check();
 }
 
-/// The pass queues large hashes, and sends one after the other.
-#[test]
-fn a_queued_hash_that_has_become_an_item_is_not_deleted() {
-    for replaced in ["a", "b"] {
-        let mut shards = Shards::new(0);
-        for key in ["a", "b"] {
-            (0..100).for_each(|field| shards.run(key, &format!("HSET {key} {field} {}", "v".repeat(20_000))));
-        }
-        shards.begin();
-        shards.copy();
-        shards.run(replaced, &format!("SET {replaced} {} PX 9000", packed("r")));
-        shards.primary(0).store();
-        shards.hand_over();
-        shards.check();
-    }
-}
-
 #[test]
 fn a_move_fails_if_the_source_cannot_read_an_item() {
     for (is_change, is_missing) in [(false, false), (false, true), (true, false), (true, true)] {

@@ -36,7 +36,7 @@ fn run_event(world: &mut World, event: &str) {
         "sync" => world.sync(),
         "restart" => {
             let log = world.log.prefix(world.node.appended());
-            *world = World::open(world.policy, log, world.now);
+            *world = World::open(log, world.now);
         }
         other => panic!("unknown event {other}"),
     }

@@ -41,7 +41,7 @@ const EPOCH: Epoch = Epoch { number: 1, nonce: 7 };
 impl World {
     /// A node with an empty log at time 0. Records become durable only through [`World::sync`].
     pub(crate) fn new() -> Self {
-        Self::open(policy, MemoryLog::new(), 0)
+        Self::open(MemoryLog::new(), 0)
     }
 
     /// Recovers a node from `log` like a server that starts at the wall clock time `wall`.
@@ -49,7 +49,6 @@ impl World {
         let config = NodeConfig {
             databases: 16,
             hash_seed: [1, 2, 3, 4],
-            policy,
             bulk_bytes_max: 16 << 20,
             is_shard: false,
         };
@@ -74,14 +73,13 @@ impl World {
             results: ResultFiles::new(64),
             session: Session::default(),
             now,
-            policy,
         }
     }
 
     /// Replays the log up to `end`, without a new EpochStart and with the earliest possible clock.
     pub(crate) fn state_at(&self, end: Lsn) -> World {
         let log = self.log.prefix(end);
-        let mut world = World::new(self.policy);
+        let mut world = World::new();
         world.node.reset();
         for raw in log.records(0) {
             world.node.recover(
@@ -212,10 +210,6 @@ fn show(record: &Record<'_>) -> String {
                 .map(|(f, v)| format!("{}={}", ascii(f), ascii(v)))
                 .collect();
             format!("hash {} {deadline} {}", ascii(key), fields.join(","))
-        }
-        Record::HashDelete { key, fields } => {
-            let fields: Vec<String> = fields.iter().map(ascii).collect();
-            format!("hashdelete {} {}", ascii(key), fields.join(","))
         }
         Record::IdempotencyPut {
             key,
