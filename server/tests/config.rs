@@ -419,7 +419,7 @@ fn memory_options_and_their_warnings() {
     check_refused(
         None,
         &["--maxmemory-policy", "allkeys-lfu"],
-        &["maxmemory-policy", "noeviction, volatile-ttl, allkeys-random"],
+        &["maxmemory-policy", "noeviction, volatile-ttl"],
     );
 
     let flags = [

@@ -60,7 +60,7 @@ fn begin(key: &[u8]) -> Vec<Vec<u8>> {
 #[test]
 #[ignore = "slow"]
 fn idem_records_are_not_evicted_at_the_limit() {
-    for policy in quick_or_long(&["allkeys-random"][..], &["allkeys-random", "noeviction"]) {
+    for policy in quick_or_long(&["volatile-ttl"][..], &["volatile-ttl", "noeviction"]) {
         let dir = TestDir::new("memory-idem", 1);
         let server = Idemd::start(&dir.data(), &options(policy));
         let mut client = server.client();
@@ -111,7 +111,7 @@ fn plain_keys_are_evicted_at_the_limit() {
     let dir = TestDir::new("memory-evict", 1);
     let server = Idemd::start(
         &dir.data(),
-        &options("allkeys-random").option("snapshot-wal-bytes", "32mb"),
+        &options("volatile-ttl").option("snapshot-wal-bytes", "32mb"),
     );
     let mut client = server.client();
     let fingerprint = "f".repeat(64);
@@ -121,7 +121,13 @@ fn plain_keys_are_evicted_at_the_limit() {
     );
     let value = vec![b'v'; 100];
     let replies = write_all(&mut client, |key| {
-        vec![b"SET".to_vec(), key.to_vec(), value.clone()]
+        vec![
+            b"SET".to_vec(),
+            key.to_vec(),
+            value.clone(),
+            b"PX".to_vec(),
+            b"600000000".to_vec(),
+        ]
     });
     assert_eq!(replies, BTreeMap::from([("OK".to_owned(), keys())]));
     let (used, evicted) = (client.info("used_memory"), client.info("evicted_keys"));
@@ -145,7 +151,7 @@ fn plain_keys_are_evicted_at_the_limit() {
     let smaller = IdemdOptions::default()
         .policy(Policy::Everysec)
         .option("maxmemory", "16mb")
-        .option("maxmemory-policy", "allkeys-random");
+        .option("maxmemory-policy", "volatile-ttl");
     let server = Idemd::start(&dir.data(), &smaller);
     let mut client = server.client();
     assert_eq!(client.ask("DBSIZE"), Value::Int(left));

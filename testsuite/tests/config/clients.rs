@@ -164,7 +164,7 @@ fn maxmemory_applies_at_run_time() {
         let key = format!("k{key}");
         text(
             &client
-                .call(&[b"SET", key.as_bytes(), &value])
+                .call(&[b"SET", key.as_bytes(), &value, b"EX", b"3600"])
                 .expect("the server replies"),
         )
     };
@@ -176,7 +176,7 @@ fn maxmemory_applies_at_run_time() {
     wait_until("the server logs the full memory", || {
         server.stderr().contains("> 1048576 bytes)")
     });
-    must_set(&mut client, &[("maxmemory-policy", "allkeys-random")]);
+    must_set(&mut client, &[("maxmemory-policy", "volatile-ttl")]);
     assert_eq!(put(&mut client, 31), "OK");
     assert!(client.info("evicted_keys") > 15);
     must_set(

@@ -108,7 +108,7 @@ const TABLE: &[Row] = &[
     ),
     (
         "maxmemory-policy",
-        &[("allkeys-random", "allkeys-random"), ("noeviction", "noeviction")],
+        &[("volatile-ttl", "volatile-ttl"), ("noeviction", "noeviction")],
         &["", "allkeys-lfu", "allkeys-lru"],
     ),
     (

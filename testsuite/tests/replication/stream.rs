@@ -105,7 +105,7 @@ fn the_limits_of_a_replica_do_not_apply_to_the_stream() {
         .option("proto-max-bulk-len", "1mb")
         .option("client-query-buffer-limit", "2mb")
         .option("maxmemory", "4mb")
-        .option("maxmemory-policy", "allkeys-random");
+        .option("maxmemory-policy", "volatile-ttl");
     let replica = Node::replica(primary.address, limits);
     replica.catch_up(&primary);
     let links = primary.number("sync_partial_ok");
@@ -127,12 +127,16 @@ fn evictions_and_memory_errors_in_transactions_replicate_exactly() {
     let (primary, replica) = pair();
     let limit = primary.number("used_memory") + (1 << 20);
     let value = "v".repeat(20_000);
-    for policy in ["noeviction", "allkeys-random"] {
+    for policy in ["noeviction", "volatile-ttl"] {
         assert_eq!(
             primary.ask(&format!("CONFIG SET maxmemory {limit} maxmemory-policy {policy}")),
             "OK"
         );
-        let write = |n| primary.ask(&format!("MULTI; SET a{n} {value}; SET b{n} {value}; EXEC"));
+        let write = |n| {
+            primary.ask(&format!(
+                "MULTI; SET a{n} {value} EX 3600; SET b{n} {value} EX 3600; EXEC"
+            ))
+        };
         let replies: String = (0..80).map(write).collect();
         assert!(replies.contains("OOM") || primary.number("evicted_keys") > 0);
     }

@@ -1,4 +1,4 @@
-//! Which keys each policy evicts, and how eviction affects the command that caused it.
+//! Which keys the node evicts, and how eviction affects the command that caused it.
 
 use idem_engine::{EvictionPolicy, MemoryLimit, Retry};
 
@@ -15,47 +15,39 @@ fn idem_records_are_evicted_only_with_idem_evictable() {
         IDEM c BEGIN f A 100000 => ["acquired"]
         PERSIST c => 1
     "#;
-    for policy in [
-        EvictionPolicy::AllkeysRandom,
-        EvictionPolicy::VolatileTtl,
-        EvictionPolicy::VolatileRandom,
-    ] {
-        let mut world = full(script, policy);
-        check_in(
-            &mut world,
-            &format!("IDEM new BEGIN f A 1000 => {OOM} ~ nothing\nONCE new 1000 => {OOM} ~ nothing"),
-        );
-        let bytes = world.node.used_bytes() - 1;
-        world.node.limit_memory(MemoryLimit {
-            bytes,
-            policy,
-            idem_evictable: true,
-        });
-        check_in(&mut world, "ONCE new 1000 => 1");
-        assert_eq!(world.node.counters().evicted_keys, 1);
-    }
+    let policy = EvictionPolicy::VolatileTtl;
+    let mut world = full(script, policy);
+    check_in(
+        &mut world,
+        &format!("IDEM new BEGIN f A 1000 => {OOM} ~ nothing\nONCE new 1000 => {OOM} ~ nothing"),
+    );
+    let bytes = world.node.used_bytes() - 1;
+    world.node.limit_memory(MemoryLimit {
+        bytes,
+        policy,
+        idem_evictable: true,
+    });
+    check_in(&mut world, "ONCE new 1000 => 1");
+    assert_eq!(world.node.counters().evicted_keys, 1);
 }
 
 #[test]
-fn volatile_policies_evict_only_keys_with_a_deadline() {
-    for policy in [EvictionPolicy::VolatileTtl, EvictionPolicy::VolatileRandom] {
-        let mut world = full(
-            "SET a value => OK\nSET b value PX 100000 => OK\nHSET h f v => 1",
-            policy,
-        );
-        check_in(&mut world, "SET c value => OK ~ delete b; put c 0 value");
-        let used = world.node.used_bytes();
-        limit(&mut world, used - 1, policy);
-        check_in(&mut world, &format!("SET d value => {OOM} ~ nothing"));
-        limit(&mut world, used - 1, EvictionPolicy::AllkeysRandom);
-        check_in(&mut world, "SET d value => OK");
-    }
+fn only_keys_with_a_deadline_are_evicted() {
+    let policy = EvictionPolicy::VolatileTtl;
+    let mut world = full(
+        "SET a value => OK\nSET b value PX 100000 => OK\nHSET h f v => 1",
+        policy,
+    );
+    check_in(&mut world, "SET c value => OK ~ delete b; put c 0 value");
+    let used = world.node.used_bytes();
+    limit(&mut world, used - 1, policy);
+    check_in(&mut world, &format!("SET d value => {OOM} ~ nothing"));
 }
 
 /// The writing command waits for its evictions. A miss on an evicted key waits too.
 #[test]
 fn replies_depend_on_evictions() {
-    let mut world = full("SET a value => OK", EvictionPolicy::AllkeysRandom);
+    let mut world = full("SET a value PX 9000 => OK", EvictionPolicy::VolatileTtl);
     let first = world.log.len();
     let result = world.line("SET b value");
     assert_eq!(result.written, ["delete a", "put b 0 value"]);
@@ -69,18 +61,24 @@ fn replies_depend_on_evictions() {
 /// Otherwise, HSET could lose the other fields of its hash.
 #[test]
 fn a_command_does_not_evict_its_own_key() {
-    let mut world = full("HSET h a 1 b 2 => 2", EvictionPolicy::AllkeysRandom);
+    let mut world = full(
+        "HSET h a 1 b 2 => 2\nPEXPIREAT h 9000 => 1",
+        EvictionPolicy::VolatileTtl,
+    );
     check_in(
         &mut world,
         &format!("HSET h c 3 => {OOM} ~ nothing\nHGET h a => \"1\""),
     );
     let mut world = full(
-        "HSET h a 1 b 2 => 2\nSET s value => OK",
-        EvictionPolicy::AllkeysRandom,
+        "HSET h a 1 b 2 => 2\nPEXPIREAT h 9000 => 1\nSET s value PX 9000 => OK",
+        EvictionPolicy::VolatileTtl,
     );
     check_in(&mut world, "HSET h c 3 => 1 ~ delete s; hash h 9000 a=1,b=2,c=3");
     // The same name in another database is not protected.
-    let mut world = full("SET k value => OK\nSELECT 1 => OK", EvictionPolicy::AllkeysRandom);
+    let mut world = full(
+        "SET k value PX 9000 => OK\nSELECT 1 => OK",
+        EvictionPolicy::VolatileTtl,
+    );
     check_in(&mut world, "SET k other => OK ~ delete k; put k 0 other");
 }
 
@@ -89,11 +87,11 @@ fn a_command_does_not_evict_its_own_key() {
 fn evictions_per_attempt_are_bounded() {
     let mut world = World::new();
     for key in 0..5000 {
-        world.line(&format!("SET key{key} value"));
+        world.line(&format!("SET key{key} value PX 9000"));
     }
     world.sync();
     let bytes = world.node.used_bytes();
-    limit(&mut world, bytes, EvictionPolicy::AllkeysRandom);
+    limit(&mut world, bytes, EvictionPolicy::VolatileTtl);
     let large = vec![b'x'; 100_000];
     assert_eq!(world.run(&[b"SET", b"large", &large]).text(), "OK");
     let mut attempts = 0;
@@ -153,12 +151,12 @@ fn rare_evictable_keys_are_eventually_found() {
         world.line(&format!("IDEM i{key} BEGIN f o 100000"));
     }
     for key in 0..3 {
-        world.line(&format!("SET s{key} {}", "v".repeat(1000)));
+        world.line(&format!("SET s{key} {} PX 9000", "v".repeat(1000)));
     }
     world.sync();
     let used = world.node.used_bytes();
     for round in 1..=3 {
-        limit(&mut world, used - round * 1000, EvictionPolicy::AllkeysRandom);
+        limit(&mut world, used - round * 1000, EvictionPolicy::VolatileTtl);
         let commands = (1..10_000).find(|_| world.line("ONCE one 1000").text() != OOM);
         assert!(commands.is_some(), "round {round}");
         world.sync();

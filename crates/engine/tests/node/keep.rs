@@ -200,10 +200,10 @@ const EACH_KIND: &str = r#"
 
 #[test]
 fn a_full_server_evicts_none_of_them_and_resumes_a_released_operation() {
-    let mut world = full(EACH_KIND, EvictionPolicy::AllkeysRandom);
+    let mut world = full(EACH_KIND, EvictionPolicy::VolatileTtl);
     world.node.limit_memory(MemoryLimit {
         bytes: 1,
-        policy: EvictionPolicy::AllkeysRandom,
+        policy: EvictionPolicy::VolatileTtl,
         idem_evictable: true,
     });
     check_in(

@@ -165,7 +165,7 @@ proptest! {
         for (lines, elapsed_ms, pressure) in rounds {
             world.now += elapsed_ms;
             let just_full = world.node.used_bytes().saturating_sub(1);
-            limit(&mut world, if pressure == 0 { just_full } else { 0 }, EvictionPolicy::AllkeysRandom);
+            limit(&mut world, if pressure == 0 { just_full } else { 0 }, EvictionPolicy::VolatileTtl);
             exec(&mut world, &lines);
         }
         let replayed = world.state_at(world.node.appended());

@@ -111,11 +111,7 @@ fn noeviction_refuses_only_writes() {
 
 #[test]
 fn complete_may_exceed_the_memory_limit() {
-    for policy in [
-        EvictionPolicy::NoEviction,
-        EvictionPolicy::AllkeysRandom,
-        EvictionPolicy::VolatileTtl,
-    ] {
+    for policy in [EvictionPolicy::NoEviction, EvictionPolicy::VolatileTtl] {
         for script in [
             "IDEM p COMPLETE f A r => 1",
             "IDEM p ABORT f A => 1",
@@ -154,7 +150,7 @@ fn a_refusal_depends_on_what_it_reveals() {
     assert_eq!(result.depends_on, world.node.appended());
 }
 
-/// With memory and log both full, `noeviction` gives OOM. Other policies give MISCONF, because eviction needs the log.
+/// With memory and log both full, `noeviction` gives OOM. `volatile-ttl` gives MISCONF, because eviction needs the log.
 #[test]
 fn precedence_of_oom_and_misconf() {
     for reports_stall in [false, true] {
@@ -165,7 +161,7 @@ fn precedence_of_oom_and_misconf() {
             &mut world,
             &format!("SET new value => {OOM} ~ nothing\nDEL s => -MISCONF ~ nothing"),
         );
-        limit(&mut world, 1, EvictionPolicy::AllkeysRandom);
+        limit(&mut world, 1, EvictionPolicy::VolatileTtl);
         check_in(
             &mut world,
             "SET new value => -MISCONF ~ nothing\nGET s => \"value\" ~ nothing",
@@ -180,7 +176,7 @@ fn precedence_of_oom_and_misconf() {
 
 #[test]
 fn expired_keys_are_removed_before_oom_or_eviction() {
-    for policy in [EvictionPolicy::NoEviction, EvictionPolicy::AllkeysRandom] {
+    for policy in [EvictionPolicy::NoEviction, EvictionPolicy::VolatileTtl] {
         let mut world = World::new();
         world.now = 1000;
         for key in 0..200 {
@@ -217,7 +213,7 @@ fn a_flush_makes_room_at_once() {
 fn a_node_starts_with_more_data_than_the_limit() {
     let mut world = World::new();
     for key in 0..1000 {
-        world.line(&format!("SET key{key} value"));
+        world.line(&format!("SET key{key} value PX 9000"));
     }
     let log = world.log.prefix(world.node.appended());
     let bytes = world.node.used_bytes() / 2;
@@ -227,7 +223,7 @@ fn a_node_starts_with_more_data_than_the_limit() {
         &mut world,
         &format!("GET key7 => \"value\"\nSET key7 other => {OOM}\nDEL key7 => 1"),
     );
-    limit(&mut world, bytes, EvictionPolicy::AllkeysRandom);
+    limit(&mut world, bytes, EvictionPolicy::VolatileTtl);
     while world.line("SET new value").outcome == Err(Retry::Later) {
         world.sync();
     }
@@ -324,7 +320,7 @@ fn run(
         let (has_deadline, is_idem) = kinds[key];
         prop_assert!(idem_evictable || !is_idem, "{line} evicted a record of IDEM");
         prop_assert!(
-            has_deadline || !policy.name().starts_with("volatile"),
+            has_deadline && policy == EvictionPolicy::VolatileTtl,
             "{line} evicted {key:?}"
         );
     }

@@ -69,7 +69,7 @@ fn full_memory_refuses_a_transaction_as_a_whole() {
     );
     // Memory fills up between queueing and EXEC.
     let mut world = World::new();
-    check_in(&mut world, KEYS);
+    check_in(&mut world, "SET s value PX 100000 => OK");
     check_in(&mut world, "MULTI => OK\n SET s 1 => QUEUED\n SET t 1 => QUEUED");
     world.sync();
     let used = world.node.used_bytes();
@@ -79,7 +79,7 @@ fn full_memory_refuses_a_transaction_as_a_whole() {
         "EXEC => -EXECABORT Transaction discarded because of: OOM ~ nothing\n GET s => \"value\"\n GET t => nil",
     );
     // An eviction is a separate record before the transaction's.
-    limit(&mut world, used - 1, EvictionPolicy::AllkeysRandom);
+    limit(&mut world, used - 1, EvictionPolicy::VolatileTtl);
     check_in(&mut world, "MULTI => OK\n SET t 1 => QUEUED\n GET s => QUEUED");
     let result = world.line("EXEC");
     assert_eq!(
