@@ -6,12 +6,12 @@ use std::time::Duration;
 use idem_link::Progress;
 use idem_protocol::{Lsn, NodeId};
 
+use super::Rules;
 use super::election::Election;
 use super::health::Health;
 use super::inputs::{LogState, Timeouts};
 use super::peers::Peers;
 use super::probe::RemovalReason;
-use super::rules::Rules;
 use super::supervisor::{Service, Supervisor, SwitchoverError};
 use crate::register::{NodeStatus, Problem, Register, Voter, minimum_members};
 

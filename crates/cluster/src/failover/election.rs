@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use idem_protocol::NodeId;
 
+use super::Rules;
 use super::peers::Peers;
-use super::rules::Rules;
 use crate::register::{NodeStatus, Register};
 
 /// After the primary's process has ended, a member waits this long at most for the other members' final reports.

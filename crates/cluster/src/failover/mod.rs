@@ -11,6 +11,7 @@
 //! [`Rules`] has no clock, so a wrong timeout costs only availability. An exhaustive search checks it.
 
 mod backoff;
+mod broken_rule;
 mod coordinator;
 mod election;
 mod health;
@@ -22,9 +23,13 @@ mod recopy;
 mod rules;
 mod supervisor;
 
+pub use broken_rule::BrokenRule;
 pub use coordinator::{Coordinator, TICK_EVERY};
 pub use inputs::{LogState, Timeouts};
 pub use probe::RemovalReason;
 pub use recopy::Recopy;
-pub use rules::{BrokenRule, Rules};
+#[cfg(not(feature = "sabotage"))]
+pub use rules::Rules;
+#[cfg(feature = "sabotage")]
+pub use rules::sabotage::SabotagedRules as Rules;
 pub use supervisor::{Service, SwitchoverError};

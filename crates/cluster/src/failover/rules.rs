@@ -3,35 +3,15 @@
 //! The invariant: every member of the register has every committed record on disk. Any member can therefore become the
 //! primary. A replaced primary commits nothing, because its successor is a member that no longer acknowledges.
 
+#[cfg(feature = "sabotage")]
+pub(super) mod sabotage;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use idem_link::{Fence, Progress};
 use idem_protocol::{Lsn, NodeId};
 
 use crate::register::Register;
-
-/// A deliberate violation of a rule, which the test harness must catch. Only the `sabotage` feature can enable one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum BrokenRule {
-    /// A restarted primary continues in its old epoch.
-    ReuseEpoch,
-    /// Replies stop waiting for a member before the register has removed it.
-    RemoveEarly,
-    /// Replies wait for a new member only after the register has added it.
-    AddLate,
-    /// A new member needs no records until the epoch's first commit.
-    AddWithoutEpochStart,
-    /// The primary forgets an unanswered addition instead of repeating it.
-    ForgetAddition,
-    /// A node that is not a member asks to become the primary.
-    PromoteNonMember,
-    /// The new primary is the only member after a failover.
-    FailoverAlone,
-    /// The members may become fewer than the minimum.
-    RemoveBelowMinimum,
-    /// Like `RemoveBelowMinimum`, and replies still leave.
-    IgnoreMinimum,
-}
 
 /// The state that the rules need on one node. A restart keeps only the epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -40,7 +20,6 @@ pub struct Rules {
     epoch: u64,
     register: Register,
     term: Option<Term>,
-    broken_rule: Option<BrokenRule>,
 }
 
 /// The state of a primary in its epoch.
@@ -61,18 +40,7 @@ impl Rules {
             epoch,
             register: Register::default(),
             term: None,
-            broken_rule: None,
         }
-    }
-
-    /// DELIBERATE BUG: violates one rule. This has no effect without the `sabotage` feature.
-    #[must_use]
-    pub fn with_broken_rule(self, broken_rule: Option<BrokenRule>) -> Rules {
-        Rules { broken_rule, ..self }
-    }
-
-    fn has(&self, broken_rule: BrokenRule) -> bool {
-        cfg!(feature = "sabotage") && self.broken_rule == Some(broken_rule)
     }
 
     /// This node.
@@ -116,15 +84,10 @@ impl Rules {
             return false;
         }
         self.register.clone_from(register);
-        let is_named = register.primary == self.id;
-        let is_reused = self.has(BrokenRule::ReuseEpoch)
-            && is_named
-            && self.term.is_none()
-            && register.epoch == self.epoch.max(1);
         // Rule 3: a restarted primary may have lost records that it sent, so it never returns to its stored epoch.
-        if register.epoch > self.epoch || is_reused {
+        if register.epoch > self.epoch {
             self.epoch = register.epoch;
-            self.term = (is_named && (may_lead || is_reused)).then(Term::default);
+            self.term = (register.primary == self.id && may_lead).then(Term::default);
             return true;
         }
         if let Some(term) = &mut self.term {
@@ -182,22 +145,9 @@ impl Rules {
         self.term.iter().flat_map(|term| &term.joining).copied()
     }
 
-    /// The least number of members for a reply.
+    /// The least number of members for a reply, and after a removal.
     pub fn minimum(&self) -> usize {
-        if self.has(BrokenRule::IgnoreMinimum) {
-            1
-        } else {
-            self.register.minimum
-        }
-    }
-
-    /// The least number of members after a removal.
-    pub(super) fn removal_floor(&self) -> usize {
-        if self.has(BrokenRule::RemoveBelowMinimum) {
-            1
-        } else {
-            self.minimum()
-        }
+        self.register.minimum
     }
 
     fn commit(&mut self) {
@@ -212,42 +162,25 @@ impl Rules {
     }
 
     /// Rule 5: the proposal that removes `node`, if the minimum remains. Replies still wait for the node.
-    pub fn propose_removal(&mut self, node: NodeId) -> Option<Register> {
+    pub fn propose_removal(&self, node: NodeId) -> Option<Register> {
         let mut next = self.register.successor();
         next.members.remove(&node);
         let is_other_member = node != self.id && self.is_member(node);
-        let keeps_minimum = next.members.len() >= self.removal_floor();
-        if !(self.is_primary() && is_other_member && keeps_minimum) {
-            return None;
-        }
-        if self.has(BrokenRule::RemoveEarly) {
-            self.register.members.remove(&node);
-            self.commit();
-        }
-        Some(next)
+        let keeps_minimum = next.members.len() >= self.minimum();
+        (self.is_primary() && is_other_member && keeps_minimum).then_some(next)
     }
 
     /// Rule 6: the proposal that adds `node`, if it has the EpochStart and all committed records. Replies wait for the
     /// node from now on. The caller repeats the proposal until it learns a newer version.
     pub fn propose_addition(&mut self, node: NodeId) -> Option<Register> {
-        if self.has(BrokenRule::ForgetAddition) && self.term.as_mut()?.joining.remove(&node) {
-            self.commit();
-            return None;
-        }
         let term = self.term.as_ref()?;
-        let epoch_start_end = if self.has(BrokenRule::AddWithoutEpochStart) {
-            Lsn::ZERO
-        } else {
-            term.epoch_start_end?
-        };
+        let epoch_start_end = term.epoch_start_end?;
         let is_current = self.acknowledged(node).lsn >= term.committed.lsn.max(epoch_start_end);
         let is_repeated = term.joining.contains(&node);
         if self.is_member(node) || !(is_current || is_repeated) {
             return None;
         }
-        if !self.has(BrokenRule::AddLate) {
-            self.term.as_mut()?.joining.insert(node);
-        }
+        self.term.as_mut()?.joining.insert(node);
         let mut next = self.register.successor();
         next.members.insert(node);
         Some(next)
@@ -258,19 +191,12 @@ impl Rules {
     pub fn propose_primary(&self, primary: NodeId, drop_old: bool) -> Option<Register> {
         let has_formed = self.register.version > 0;
         // Only a member is sure to have every committed record.
-        let is_eligible = self.is_member(primary) || self.has(BrokenRule::PromoteNonMember);
-        if !has_formed || !is_eligible {
+        if !has_formed || !self.is_member(primary) {
             return None;
         }
         let mut next = self.register.successor();
-        if self.has(BrokenRule::PromoteNonMember) {
-            next.members.insert(primary);
-        }
         if drop_old && next.primary != primary && next.members.len() > next.minimum {
             next.members.remove(&next.primary);
-        }
-        if self.has(BrokenRule::FailoverAlone) {
-            next.members = BTreeSet::from([primary]);
         }
         // A single server that founds a cluster has used epochs that the register does not know.
         next.epoch = next.epoch.max(self.epoch) + 1;

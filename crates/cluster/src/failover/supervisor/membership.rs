@@ -28,8 +28,8 @@ use std::time::Duration;
 use idem_protocol::NodeId;
 
 use super::Supervisor;
+use crate::failover::Rules;
 use crate::failover::probe::{Probe, RemovalReason};
-use crate::failover::rules::Rules;
 
 /// With a witness, the minimum is 1. But a lone primary has no successor and no second copy.
 const REDUNDANT_MEMBERS: usize = 2;
@@ -70,7 +70,7 @@ impl Supervisor {
             .filter(|other| self.delay(*other) < self.timeouts.prompt());
         let others_suffice = match reason {
             // The member blocks all replies, so any removal that releases them is a gain.
-            RemovalReason::Failed | RemovalReason::Late => remaining.count() >= rules.removal_floor(),
+            RemovalReason::Failed | RemovalReason::Late => remaining.count() >= rules.minimum(),
             // The member still acknowledges.
             RemovalReason::Slow | RemovalReason::LacksSpace => self.can_spare(probe, remaining, rules),
         };
@@ -114,9 +114,9 @@ impl Supervisor {
     fn can_spare(&self, node: &Probe, others: impl Iterator<Item = NodeId>, rules: &Rules) -> bool {
         // A full member stops new operations, which is worse than a lone primary.
         let needed = if node.lacks_space {
-            rules.removal_floor()
+            rules.minimum()
         } else {
-            rules.removal_floor().max(REDUNDANT_MEMBERS)
+            rules.minimum().max(REDUNDANT_MEMBERS)
         };
         others.filter(|other| !self.replica_lacks_space(*other)).count() >= needed
     }

@@ -10,11 +10,11 @@ use idem_link::Progress;
 use idem_link::feeder::HEARTBEAT_EVERY;
 use idem_protocol::NodeId;
 
+use super::Rules;
 use super::inputs::{LogState, Timeouts};
 use super::pace::Pace;
 use super::peers::Peers;
 use super::probe::{Probe, RemovalReason};
-use super::rules::Rules;
 use crate::register::Problem;
 
 /// The primary abandons a switchover after this time, so that commands pause for less than a second. An unhealthy
@@ -210,7 +210,7 @@ impl Supervisor {
                 .iter()
                 .filter(|other| **other != *node && **other != rules.id());
             let other_acks = other_replicas.map(ack_of).chain([own]);
-            probe.compare(other_acks, rules.removal_floor(), now);
+            probe.compare(other_acks, rules.minimum(), now);
         }
     }
 

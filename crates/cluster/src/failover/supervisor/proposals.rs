@@ -6,8 +6,8 @@ use idem_link::Progress;
 use idem_protocol::NodeId;
 
 use super::{Supervisor, Switchover};
+use crate::failover::Rules;
 use crate::failover::inputs::LogState;
-use crate::failover::rules::Rules;
 use crate::register::Register;
 
 impl Supervisor {
