@@ -82,7 +82,8 @@ pub struct Follower {
     fence: Option<Fence>,
     can_truncate: bool,
     committed: Lsn,
-    checks_epochs: bool,
+    #[cfg(feature = "sabotage")]
+    ignores_epochs: bool,
     phase: Phase,
     /// The rest of the announced file. These bytes come before the next message.
     file_bytes_left: u64,
@@ -104,7 +105,8 @@ impl Follower {
             fence: None,
             can_truncate: false,
             committed: Lsn::ZERO,
-            checks_epochs: true,
+            #[cfg(feature = "sabotage")]
+            ignores_epochs: false,
             phase: Phase::Hello,
             file_bytes_left: 0,
             end: Lsn::ZERO,
@@ -139,10 +141,10 @@ impl Follower {
         self.read_index
     }
 
-    /// DELIBERATE BUG: accepts any history and any epoch.
+    /// DELIBERATE BUG: accepts the records of any epoch.
     #[cfg(feature = "sabotage")]
     pub fn ignore_epochs(&mut self) {
-        self.checks_epochs = false;
+        self.ignores_epochs = true;
     }
 
     /// The replica's hello.
@@ -288,7 +290,7 @@ impl Follower {
             epoch: newest_epoch(&self.primary).number,
             primary: self.primary.node,
         };
-        if self.checks_epochs && offered != fence {
+        if offered != fence {
             return Err(LinkError::Fenced(fence.epoch));
         }
         Ok(())
@@ -328,7 +330,7 @@ impl Follower {
                 primary: self.primary.cluster,
                 local: self.local.cluster,
             }),
-            _ if may_lose_records || !self.checks_epochs => Ok(()),
+            _ if may_lose_records => Ok(()),
             Relation::UnknownEpoch if is_before_history(&self.local, &self.primary) => {
                 Err(LinkError::OldEpoch(newest_epoch(&self.local)))
             }
@@ -344,7 +346,7 @@ impl Follower {
         match self.phase {
             Phase::Choice => {
                 let is_prefix = compare(&self.local, &self.primary) == Relation::Prefix;
-                lsn == self.local.durable && (is_prefix || !self.checks_epochs)
+                lsn == self.local.durable && is_prefix
             }
             Phase::Resyncing => lsn == Lsn::ZERO,
             Phase::Snapshot { start } => lsn == start,
@@ -355,8 +357,9 @@ impl Follower {
     fn check_position(&self, epoch: Epoch, lsn: Lsn) -> Result<(), LinkError> {
         let expected = newest_epoch(&self.primary);
         let received = self.received();
-        let is_other_epoch = self.checks_epochs && epoch != expected;
-        if is_other_epoch || lsn != received {
+        #[cfg(feature = "sabotage")]
+        let epoch = if self.ignores_epochs { expected } else { epoch };
+        if epoch != expected || lsn != received {
             return Err(LinkError::Protocol(format!(
                 "the primary sent epoch {epoch} at lsn {lsn}; expected epoch {expected} at lsn {received}"
             )));
@@ -397,7 +400,6 @@ impl Follower {
         }
         let record = raw.decode().map_err(|error| self.invalid_record(error))?;
         if let Record::EpochStart { epoch, .. } = record
-            && self.checks_epochs
             && !self.fits_history(epoch, raw.lsn)
         {
             return Err(self.invalid_record(format_args!("epoch {epoch} is not in the primary's history")));

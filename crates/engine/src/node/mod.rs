@@ -325,11 +325,7 @@ impl Node {
     /// Appends and applies a record whose space is reserved. Returns its end lsn.
     fn commit<L: Log>(&mut self, log: &mut L, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
         #[cfg(feature = "sabotage")]
-        if let Some(end) = self
-            .commit_without_deadline(log, time, db, record)
-            .or_else(|| self.commit_eternal_result(log, time, db, record))
-            .or_else(|| self.commit_without_tombstone(log, time, record))
-        {
+        if let Some(end) = self.commit_sabotaged(log, time, db, record) {
             return end;
         }
         let start = self.appended();

@@ -16,8 +16,21 @@ impl Node {
         self.sabotage = sabotage;
     }
 
+    /// Commits a falsified record, and returns its end. Returns `None` if no bug applies to this record.
+    pub(super) fn commit_sabotaged<L: Log>(
+        &mut self,
+        log: &mut L,
+        now: UnixMs,
+        db: u8,
+        record: &Record<'_>,
+    ) -> Option<Lsn> {
+        self.commit_without_deadline(log, now, db, record)
+            .or_else(|| self.commit_eternal_result(log, now, db, record))
+            .or_else(|| self.commit_without_tombstone(log, now, record))
+    }
+
     /// Commits an IDEM transition without its deadline. Returns `None` if the bug does not apply to this record.
-    pub(super) fn commit_without_deadline<L: Log>(
+    fn commit_without_deadline<L: Log>(
         &mut self,
         log: &mut L,
         now: UnixMs,
@@ -53,7 +66,7 @@ impl Node {
     }
 
     /// Commits a result with the deadline of its kept record. Returns `None` if the bug does not apply to this record.
-    pub(super) fn commit_eternal_result<L: Log>(
+    fn commit_eternal_result<L: Log>(
         &mut self,
         log: &mut L,
         now: UnixMs,
@@ -83,7 +96,7 @@ impl Node {
     }
 
     /// Commits the edit of one item without its tombstone. Returns `None` if the bug does not apply to this record.
-    pub(super) fn commit_without_tombstone<L: Log>(
+    fn commit_without_tombstone<L: Log>(
         &mut self,
         log: &mut L,
         now: UnixMs,
