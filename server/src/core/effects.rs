@@ -71,7 +71,7 @@ impl Serving<'_> {
         Inputs {
             now,
             time,
-            clock_lead_ms: clock.lead_ms(),
+            clock_offset_ms: clock.offset_ms(),
             log: LogState {
                 epoch: node.epoch().number,
                 appended: node.appended(),

@@ -199,7 +199,7 @@ impl Serving<'_> {
             self.state.stats.set_write_wait(self.backend.commit.busy_for());
 
             // `start_due_work` ticks every other role after this event.
-            if !self.state.role.needs_ticks(self.state.clock.lead_ms()) {
+            if !self.state.role.needs_ticks(self.state.clock.offset_ms()) {
                 self.tick_role();
             }
             self.tick_scrubber(now);
@@ -213,7 +213,7 @@ impl Serving<'_> {
     fn start_due_work(&mut self, now: Instant) {
         // A reply that follows a step of the wall clock must not leave before the new offset is stored.
         self.state.clock.update_offset();
-        if self.state.role.needs_ticks(self.state.clock.lead_ms()) {
+        if self.state.role.needs_ticks(self.state.clock.offset_ms()) {
             self.read_links();
             self.tick_role();
         }

@@ -117,7 +117,7 @@ impl Clock {
     }
 
     /// The offset at the last observation: server clock minus wall clock, in milliseconds.
-    pub fn lead_ms(&self) -> i64 {
+    pub fn offset_ms(&self) -> i64 {
         self.offset_ms
     }
 

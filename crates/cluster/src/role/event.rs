@@ -89,7 +89,7 @@ pub struct Inputs {
     /// The server's clock, which deadlines refer to.
     pub time: UnixMs,
     /// The server's clock minus the wall clock.
-    pub clock_lead_ms: i64,
+    pub clock_offset_ms: i64,
     /// The positions of the log.
     pub log: LogState,
     /// The epoch of the log's last EpochStart.

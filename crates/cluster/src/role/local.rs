@@ -77,7 +77,7 @@ impl Local {
     /// This node's clocks, for the other voters.
     pub(super) fn clock_report(&self) -> ClockReport {
         let time_ms = self.inputs.time.get();
-        let wall_ms = time_ms.saturating_add_signed(self.inputs.clock_lead_ms.saturating_neg());
+        let wall_ms = time_ms.saturating_add_signed(self.inputs.clock_offset_ms.saturating_neg());
         if self.doubts_clock {
             return ClockReport::after_start(UnixMs::new(wall_ms), self.clock_offset_ms);
         }
@@ -96,15 +96,16 @@ impl Local {
         }
     }
 
-    pub(super) fn is_offset_outdated(&self, lead_ms: i64) -> bool {
-        clock::is_offset_outdated(self.clock_offset_ms, lead_ms)
+    pub(super) fn is_offset_outdated(&self, offset_ms: i64) -> bool {
+        clock::is_offset_outdated(self.clock_offset_ms, offset_ms)
     }
 
     /// Keeps the stored offset current.
     pub(super) fn store_clock_offset(&mut self) {
-        let lead_ms = self.inputs.clock_lead_ms;
-        if self.is_offset_outdated(lead_ms) && !self.doubts_clock && self.inputs.now >= self.offset_retry_at {
-            self.emit(Effect::TryStore(ControlChange::ClockOffset(lead_ms)));
+        let offset_ms = self.inputs.clock_offset_ms;
+        if self.is_offset_outdated(offset_ms) && !self.doubts_clock && self.inputs.now >= self.offset_retry_at
+        {
+            self.emit(Effect::TryStore(ControlChange::ClockOffset(offset_ms)));
         }
     }
 

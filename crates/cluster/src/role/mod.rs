@@ -184,10 +184,10 @@ impl RoleMachine {
 
     /// Whether a tick after each event can have an effect. A single server saves that work after each commit group.
     #[inline]
-    pub fn needs_ticks(&self, clock_lead_ms: i64) -> bool {
+    pub fn needs_ticks(&self, clock_offset_ms: i64) -> bool {
         !matches!(self.role, Role::Primary(None))
             || !self.downstream.is_empty()
-            || self.local.is_offset_outdated(clock_lead_ms)
+            || self.local.is_offset_outdated(clock_offset_ms)
     }
 
     /// An id for [`Event::Incoming`].

@@ -283,7 +283,7 @@ impl Upstream {
         let own = inputs.time.get();
         let new = self.lead.correct(time, own, joining.is_some(), inputs.now);
         let clock_offset_ms = inputs
-            .clock_lead_ms
+            .clock_offset_ms
             .saturating_add(new.cast_signed() - own.cast_signed());
         local.adopt_time(UnixMs::new(new));
         let may_resync = self.terms == Terms::Replica { may_resync: true };

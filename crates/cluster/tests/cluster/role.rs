@@ -155,7 +155,7 @@ impl Driver {
         }
         // This exceeds every back-off.
         self.inputs.now += Duration::from_secs(60);
-        if self.machine.needs_ticks(self.inputs.clock_lead_ms) {
+        if self.machine.needs_ticks(self.inputs.clock_offset_ms) {
             self.drive(Event::Tick);
         }
 

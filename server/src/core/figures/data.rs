@@ -62,7 +62,7 @@ pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
             "idem_clock_ahead_seconds",
             "The server's lead over the wall clock.",
         );
-    page.field("clock_offset_ms", state.clock.lead_ms());
+    page.field("clock_offset_ms", state.clock.offset_ms());
     let backup_age = state.backed_up_at.map(|at| at.elapsed());
     page.field(
         "backup_age_ms",

@@ -41,7 +41,7 @@ impl Process {
         Inputs {
             now: env.boot_time(),
             time,
-            clock_lead_ms: self.clock.lead_ms(),
+            clock_offset_ms: self.clock.offset_ms(),
             log: LogState {
                 epoch: engine.epoch().number,
                 appended: engine.appended(),
