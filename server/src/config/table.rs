@@ -159,7 +159,8 @@ options! {
         "witness" "YES|NO", default "no", IMMUTABLE
             => witness: bool as Switch;
 
-        /// Make this node or cluster a shard. Cluster clients can then use it, after `idemctl shards create` or `add`
+        /// Make this node or cluster a shard, which owns a part of the keys. This does not turn on failover, for which there is
+        /// cluster-nodes. Redis Cluster clients can use the shard after `idemctl shards create` or `add`
         "cluster-enabled" "YES|NO", default "no", IMMUTABLE
             => cluster_enabled: bool as Switch;
 
