@@ -52,7 +52,7 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions, Repe
   principal: (req: Req, res: Res) => Awaitable<Principal | null | undefined>;
   /** Returns the tenant: 1 to 8192 bytes. Another length gives 500. */
   scope: (req: Req, res: Res) => Awaitable<Id>;
-  /** Starts each storage key: 1 to 128 printable ASCII characters without space, `{`, `}` or `#`. Default: `idem:http:v1:`. */
+  /** Starts each storage key: 1 to 128 printable ASCII characters without space, `{` or `}`. Default: `idem:http:v1:`. */
   keyPrefix?: string;
   /** The request header with the key. Default: `Idempotency-Key`. */
   keyHeader?: string;

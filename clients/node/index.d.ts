@@ -97,7 +97,7 @@ export interface Settling {
 export interface RepeatOptions {
   /**
    * Promises that a second run within `repeatForMs` is harmless, even beside the first. After the hold, a retry then runs the work again.
-   * A call or a route repeats only an attempt that had this option too. Excludes `abortOnError`, `resumable` and `keepUnresolved: false`. Default: false.
+   * A call or a route repeats only an attempt that had this option too. Excludes `abortOnError` and `keepUnresolved: false`. Default: false.
    */
   repeatable?: boolean;
   /** The operation's age at which `repeatable` ends, because providers forget their keys: 1 ms to `Infinity`. Needs `repeatable`. Default: 23 hours. */
@@ -125,41 +125,19 @@ export interface CallOptions<T = unknown> extends RepeatOptions {
   resolveAbandoned?: (abandoned: AbandonedCall) => Awaitable<Resolution<T>>;
 }
 
-export interface OperationOptions<T = unknown> extends CallOptions<T> {
-  /** Promises that all effects are in steps, so a call takes over an abandoned operation. Steps need it. Excludes `abortOnError`, `repeatable` and `resolveAbandoned`. */
-  resumable?: boolean;
-}
-
-/** Finds out whether an abandoned step took effect. An exception becomes the `cause` of the error `abandoned`. */
-export type StepResolver<T = unknown> = (abandoned: AbandonedCall & { step: string }) => Awaitable<Resolution<T>>;
-
-/** For an abandoned step, the first of these decides: `repeatable`, `resolveAbandoned`, `resolveSteps`. Without any, it fails with `abandoned`. */
-export interface StepOptions<T = unknown> extends RepeatOptions {
-  /** A digest of the step's input: 1 to 128 bytes. If an earlier attempt had another one, the step fails with `conflict`. */
-  fingerprint?: Bytes;
-  resolveAbandoned?: StepResolver<T>;
-}
-
-/** One attempt of an operation. A name has 1 to 64 characters of `A-Za-z0-9_.:-`. */
-export interface Operation<C extends Codec | undefined = undefined> {
+/** One attempt of an operation. */
+export interface Operation {
   /** The key of the call, without the prefix. */
   readonly key: Bytes;
   /** The fencing token, below 2^63. A later attempt never has a lower one. */
   readonly fence: bigint;
-  /** Aborts when the hold of the operation or of a step is lost. */
+  /** Aborts when the hold is lost. */
   readonly signal: AbortSignal;
-  /** Returns an idempotency key for a provider: a UUID that is equal in every attempt and language. */
+  /** Returns an idempotency key for a provider: a UUID that is equal in every attempt and language. A name has 1 to 64 characters of `A-Za-z0-9_.:-`. */
   derive(name: string): string;
-  /** Sets the resolver for all steps without their own. Call it before the first step. */
-  resolveSteps(resolver: StepResolver): void;
-  /**
-   * Returns the value of `work`, which ran now or in an earlier attempt. Steps may run concurrently, each name once per attempt.
-   * Any error ends the attempt, even if the operation catches it: no further step begins, and the call fails with that error.
-   */
-  step<T>(name: string, work: Work<T>, options?: StepOptions<T>): Promise<Stored<T, C>>;
 }
 
-export type OperationWork<T, C extends Codec | undefined = undefined> = (operation: Operation<C>) => Awaitable<T>;
+export type OperationWork<T> = (operation: Operation) => Awaitable<T>;
 
 export interface BeginOptions {
   /** How long to repeat BEGIN while the store is unreachable or has no primary. Default: 15 s for a cluster or shards, otherwise 0. */
@@ -186,19 +164,17 @@ export interface EncryptionOptions {
   keyRing?: KeyRing;
   /** The path of a key file, instead of `keyRing`. The file is read once, at construction. */
   keyFile?: string;
-  /** Accepts the records from before the ring. Set it for one retention, or with steps for `resumeForMs`, and until no older operation is pending. Default: false. */
+  /** Accepts the records from before the ring. Set it for one retention, and until no older operation is pending. Default: false. */
   allowPlaintext?: boolean;
 }
 
-export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<OperationOptions, "fingerprint" | "createdAt">, BeginOptions, EncryptionOptions {
+export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<CallOptions, "fingerprint" | "createdAt">, BeginOptions, EncryptionOptions {
   /** Starts every key. No executor's prefix may start with another's. */
   prefix: Bytes;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
   maxRetentionMs?: number;
-  /** Keeps an operation without a result until it is resolved. If false, it expires after its retention and can run again, and `createdAt` and steps are errors. Default: true. */
+  /** Keeps an operation without a result until it is resolved. If false, it expires after its retention and can run again, and `createdAt` is an error. Default: true. */
   keepUnresolved?: boolean;
-  /** How long the server keeps the result of a step: `retentionMs` to `maxRetentionMs`. A call's longer retention raises it. Default: 7 days, within that range. */
-  resumeForMs?: number;
   /** How long a call waits for `resolveAbandoned`, the codec, the key ring and COMPLETE. Settling continues after that. Default: 30 s. */
   settleForMs?: number;
   /**
@@ -206,7 +182,7 @@ export interface ExecutorOptions<C extends Codec | undefined = undefined> extend
    * subscribables, and an instance without such a field.
    */
   codec?: C;
-  /** A hook for metrics. Steps do not call it. `aborted` means that `abortOnError` or NoEffect released a key. */
+  /** A hook for metrics. `aborted` means that `abortOnError` or NoEffect released a key. */
   onOutcome?: (outcome: Outcome<unknown>["outcome"] | "aborted") => void;
 }
 
@@ -220,10 +196,10 @@ export class Executor<C extends Codec | undefined = undefined> {
   runOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Stored<T, C>>;
   /** Like `runOnce`, but `pending`, `abandoned` and `conflict` are outcomes. In these cases, the work did not run. */
   executeOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Outcome<Stored<T, C>>>;
-  /** Like `runOnce`, but the work gets an operation. The prefix and the key must not contain `#`. The call waits for its running steps. */
-  runOperation<T>(key: Bytes, work: OperationWork<T, C>, options?: OperationOptions<T>): Promise<Stored<T, C>>;
+  /** Like `runOnce`, but the work gets an operation. */
+  runOperation<T>(key: Bytes, work: OperationWork<T>, options?: CallOptions<T>): Promise<Stored<T, C>>;
   /** Like `executeOnce`, but the work gets an operation. */
-  executeOperation<T>(key: Bytes, work: OperationWork<T, C>, options?: OperationOptions<T>): Promise<Outcome<Stored<T, C>>>;
+  executeOperation<T>(key: Bytes, work: OperationWork<T>, options?: CallOptions<T>): Promise<Outcome<Stored<T, C>>>;
   /** Waits until all calls have ended and all lost replies are settled, then closes the connection. */
   idle(): Promise<void>;
   readonly settling: Settling;
@@ -239,8 +215,6 @@ export class IdemError<Kind extends ErrorKind = ErrorKind> extends Error {
   readonly kind: Kind;
   /** Whether a later call with the same key and arguments can succeed. */
   readonly retryable: boolean;
-  /** The name of the step that failed. */
-  readonly step?: string;
 }
 
 /** An argument or an option is wrong. */
@@ -279,7 +253,7 @@ export class KeyDestroyedError extends IdemError<"key_destroyed"> {}
 /** The key ring failed, or does not know the encryption key yet. */
 export class KeyUnavailableError extends IdemError<"key_unavailable"> {}
 
-/** Work throws this error when it certainly had no effect. The innermost step or call releases its key, and fails with NoEffectError. */
+/** Work throws this error when it certainly had no effect. The innermost call releases its key, and fails with NoEffectError. */
 export class NoEffect extends Error {}
 
 /** A fingerprint that is equal in all languages: the SHA-256 of a string, or of sorted JSON. Throws an InvalidError for anything but plain data and what `toJSON` turns into it. */

@@ -24,13 +24,4 @@ function ageSince(createdAt) {
   return () => Math.max(Math.floor(Date.now() - createdMs), 0);
 }
 
-/**
- * Returns `ageMs()` for an age that the server has just reported. It rounds down, because an overstated age
- * would put the first steps on a new server before its horizon.
- */
-function ageFromReply(reportedMs) {
-  const arrival = performance.now();
-  return () => reportedMs + Math.floor(performance.now() - arrival);
-}
-
-module.exports = { ageFromReply, ageSince, isCreationTime };
+module.exports = { ageSince, isCreationTime };

@@ -34,4 +34,4 @@ function derive(name, ...parts) {
   return bytes.toString("hex", 0, 16).replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }
 
-module.exports = { derive, digest, sha256 };
+module.exports = { derive, digest };

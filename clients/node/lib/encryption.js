@@ -47,27 +47,15 @@ class Encryption {
     if (this.#allowPlaintext && !this.#ring) throw new InvalidError("allowPlaintext needs keyRing or keyFile");
   }
 
-  /**
-   * Calls `send(record)` for BEGIN. Returns the reply, and the record with its stored `fingerprint`,
-   * the `candidates` for that fingerprint, and its `encryptionKey`. A step brings the last two.
-   */
+  /** Calls `send(record)` for BEGIN. Returns the reply, and the record with its stored `fingerprint` and its `encryptionKey`. */
   async begin(given, send) {
-    const record = given.candidates ? given : await this.#protect(given);
-    const [first, second = first] = record.candidates.map((fingerprint) => ({ ...record, fingerprint }));
-    const reply = await send(first);
-    if (reply.state !== "conflict" || second.fingerprint === first.fingerprint) return [reply, first];
-    return [await send(second), second];
-  }
-
-  /** Returns the stored form of a caller's fingerprint. During a migration, the plain form follows, to try after `conflict`. */
-  candidates(fingerprint) {
-    const stored = this.#ring && String(fingerprint) !== "-" ? this.#hide(fingerprint) : fingerprint;
-    return this.#allowPlaintext ? [stored, fingerprint] : [stored];
-  }
-
-  async #protect(given) {
-    const encryptionKey = this.#ring && (await this.#currentKey(given.key));
-    return { ...given, encryptionKey, candidates: this.candidates(given.fingerprint) };
+    const plain = { ...given, encryptionKey: this.#ring && (await this.#currentKey(given.key)) };
+    if (!this.#ring || String(given.fingerprint) === "-") return [await send(plain), plain];
+    const hidden = { ...plain, fingerprint: this.#hide(given.fingerprint) };
+    const reply = await send(hidden);
+    // During a migration, a record from before the ring has the plain fingerprint.
+    if (reply.state === "conflict" && this.#allowPlaintext) return [await send(plain), plain];
+    return [reply, hidden];
   }
 
   encrypt(record, result) {

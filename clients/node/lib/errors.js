@@ -1,4 +1,4 @@
-// The errors of calls and steps, named by their kind as in all libraries. index.d.ts documents them.
+// The errors of calls, named by their kind as in all libraries. index.d.ts documents them.
 //
 // Each `name` is a literal, because a minifier renames classes.
 "use strict";
@@ -10,7 +10,7 @@ class IdemError extends Error {
     super(message + (cause?.message ? ` (${cause.message})` : ""), cause ? { cause } : {});
     Object.assign(this, details);
     // Loggers print enumerable properties, and the value can be large or secret.
-    Object.defineProperty(this, "value", { value, configurable: true });
+    Object.defineProperty(this, "value", { value });
   }
 }
 
@@ -81,14 +81,6 @@ class WorkFailed {
     this.error = error;
   }
 
-  static async wrap(work) {
-    try {
-      return await work();
-    } catch (error) {
-      throw new WorkFailed(error);
-    }
-  }
-
   static unwrap(error) {
     throw error instanceof WorkFailed ? error.error : error;
   }
@@ -100,15 +92,7 @@ function kindOf(error) {
   return error instanceof IdemError ? error.kind : "abandoned";
 }
 
-/** Adds the step to an error that the package has created. */
-function inStep(error, step) {
-  const message = `step ${step}: ${error.message}`;
-  // The caller would take the step's value for that of the operation.
-  if (error.value !== undefined) Object.defineProperty(error, "value", { value: undefined });
-  return Object.assign(error, { step, stack: error.stack.replace(error.message, () => message), message });
-}
-
 module.exports = {
   AbandonedError, ConflictError, HoldLostError, IdemError, InvalidError, KeyDestroyedError, KeyUnavailableError, NoEffect, NoEffectError,
-  PendingError, StoreError, UndecodableError, UnsettledError, UnstorableError, WorkFailed, inStep, kindOf,
+  PendingError, StoreError, UndecodableError, UnsettledError, UnstorableError, WorkFailed, kindOf,
 };

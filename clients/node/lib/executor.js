@@ -5,8 +5,7 @@ const { ageSince } = require("./age.js");
 const { derive } = require("./digest.js");
 const { InvalidError, WorkFailed } = require("./errors.js");
 const { JSON_CODEC } = require("./json.js");
-const { Operation, STEP_SUFFIX_BYTES_MAX } = require("./operation.js");
-const { Runner, runAgain, valueOf } = require("./runner.js");
+const { Runner, valueOf } = require("./runner.js");
 const { Settler } = require("./settler.js");
 const { traced } = require("./tracing.js");
 const validate = require("./validate.js");
@@ -21,9 +20,7 @@ const DEFAULTS = {
   retentionMs: validate.DAY_MS,
   maxRetentionMs: validate.WEEK_MS,
   keepUnresolved: true,
-  resumeForMs: undefined,
   abortOnError: false,
-  resumable: false,
   repeatable: false,
   repeatForMs: undefined,
   resolveAbandoned: undefined,
@@ -38,17 +35,10 @@ const DEFAULTS = {
 };
 
 /** The executor's options that are the defaults of each call. */
-const INHERITED = ["renewForMs", "retentionMs", "abortOnError", "resumable", "repeatable", "resolveAbandoned"];
-
-/** Steps must outlive the result of their operation, and by default a long weekend. */
-function resumeFor({ resumeForMs, retentionMs, maxRetentionMs }) {
-  if (resumeForMs === undefined) return Math.min(Math.max(validate.WEEK_MS, retentionMs), maxRetentionMs);
-  return validate.integer("resumeForMs, which lies between retentionMs and maxRetentionMs,", resumeForMs, retentionMs, maxRetentionMs);
-}
+const INHERITED = ["renewForMs", "retentionMs", "abortOnError", "repeatable", "resolveAbandoned"];
 
 class Executor {
   #settings;
-  #resumeForMs;
   #settler;
   #runner;
 
@@ -64,7 +54,6 @@ class Executor {
       onOutcome: validate.hook("onOutcome", settings.onOutcome),
     };
     this.#callOptions({ holdMs: settings.holdMs, repeatForMs: settings.repeatForMs });
-    this.#resumeForMs = resumeFor(settings);
     this.#settler = new Settler(store, settings);
     this.#runner = new Runner(this.#settler, settings);
   }
@@ -82,7 +71,7 @@ class Executor {
   }
 
   executeOnce(key, work, options = {}) {
-    return this.#call(key, work, options);
+    return this.#call(key, work, options, { isOperation: false });
   }
 
   runOperation(key, work, options) {
@@ -90,36 +79,30 @@ class Executor {
   }
 
   executeOperation(key, work, options = {}) {
-    return this.#call(key, work, options, new Operation(this.#runner, key, this.#resumeForMs));
+    return this.#call(key, work, options, { isOperation: true });
   }
 
-  async #call(key, work, options, operation) {
-    const executing = traced("idem_execute_once", () => this.#execute(key, work, options, operation));
+  async #call(key, work, options, { isOperation }) {
+    const executing = traced("idem_execute_once", () => this.#execute(key, work, options, isOperation));
     const result = await this.#settler.track(executing).catch(WorkFailed.unwrap);
     this.#settings.onOutcome(result.outcome);
     return result;
   }
 
-  async #execute(key, work, options, operation) {
-    const { abortOnError, resumable, resolveAbandoned, ...call } = this.#callOptions(options);
+  async #execute(key, work, options, isOperation) {
+    const { abortOnError, resolveAbandoned, ...call } = this.#callOptions(options);
     validate.type("work", work, "function");
-    if (resumable && !operation) throw new InvalidError("resumable needs work with steps; call runOperation or executeOperation");
-    const record = { ...call, kind: resumable ? "resumable" : "call", key: this.#fullKey(key, operation), wantsFence: operation !== undefined };
-    const run = (attempt, hold) => operation?.run(work, attempt, hold) ?? WorkFailed.wrap(() => work({ signal: hold.signal }));
-    const ask = (abandoned) => resolveAbandoned({ key, derive: (name) => derive(name, record.key), ...abandoned });
-    const resolve = resumable ? runAgain : resolveAbandoned && ask;
+    const record = { ...call, key: this.#fullKey(key), wantsFence: isOperation };
+    const identity = { key, derive: (name) => derive(name, record.key) };
+    const run = async (fence, signal) => work(isOperation ? { ...identity, fence, signal } : { signal });
+    const resolve = resolveAbandoned && ((abandoned) => resolveAbandoned({ ...identity, ...abandoned }));
     const onAborted = () => this.#settings.onOutcome("aborted");
-    return this.#runner.execute(record, run, { resolve, abortOnError, onAborted }).catch((error) => {
-      throw operation?.failure ?? error;
-    });
+    return this.#runner.execute(record, run, { resolve, abortOnError, onAborted });
   }
 
-  #fullKey(key, operation) {
+  #fullKey(key) {
     const { prefix } = this.#settings;
-    const bytesMax = KEY_BYTES_MAX - prefix.length - (operation ? STEP_SUFFIX_BYTES_MAX : 0);
-    const fullKey = Buffer.concat([prefix, validate.bytes("key", key, bytesMax, "pass the id of the operation, as in String(order.id)")]);
-    if (!operation || !fullKey.includes("#")) return fullKey;
-    throw new InvalidError(`the ${prefix.includes("#") ? "prefix" : "key"} of an operation must not contain #, which starts the name of a step`);
+    return Buffer.concat([prefix, validate.bytes("key", key, KEY_BYTES_MAX - prefix.length, "pass the id of the operation, as in String(order.id)")]);
   }
 
   #callOptions(options) {
@@ -128,12 +111,8 @@ class Executor {
     const call = validate.withDefaults(options, { fingerprint: "-", createdAt: undefined, holdMs: undefined, repeatForMs: undefined, ...inherited });
     if (call.repeatable) call.repeatForMs ??= this.#settings.repeatForMs;
     const repeatForMs = validate.repeatFor({ ...call, keepUnresolved });
-    for (const name of ["abortOnError", "resumable"]) validate.type(name, call[name], "boolean");
+    validate.type("abortOnError", call.abortOnError, "boolean");
     if (call.resolveAbandoned !== undefined) validate.type("resolveAbandoned", call.resolveAbandoned, "function");
-    if (call.resumable && (call.abortOnError || call.resolveAbandoned)) {
-      throw new InvalidError("resumable excludes abortOnError and resolveAbandoned; give the steps their own resolvers");
-    }
-    if (call.resumable && !keepUnresolved) throw new InvalidError("resumable needs keepUnresolved, because an operation that expires could repeat its steps");
     if (call.createdAt !== undefined && !keepUnresolved) throw new InvalidError("createdAt needs keepUnresolved");
     const ageMs = call.createdAt === undefined ? undefined : ageSince(call.createdAt);
     const fingerprint = validate.fingerprint(call.fingerprint);

@@ -1,21 +1,21 @@
 // The marks in an owner, which tell idemctl and later attempts how to treat a record. Only this module writes and reads them.
 //
-//   [enc-XXXXXXXX-][resumable-|http-|http-gateway-][repeatable-]TOKEN[-forgotten]
+//   [enc-XXXXXXXX-][http-|http-gateway-][repeatable-]TOKEN[-forgotten]
 "use strict";
 
 const { randomBytes } = require("node:crypto");
 
 /** The server appends this to the owner of a record that stands for an operation that it may have forgotten. */
 const FORGOTTEN_SUFFIX = "-forgotten";
-const KIND_MARKS = { call: "", step: "", resumable: "resumable-", http: "http-" };
 /** A mark counts only at its position, because another client's token can contain any text. */
-const REPEATABLE = /^(enc-[0-9a-f]{8}-)?(resumable-|http-|http-gateway-)?repeatable-/;
+const REPEATABLE = /^(enc-[0-9a-f]{8}-)?(http-|http-gateway-)?repeatable-/;
 
 /** Returns the owner for a new attempt at `record`. */
-function newOwner({ encryptionKey, kind, repeatForMs }) {
+function newOwner({ encryptionKey, isHttp, repeatForMs }) {
   const encrypted = encryptionKey ? `enc-${encryptionKey.ringId}-` : "";
-  const repeatable = repeatForMs !== undefined && kind !== "step" ? "repeatable-" : "";
-  return encrypted + KIND_MARKS[kind] + repeatable + randomBytes(16).toString("hex");
+  const http = isHttp ? "http-" : "";
+  const repeatable = repeatForMs !== undefined ? "repeatable-" : "";
+  return encrypted + http + repeatable + randomBytes(16).toString("hex");
 }
 
 const isRepeatable = (owner) => REPEATABLE.test(String(owner));

@@ -100,7 +100,7 @@ class MemoryStore {
     if (record.fingerprint !== fingerprint) return ["conflict"];
     if (record.result !== undefined) return ["completed", record.result];
     if (this.#now >= record.holdUntil) return options.HOLD ? this.#repeatOrReport(record, owner, options) : ["pending"];
-    return options.RETRYABLE && record.owner === owner ? this.#acquired(record, options) : ["pending"];
+    return options.RETRYABLE && record.owner === owner ? this.#acquired(options) : ["pending"];
   }
 
   /** Answers a BEGIN that has found an abandoned record. */
@@ -109,7 +109,7 @@ class MemoryStore {
     const created = Math.min(Math.max(this.#now - ageMs, 0), record.kept?.created ?? Infinity);
     if (this.#now - created >= repeatMs) return abandoned(record);
     Object.assign(record, { owner, holdUntil: this.#now + holdMs, deadline: TIME_MS_MAX, kept: { ttlMs, created, followsRelease: true } });
-    return this.#acquired(record, options);
+    return this.#acquired(options);
   }
 
   #create(key, fingerprint, owner, options) {
@@ -117,7 +117,7 @@ class MemoryStore {
     const released = this.#records.get(key);
     const record = { fingerprint, owner, deadline: this.#now + ttlMs, holdUntil: holdMs && this.#now + holdMs };
     this.#records.set(key, record);
-    if (!isKept) return this.#acquired(record, options);
+    if (!isKept) return this.#acquired(options);
 
     const created = Math.min(Math.max(this.#now - ageMs, 0), released?.kept.created ?? Infinity);
     record.kept = { ttlMs, created, followsRelease: released !== undefined };
@@ -128,13 +128,11 @@ class MemoryStore {
       return abandoned(record);
     }
     record.deadline = TIME_MS_MAX;
-    return this.#acquired(record, options);
+    return this.#acquired(options);
   }
 
-  #acquired({ kept }, { KEEP: isKept, FENCE: wantsFence }) {
-    if (!wantsFence) return ["acquired"];
-    const ageMs = kept ? this.#now - kept.created : 0;
-    return isKept ? ["acquired", String(this.#now), String(ageMs)] : ["acquired", String(this.#now)];
+  #acquired({ FENCE: wantsFence }) {
+    return wantsFence ? ["acquired", String(this.#now)] : ["acquired"];
   }
 
   #complete(record, result) {

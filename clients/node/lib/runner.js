@@ -1,6 +1,6 @@
-// Takes one record from BEGIN to COMPLETE. Calls and steps both use it.
+// Takes one record from BEGIN to COMPLETE.
 //
-// A record is `{ kind, key, fingerprint, retentionMs, holdMs, renewForMs, isKept, ageMs, repeatForMs }`. An attempt is a record with an owner.
+// A record is `{ key, fingerprint, retentionMs, holdMs, renewForMs, isKept, ageMs, repeatForMs }`. An attempt is a record with an owner.
 "use strict";
 
 const { callInTime } = require("./callback.js");
@@ -14,9 +14,6 @@ const { RESOLUTIONS_MAX, warnDropped } = require("./settler.js");
 const validate = require("./validate.js");
 
 const OUTCOME_ERRORS = { pending: PendingError, abandoned: AbandonedError, conflict: ConflictError };
-
-/** The decision for a resumable operation. */
-const runAgain = () => ({ action: "runAgain" });
 
 function unavailable(cause) {
   throw new StoreError({ cause });
@@ -33,27 +30,18 @@ class Runner {
     this.#encryption = new Encryption(settings, settings.settleForMs);
   }
 
-  /** Returns the forms in which a record can hold a caller's fingerprint. */
-  candidates(fingerprint) {
-    return this.#encryption.candidates(fingerprint);
-  }
-
-  /**
-   * Resolves to an outcome. `work(attempt, hold)` wraps the application's errors in WorkFailed.
-   * `parent` is the operation's hold for a step. A step can also have the outcome `cancelled`.
-   */
-  async execute(given, work, { resolve, parent, abortOnError, onAborted }) {
+  /** Resolves to an outcome. */
+  async execute(given, work, { resolve, abortOnError, onAborted }) {
     const [reply, record] = await this.#encryption.begin(given, (record) => this.#settler.begin(record).catch(unavailable));
     const { state, attempt, result, ...details } = resolve ? await this.#resolve(record, reply, resolve) : reply;
     if (state === "completed") return { outcome: "replayed", value: await this.#decode(await this.#encryption.decrypt(record, result)) };
     if (state === "pending") return { outcome: state, retryAfterMs: record.holdMs };
     if (state !== "acquired") return { outcome: state, ...details };
 
-    const hold = new Hold(this.#settler, attempt, parent);
-    if (hold.isLost || record.isCancelled?.()) {
+    const hold = new Hold(this.#settler, attempt);
+    if (hold.isLost) {
       hold.end();
       await this.#settler.abort(attempt);
-      if (record.isCancelled?.()) return { outcome: "cancelled" };
       unavailable(new Error("the reply to BEGIN arrived too late in the hold"));
     }
     return this.#run(attempt, hold, work, abortOnError, onAborted);
@@ -63,8 +51,6 @@ class Runner {
   async #resolve(record, firstReply, resolve) {
     let reply = firstReply;
     for (let resolutions = 0; reply.state === "abandoned" && resolutions < RESOLUTIONS_MAX; resolutions++) {
-      // An ABORT without the run that it prepares would hide the earlier run from a later attempt.
-      if (record.isCancelled?.()) return { state: "cancelled" };
       const { action, result } = await this.#decide(record, reply, resolve);
       if (action === "unknown") break;
       reply = await this.#settler.resolve(record, reply.owner, result).catch(unavailable);
@@ -75,7 +61,7 @@ class Runner {
   async #decide(record, { owner, since, forgotten }, resolve) {
     const abandoned = { owner, since, forgotten };
     const resolution = await this.#call("resolveAbandoned", () => resolve(abandoned)).catch((cause) => {
-      // NoEffect would abort the step or the call around this one.
+      // NoEffect would abort the call around this one.
       throw cause instanceof NoEffect ? new AbandonedError({ cause, ...abandoned }) : cause;
     });
     const action = validate.action(resolution);
@@ -87,16 +73,15 @@ class Runner {
   }
 
   async #run(attempt, hold, work, abortOnError, onAborted) {
-    const working = work(attempt, hold).finally(() => hold.end());
+    const working = work(attempt.fence, hold.signal).finally(() => hold.end());
     // JavaScript cannot stop the work. Its value is therefore stored even after the hold.
     const finishing = working.then(
       (value) => this.#complete(attempt, value),
-      async (failure) => {
-        if (!(failure instanceof WorkFailed)) throw failure;
-        const hadNoEffect = failure.error instanceof NoEffect;
+      async (error) => {
+        const hadNoEffect = error instanceof NoEffect;
         // After a lost hold, a resolver may already be deciding about the record.
         if ((hadNoEffect || (abortOnError && !hold.isLost)) && (await this.#settler.abort(attempt))) onAborted?.();
-        throw hadNoEffect ? new NoEffectError({ cause: failure.error }) : failure;
+        throw hadNoEffect ? new NoEffectError({ cause: error }) : new WorkFailed(error);
       },
     );
     this.#settler.track(finishing).catch(() => {});
@@ -147,4 +132,4 @@ function valueOf({ outcome, ...details }) {
   throw new OUTCOME_ERRORS[outcome](details);
 }
 
-module.exports = { Runner, runAgain, valueOf };
+module.exports = { Runner, valueOf };

@@ -51,11 +51,11 @@ class Settler {
   }
 
   /**
-   * Sends BEGIN for `{ kind, key, fingerprint, retentionMs, holdMs, isKept, ageMs, repeatForMs }`. The state `acquired` comes with an `attempt`.
-   * An operation adds `wantsFence`. A step adds `waitMs`, and `isCancelled()`, which gives the state `cancelled`.
+   * Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs, isKept, ageMs, repeatForMs }`. The state `acquired` comes with an `attempt`.
+   * The executor adds `wantsFence`, and the middleware adds `isHttp`.
    */
   async begin(operation) {
-    const waitEnd = performance.now() + (operation.waitMs ?? this.#waitMs);
+    const waitEnd = performance.now() + this.#waitMs;
     const ask = () => this.#askOrTakeOver(operation);
     for (let pauses = 0; ; pauses++) {
       const reply = await ask();
@@ -71,13 +71,11 @@ class Settler {
     const reply = await this.#ask(operation, performance.now() + this.#retryForMs);
     if (reply.state !== "abandoned" || operation.repeatForMs === undefined) return reply;
     // An attempt without the mark may have charged without the provider's key.
-    if (operation.kind !== "step" && !isRepeatable(reply.owner)) return reply;
-    if (operation.isCancelled?.()) return { state: "cancelled" };
+    if (!isRepeatable(reply.owner)) return reply;
     return this.#beginWithNewToken({ ...operation, isTakeover: true }, performance.now() + this.#retryForMs);
   }
 
   async #ask(operation, retryEnd) {
-    if (operation.isCancelled?.()) return { state: "cancelled" };
     const jobs = [...this.#waiting];
     // An ABORT that only waits for a late BEGIN does not count. Otherwise calls would fail for 10 s after an outage.
     if (jobs.filter((job) => !job.answered).length >= WAITING_OPERATIONS_MAX || this.#waitingBytes >= WAITING_BYTES_MAX) {
@@ -101,7 +99,7 @@ class Settler {
     // At a provider without keys, only the hold separates repeatable work from its takeover.
     const neededMs = isRepeatable(attempt.owner) ? operation.holdMs / 2 : 0;
     if (reply?.state === "acquired" && performance.now() + neededMs < attempt.holdEnd) {
-      return { state: reply.state, attempt: { ...attempt, fence: reply.fence, ageMs: reply.ageMs } };
+      return { state: reply.state, attempt: { ...attempt, fence: reply.fence } };
     }
     if (reply?.state === "acquired" || (reply?.state === "abandoned" && String(reply.owner) === attempt.owner)) {
       // The grant is too late. Another worker may already have resolved the operation and begun anew.

@@ -1,7 +1,6 @@
 // The IDEM commands and their replies, on a RedisStore or a MemoryStore.
 "use strict";
 
-const { ageFromReply } = require("./age.js");
 const { InvalidError } = require("./errors.js");
 const { CommandFailure } = require("./failure.js");
 const { isForgotten } = require("./marks.js");
@@ -43,7 +42,7 @@ class Store {
     this.#backend.disconnect();
   }
 
-  /** With `isKept` and `wantsFence`, the state `acquired` comes with the operation's `ageMs()` by the server's record. */
+  /** With `wantsFence`, the state `acquired` comes with a `fence`. */
   async begin({ key, fingerprint, owner, retentionMs, holdMs, isKept, ageMs, isTakeover, repeatForMs, retryable, wantsFence }) {
     const command = ["IDEM", key, "BEGIN", fingerprint, owner, String(retentionMs)];
     if (holdMs !== undefined) command.push("HOLD", String(holdMs));
@@ -55,9 +54,9 @@ class Store {
     const reply = await this.#backend.send(command);
     const state = String(reply?.[0]);
     const hasFence = state === "acquired" && wantsFence;
-    const length = hasFence ? (isKept ? 3 : 2) : BEGIN_REPLY_LENGTHS[state];
-    if (!Array.isArray(reply) || reply.length !== length) throw unexpectedReply("BEGIN");
-    if (hasFence) return { state, fence: BigInt(String(reply[1])), ageMs: isKept ? ageFromReply(Number(String(reply[2]))) : undefined };
+    const isWellFormed = Array.isArray(reply) && (hasFence ? reply.length >= 2 : reply.length === BEGIN_REPLY_LENGTHS[state]);
+    if (!isWellFormed) throw unexpectedReply("BEGIN");
+    if (hasFence) return { state, fence: BigInt(String(reply[1])) };
     if (state === "completed") return { state, result: reply[1] };
     if (state !== "abandoned") return { state };
     return { state, owner: reply[1], since: new Date(Number(String(reply[2]))), forgotten: isForgotten(reply[1]) };

@@ -65,7 +65,7 @@ function fingerprint(value) {
   return bytes("fingerprint", value, 128, "pass a digest, as in digest([card, cents])");
 }
 
-/** Checks the name of a step or of a derived id. */
+/** Checks the name of a derived id. */
 function name(value) {
   if (typeof value === "string" && value.length <= NAME_LENGTH_MAX && /^[\w.:-]+$/.test(value)) return;
   throw new InvalidError(`the name must be a string of 1 to ${NAME_LENGTH_MAX} characters of A-Za-z0-9_.:-`);
@@ -83,14 +83,13 @@ function times({ retentionMs, holdMs }, defaultHoldMs, maxRetentionMs) {
 }
 
 /** Returns the value for REPEAT, or undefined for work that is not repeatable. The options of a call or a route must allow a repeat. */
-function repeatFor({ repeatable, repeatForMs, abortOnError, resumable, keepUnresolved }) {
+function repeatFor({ repeatable, repeatForMs, abortOnError, keepUnresolved }) {
   type("repeatable", repeatable, "boolean");
   if (!repeatable) {
     if (repeatForMs !== undefined) throw new InvalidError("repeatForMs needs repeatable");
     return undefined;
   }
   if (abortOnError) throw new InvalidError("repeatable excludes abortOnError; throw NoEffect for a failure without an effect");
-  if (resumable) throw new InvalidError("repeatable excludes resumable; make the steps repeatable instead");
   if (keepUnresolved === false) throw new InvalidError("repeatable excludes keepUnresolved: false, because an expired operation would run again at any age");
   if (repeatForMs === undefined) return REPEAT_FOR_MS;
   if (typeof repeatForMs === "number" && repeatForMs >= 1) return Math.floor(Math.min(repeatForMs, REPEAT_FOR_MS_MAX));
@@ -116,6 +115,6 @@ function hook(name, callback) {
 }
 
 module.exports = {
-  DAY_MS, NAME_LENGTH_MAX, RESULT_BYTES_MAX, WEEK_MS,
+  DAY_MS, RESULT_BYTES_MAX, WEEK_MS,
   action, bytes, duration, fingerprint, hook, integer, isText, name, period, repeatFor, times, type, withDefaults,
 };

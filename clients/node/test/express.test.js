@@ -136,7 +136,7 @@ both("keepBody gives the fingerprint the raw body", async (start, express) => {
 
 both("a wrong configuration fails loudly", async (start, express, t) => {
   for (const name of ["namespace", "principal", "scope"]) await assert.rejects(start(echo, { [name]: undefined }), new RegExp(name));
-  for (const keyPrefix of ["", "a b", "{", "}", "#", "é", "p".repeat(129), 1]) await assert.rejects(start(echo, { keyPrefix }), /keyPrefix/);
+  for (const keyPrefix of ["", "a b", "{", "}", "é", "p".repeat(129), 1]) await assert.rejects(start(echo, { keyPrefix }), /keyPrefix/);
   for (const noEffectFor of [Error, [() => true], ["ECONNREFUSED"]]) await assert.rejects(start(echo, { noEffectFor }), /noEffectFor/);
   await assert.rejects(start(echo, { replayHeader: "Content-Length" }), /reserved/);
   await assert.rejects(start(echo, { repeatable: true, keepUnresolved: false }), /repeatable excludes keepUnresolved/);

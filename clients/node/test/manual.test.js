@@ -13,7 +13,7 @@ const server = await new Server().start();
 const node = async (...args) => (await promisify(execFile)(process.execPath, args)).stdout.trim();
 const examples = [...readTree("clients/node/README.md").matchAll(/```[jt]s\n(.*?)```/gs)].map(([, code]) => code);
 assert.equal(examples.length, 8, "each example needs a test");
-const [firstCall, recipe, express, nestjs, bullmq, steps, routeTest, stores] = examples;
+const [firstCall, recipe, express, nestjs, bullmq, severalEffects, routeTest, stores] = examples;
 
 const MODULES = ["idemd", "idemd/express", "idemd/nestjs", "idemd/testing"];
 const DECORATORS = { experimentalDecorators: true, emitDecoratorMetadata: true, target: ts.ScriptTarget.ES2022 };
@@ -93,8 +93,8 @@ chargesOnce("a BullMQ job with five quick attempts survives a 503 of the bank", 
   assert.equal(output, "completed ch_1 1 2");
 });
 
-chargesOnce("the next worker resumes after the finished step", async () => {
-  const code = `const ship = ({ charge }) => console.log(charge); ${steps.replace("prefix:", "holdMs: 4000, waitMs: 60_000, prefix:")}`;
+chargesOnce("the next worker replays the charge, and ships", async () => {
+  const code = `const createdAt = ${Date.now()}; const ship = ({ charge }) => console.log(charge); ${severalEffects}`;
   await assert.rejects(run(code.replace("if (!order.declined)", "process.kill(process.pid, 9); $&")), { signal: "SIGKILL" });
   assert.equal(await run(code), "ch_1");
 });

@@ -1,19 +1,18 @@
-// What the conformance suite cannot express: concurrent steps, a blocked event loop, a key ring in code, and MemoryStore.
+// What the conformance suite cannot express: a blocked event loop, a key ring in code, and MemoryStore.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { inspect, promisify } from "node:util";
 import express from "express";
-import { Executor, MemoryStore, NoEffect, digest } from "idemd";
+import { Executor, MemoryStore, NoEffect } from "idemd";
 import { idempotency } from "idemd/express";
-import { gate, mustNotRun, serve } from "./support.js";
+import { mustNotRun, serve } from "./support.js";
 
 const failure = new Error("declined");
 const fail = () => Promise.reject(failure);
 
-/** `commands` has entries such as `BEGIN k#s`. */
+/** `commands` has entries such as `BEGIN k`. */
 function setUp(options) {
   const [store, commands] = [new MemoryStore(), []];
   const send = store.send.bind(store);
@@ -27,50 +26,16 @@ function block(t, ms) {
   t.mock.method(performance, "now", () => later);
 }
 
-test("steps run concurrently, and the attempt outlasts them", async () => {
-  const { once, store } = setUp({ resumable: true });
-  const [slow, failed] = [gate(), gate()];
-  let hasEnded = false;
-  const work = ({ step }) => Promise.all([step("slow", () => slow), step("bad", fail, { repeatable: true }).finally(failed.open)]);
-  const call = once.runOperation("k", work).finally(() => (hasEnded = true));
-  await failed.then(nextTurn);
-  assert.ok(!hasEnded);
-  slow.open(1);
-  await assert.rejects(call, failure);
-  store.advance(60_000);
-  assert.deepEqual(await once.runOperation("k", ({ step }) => Promise.all([step("slow", mustNotRun), step("bad", () => 2, { repeatable: true })])), [1, 2]);
-});
-
-test("work that returns before its step does not complete", async () => {
-  const { once, commands } = setUp({ resumable: true });
-  const call = once.runOperation("k", ({ step }) => void step("s", () => nextTurn(1)).catch(() => {}));
-  await assert.rejects(call, { name: "InvalidError", step: "s", message: /^step s: .*await each step/, stack: /step s: / });
-  assert.ok(!commands.includes("COMPLETE k"));
-});
-
 test("throwIfAborted reads the clock", async (t) => {
   await assert.rejects(setUp().once.runOnce("k", ({ signal }) => (block(t, 60_000), signal.throwIfAborted())), { kind: "hold_lost" });
 });
 
-test("a failed step cancels a step that waits, and no step begins after the call", async () => {
-  const { once, store, commands } = setUp({ resumable: true });
-  await store.send(["IDEM", "p:k#pending", "BEGIN", digest("step\0-"), "twin", "600000"]);
-  const work = ({ step }) => Promise.allSettled([step("pending", mustNotRun), step("bad name", mustNotRun)]);
-  await assert.rejects(once.runOperation("k", work), { name: "InvalidError", step: "bad name" });
-  assert.deepEqual(commands.slice(1), ["BEGIN k", "BEGIN k#pending"]);
-  let kept;
-  await once.runOperation("other", (operation) => void (kept = operation));
-  await assert.rejects(kept.step("late", mustNotRun), /has ended/);
-  assert.equal(await store.send(["IDEM", "p:other#late", "INSPECT"]), null);
-});
-
-test("a step that throws any value ends the attempt with that value", async () => {
-  const { once, commands } = setUp({ resumable: true });
+test("work that throws any value fails the call with that value", async () => {
+  const { once, commands } = setUp();
   for (const thrown of [undefined, 0, Object.freeze(new Error("declined"))]) {
-    const work = ({ step }) => step("s", () => Promise.reject(thrown)).catch(() => step("fallback", mustNotRun)).catch(() => 7);
-    await assert.rejects(once.runOperation(typeof thrown, work), (error) => error === thrown);
+    await assert.rejects(once.runOperation(typeof thrown, () => Promise.reject(thrown)), (error) => error === thrown);
   }
-  assert.deepEqual(commands.filter((command) => !/^BEGIN \w+(#s)?$/.test(command)), []);
+  assert.deepEqual(commands, ["BEGIN undefined", "BEGIN number", "BEGIN object"]);
 });
 
 test("a call can turn repeatable on and off", async () => {
@@ -92,7 +57,7 @@ test("createdAt is a Date or a number", async () => {
 test("an error of another call is an ordinary error of the work", async () => {
   const { once, commands } = setUp();
   const inner = () => once.runOnce("inner", () => Promise.reject(new NoEffect("refused")));
-  await assert.rejects(once.runOperation("k", ({ step }) => step("s", inner), { resumable: true }), { kind: "no_effect" });
+  await assert.rejects(once.runOperation("k", inner), { kind: "no_effect" });
   assert.deepEqual(commands.filter((command) => command.startsWith("ABORT")), ["ABORT inner"]);
 });
 
@@ -105,11 +70,11 @@ test("the NoEffect of another call's resolver aborts nothing", async () => {
   assert.ok(!commands.includes("ABORT k"));
 });
 
-test("after a blocked event loop, no step begins and abortOnError sends nothing", async (t) => {
+test("after a blocked event loop, the hold is lost and abortOnError sends nothing", async (t) => {
   const { once, commands } = setUp({ abortOnError: true, renewForMs: 600_000 });
   let signal;
-  const work = (operation) => (({ signal } = operation), block(t, 57_000), operation.step("s", mustNotRun));
-  await assert.rejects(once.runOperation("a", work, { resumable: true, abortOnError: false }), { kind: "hold_lost", step: "s" });
+  const work = (operation) => (({ signal } = operation), block(t, 57_000), signal.throwIfAborted());
+  await assert.rejects(once.runOperation("a", work), { kind: "hold_lost" });
   await assert.rejects(once.runOnce("b", () => (block(t, 57_000), fail())), failure);
   await assert.rejects(once.runOnce("c", () => (block(t, 57_000), Promise.reject(new NoEffect()))), { kind: "no_effect" });
   await once.idle();
@@ -119,8 +84,8 @@ test("after a blocked event loop, no step begins and abortOnError sends nothing"
 test("renewal keeps no process alive after its work", async () => {
   const code = `
     const { Executor, MemoryStore } = require("idemd");
-    const once = new Executor(new MemoryStore(), { prefix: "p:", holdMs: 3_600_000, renewForMs: 3_600_000, resumable: true });
-    once.runOperation("k", ({ step }) => step("s", () => 7)).then(console.log);`;
+    const once = new Executor(new MemoryStore(), { prefix: "p:", holdMs: 3_600_000, renewForMs: 3_600_000 });
+    once.runOperation("k", () => 7).then(console.log);`;
   assert.match((await promisify(execFile)(process.execPath, ["-e", code], { timeout: 60_000 })).stdout, /7/);
 });
 

@@ -9,7 +9,7 @@ import { assertIdempotent } from "idemd/testing";
 
 const url = "redis://127.0.0.1";
 const once = new Executor(url, { prefix: "p:", retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
-new Executor(url, { prefix: "p:", keepUnresolved: true, resumeForMs: 1 });
+new Executor(url, { prefix: "p:", keepUnresolved: true });
 // @ts-expect-error: Each call has its own creation time.
 new Executor(url, { prefix: "p:", createdAt: 0 });
 new Executor(new MemoryStore({ maxRetentionMs: 1 }), { prefix: "p:" });
@@ -50,16 +50,18 @@ once.runOnce("k", () => 1).catch((error: unknown) => error instanceof IdemError 
 once.runOnce("k", () => 1).catch((error: unknown) => error instanceof AbandonedError && error.since.getTime());
 once.runOnce("k", () => 1n).catch((error: unknown) => error instanceof UnstorableError && error.value);
 
-const paid = await once.runOperation("k", async ({ fence, derive, resolveSteps, step }) => {
-  resolveSteps(async ({ step, forgotten }) => (forgotten ? { action: "complete", value: step } : { action: "unknown" }));
+const paid = await once.runOperation("k", async ({ fence, derive, signal }) => {
   fence satisfies bigint;
-  (await step("a", ({ signal }) => new Date(+signal.aborted), { repeatable: true, repeatForMs: Infinity, fingerprint: "f" })) satisfies string;
-  return step("b", () => derive("bank"), { resolveAbandoned: ({ step }) => ({ action: "complete", value: step }) });
-}, { fingerprint: digest([1]), createdAt: new Date(), renewForMs: 1, resumable: true });
-paid satisfies string;
-await exact.executeOperation("k", async ({ step }) => (await step("a", () => new Date())).getTime());
-// @ts-expect-error: Work without an operation has no steps to resume.
-once.runOnce("k", () => Promise.reject(new NoEffect("refused", { cause: 1 })), { resumable: true });
+  return { id: derive("bank"), at: new Date(+signal.aborted) };
+}, { fingerprint: digest([1]), createdAt: new Date(), renewForMs: 1, repeatable: true, repeatForMs: Infinity });
+paid satisfies { id: string; at: string };
+(await exact.runOperation("k", () => new Date())).getTime();
+await once.executeOperation("k", ({ derive }) => derive("bank"), {
+  resolveAbandoned: async ({ derive, forgotten }) => (forgotten ? { action: "complete", value: derive("bank") } : { action: "unknown" }),
+});
+once.runOnce("k", () => Promise.reject(new NoEffect("refused", { cause: 1 })));
+// @ts-expect-error: Only an operation has a fencing token.
+once.runOnce("k", ({ fence }) => String(fence));
 
 const idempotent = idempotency<Request, Response>(url, {
   namespace: "shop",

@@ -35,18 +35,17 @@ const REFUSED = [
 const nested = (value) => ({ a: [1, { "b c": value }] });
 const message = /value\.a\[1\]\["b c"\]\S* is /;
 
-test("work, a step, a resolver and digest refuse what JSON cannot hold, and name its path", async () => {
+test("work, a resolver and digest refuse what JSON cannot hold, and name its path", async () => {
   for (const value of REFUSED) {
     assert.throws(() => digest(nested(value)), { kind: "invalid", message });
     const store = new MemoryStore();
     const once = new Executor(store, { prefix: "p:" });
     const unstorable = { kind: "unstorable", retryable: false, message };
     await assert.rejects(once.runOnce("work", () => nested(value)), { ...unstorable, value: nested(value) });
-    await assert.rejects(once.runOperation("step", ({ step }) => step("s", () => nested(value)), { resumable: true }), { ...unstorable, step: "s" });
     if (!(value instanceof Promise)) await assert.rejects(once.runOnce("top", () => value), { kind: "unstorable" });
     store.advance(60_000);
     await assert.rejects(once.runOnce("work", mustNotRun, { resolveAbandoned: () => ({ action: "complete", value: nested(value) }) }), unstorable);
-    for (const key of ["work", "step", "step#s"]) assert.equal(String((await store.send(["IDEM", `p:${key}`, "INSPECT"]))[1]), "pending");
+    assert.equal(String((await store.send(["IDEM", "p:work", "INSPECT"]))[1]), "pending");
   }
 });
 

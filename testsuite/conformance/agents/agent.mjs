@@ -14,8 +14,8 @@ const messages = (error) => (error ? [error.message, ...messages(error.cause)] :
 
 function describe(error) {
   const { kind, retryable } = error instanceof IdemError ? error : { kind: "work", retryable: true };
-  const { step, value, forgotten, retryAfterMs } = error;
-  return { kind, retryable, message: messages(error).join(": "), step, value, forgotten, retry_after_ms: retryAfterMs };
+  const { value, forgotten, retryAfterMs } = error;
+  return { kind, retryable, message: messages(error).join(": "), value, forgotten, retry_after_ms: retryAfterMs };
 }
 
 const print = (id, event, fields) => console.log(JSON.stringify({ id, event, ...fields }));
@@ -25,8 +25,7 @@ class Call {
   #instructions = [];
   #wake;
 
-  constructor(id, hasStepResolver) {
-    this.hasStepResolver = hasStepResolver;
+  constructor(id) {
     this.print = print.bind(null, id);
   }
 
@@ -41,42 +40,24 @@ class Call {
     return this.#instructions.shift();
   }
 
-  work = (operation) => {
+  work = async (operation) => {
     operation.signal.addEventListener("abort", () => (this.print("signalled"), this.#wake?.()));
-    if (this.hasStepResolver) operation.resolveSteps((abandoned) => this.#resolve(abandoned, abandoned.step));
     this.print("began", { key: operation.key, fence: operation.fence?.toString() });
-    return this.#follow(operation);
-  };
-
-  resolve = (abandoned) => this.#resolve(abandoned);
-
-  async #resolve({ key, derive, owner, forgotten }, step) {
-    this.print("resolving", { key, derived: derive("bank"), owner: String(owner), forgotten, step });
-    const { do: action, value = null } = await this.#next();
-    return { action: { return: "complete", run_again: "runAgain", unknown: "unknown" }[action], value };
-  }
-
-  async #follow(operation) {
-    for (let stepError; ; ) {
-      const { do: action, name, value, block_ms, fingerprint, repeatable, repeat_for_ms, repeat_unlimited, resolver } = await this.#next(operation.signal);
+    for (;;) {
+      const { do: action, name, value, block_ms } = await this.#next(operation.signal);
       if (block_ms) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, block_ms);
       if (action === "return") return value;
       if (action === "fail") throw new Error("the work failed");
       if (action === "no_effect") throw new NoEffect("the work had no effect");
-      if (action === "rethrow") throw stepError;
       if (action === "derive") this.print("derived", { value: operation.derive(name) });
-      if (action !== "step") continue;
-      const work = () => (this.print("began", { step: name }), this.#follow(operation));
-      const repeatForMs = repeat_unlimited ? Infinity : repeat_for_ms;
-      const options = { fingerprint, repeatable, repeatForMs, resolveAbandoned: resolver ? this.resolve : undefined };
-      try {
-        this.print("stepped", { step: name, value: await operation.step(name, work, options) });
-      } catch (error) {
-        operation.signal.throwIfAborted();
-        this.print("step_error", describe((stepError = error)));
-      }
     }
-  }
+  };
+
+  resolve = async ({ key, derive, owner, forgotten }) => {
+    this.print("resolving", { key, derived: derive("bank"), owner: String(owner), forgotten });
+    const { do: action, value = null } = await this.#next();
+    return { action: { return: "complete", run_again: "runAgain", unknown: "unknown" }[action], value };
+  };
 }
 
 const executors = new Map();
@@ -92,8 +73,8 @@ const REQUESTS = {
     executors.set(id, { once: new Executor(openStore(store), settings), resolver });
     print(id, "opened");
   },
-  async run({ id, executor, key, fingerprint, retention_ms, created_at_ms, operation, step_resolver, value_only }) {
-    const [{ once, resolver }, call] = [executors.get(executor), new Call(id, step_resolver)];
+  async run({ id, executor, key, fingerprint, retention_ms, created_at_ms, operation, value_only }) {
+    const [{ once, resolver }, call] = [executors.get(executor), new Call(id)];
     calls.set(id, call);
     const options = {
       fingerprint: fingerprint ?? undefined,

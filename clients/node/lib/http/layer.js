@@ -115,7 +115,7 @@ class Layer {
   async #attempt(request, req, res, run, warn) {
     const { holdMs, retentionMs, keepUnresolved, repeatForMs } = this.#settings;
     const { storageKey, fingerprint, ageMs } = request;
-    const given = { kind: "http", key: Buffer.from(storageKey), fingerprint, retentionMs, holdMs, isKept: keepUnresolved, ageMs, repeatForMs };
+    const given = { isHttp: true, key: Buffer.from(storageKey), fingerprint, retentionMs, holdMs, isKept: keepUnresolved, ageMs, repeatForMs };
     let [reply, operation] = await this.#encryption.begin(given, (record) => this.#settler.begin(record)).catch(rethrowUnread);
     const cancel = new AbortController();
     req.idempotency.signal = cancel.signal;

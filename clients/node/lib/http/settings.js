@@ -65,8 +65,8 @@ function checkSettings(options) {
     validate.type("createdAt", settings.createdAt, "function");
     if (!settings.keepUnresolved) throw new InvalidError("createdAt needs keepUnresolved or repeatable");
   }
-  if (typeof keyPrefix !== "string" || !/^[!-~]{1,128}$/.test(keyPrefix) || /[{}#]/.test(keyPrefix)) {
-    throw new InvalidError("keyPrefix must be 1 to 128 printable ASCII characters without space, {, } or #");
+  if (typeof keyPrefix !== "string" || !/^[!-~]{1,128}$/.test(keyPrefix) || /[{}]/.test(keyPrefix)) {
+    throw new InvalidError("keyPrefix must be 1 to 128 printable ASCII characters without space, { or }");
   }
   if (!Array.isArray(noEffectFor) || !noEffectFor.every((each) => typeof each === "function" && each.prototype)) {
     throw new InvalidError("noEffectFor must be an array of error classes; for any other error, throw NoEffect with that error as its cause");
