@@ -1,12 +1,19 @@
 // Runs work once per key. index.d.ts documents the API.
+//
+// A record is `{ key, fingerprint, retentionMs, holdMs, renewForMs, isKept, ageMs, repeatForMs, wantsFence }`. An attempt is a record with an owner.
 "use strict";
 
 const { ageSince } = require("./age.js");
+const { callInTime } = require("./callback.js");
 const { derive } = require("./digest.js");
-const { InvalidError, WorkFailed } = require("./errors.js");
+const { Encryption } = require("./encryption.js");
+const {
+  AbandonedError, ConflictError, HoldLostError, InvalidError, NoEffect, NoEffectError, PendingError, StoreError, UndecodableError,
+  UnsettledError, UnstorableError, WorkFailed,
+} = require("./errors.js");
+const { Hold } = require("./hold.js");
 const { JSON_CODEC } = require("./json.js");
-const { Runner, valueOf } = require("./runner.js");
-const { Settler } = require("./settler.js");
+const { RESOLUTIONS_MAX, Settler, warnDropped } = require("./settler.js");
 const { traced } = require("./tracing.js");
 const validate = require("./validate.js");
 
@@ -37,10 +44,22 @@ const DEFAULTS = {
 /** The executor's options that are the defaults of each call. */
 const INHERITED = ["renewForMs", "retentionMs", "abortOnError", "repeatable", "resolveAbandoned"];
 
+const OUTCOME_ERRORS = { pending: PendingError, abandoned: AbandonedError, conflict: ConflictError };
+
+/** Returns the value of an outcome, or throws. */
+function valueOf({ outcome, ...details }) {
+  if (outcome === "executed" || outcome === "replayed") return details.value;
+  throw new OUTCOME_ERRORS[outcome](details);
+}
+
+function unavailable(cause) {
+  throw new StoreError({ cause });
+}
+
 class Executor {
   #settings;
   #settler;
-  #runner;
+  #encryption;
 
   constructor(store, options) {
     const settings = validate.withDefaults(options, DEFAULTS);
@@ -55,7 +74,7 @@ class Executor {
     };
     this.#callOptions({ holdMs: settings.holdMs, repeatForMs: settings.repeatForMs });
     this.#settler = new Settler(store, settings);
-    this.#runner = new Runner(this.#settler, settings);
+    this.#encryption = new Encryption(settings, settings.settleForMs);
   }
 
   get settling() {
@@ -92,12 +111,18 @@ class Executor {
   async #execute(key, work, options, isOperation) {
     const { abortOnError, resolveAbandoned, ...call } = this.#callOptions(options);
     validate.type("work", work, "function");
-    const record = { ...call, key: this.#fullKey(key), wantsFence: isOperation };
-    const identity = { key, derive: (name) => derive(name, record.key) };
-    const run = async (fence, signal) => work(isOperation ? { ...identity, fence, signal } : { signal });
-    const resolve = resolveAbandoned && ((abandoned) => resolveAbandoned({ ...identity, ...abandoned }));
-    const onAborted = () => this.#settings.onOutcome("aborted");
-    return this.#runner.execute(record, run, { resolve, abortOnError, onAborted });
+    const given = { ...call, key: this.#fullKey(key), wantsFence: isOperation };
+    const operation = { key, derive: (name) => derive(name, given.key) };
+
+    const [reply, record] = await this.#encryption.begin(given, (record) => this.#settler.begin(record).catch(unavailable));
+    const resolve = (abandoned) => resolveAbandoned({ ...operation, ...abandoned });
+    const { state, attempt, result, ...details } = resolveAbandoned ? await this.#resolve(record, reply, resolve) : reply;
+    if (state === "completed") return { outcome: "replayed", value: await this.#decode(await this.#encryption.decrypt(record, result)) };
+    if (state === "pending") return { outcome: state, retryAfterMs: record.holdMs };
+    if (state !== "acquired") return { outcome: state, ...details };
+
+    const run = async (signal) => work(isOperation ? { ...operation, fence: attempt.fence, signal } : { signal });
+    return this.#run(attempt, run, abortOnError);
   }
 
   #fullKey(key) {
@@ -119,6 +144,90 @@ class Executor {
     const times = validate.times(call, holdMs ?? HOLD_MS, maxRetentionMs);
     validate.integer("renewForMs, which with holdMs must fit retentionMs,", call.renewForMs, 0, times.retentionMs - times.holdMs);
     return { ...call, fingerprint, ...times, isKept: keepUnresolved, ageMs, repeatForMs };
+  }
+
+  /** Returns the first reply that is not `abandoned`, or the one that `resolve` leaves undecided. */
+  async #resolve(record, firstReply, resolve) {
+    let reply = firstReply;
+    for (let resolutions = 0; reply.state === "abandoned" && resolutions < RESOLUTIONS_MAX; resolutions++) {
+      const { action, result } = await this.#decide(record, reply, resolve);
+      if (action === "unknown") break;
+      reply = await this.#settler.resolve(record, reply.owner, result).catch(unavailable);
+    }
+    return reply;
+  }
+
+  async #decide(record, { owner, since, forgotten }, resolve) {
+    const abandoned = { owner, since, forgotten };
+    const resolution = await this.#callInTime("resolveAbandoned", () => resolve(abandoned)).catch((cause) => {
+      // NoEffect would abort the call around this one.
+      throw cause instanceof NoEffect ? new AbandonedError({ cause, ...abandoned }) : cause;
+    });
+    const action = validate.action(resolution);
+    if (action !== "complete") return { action };
+    // A stored result is final, so a misspelled field must not store null.
+    if (!("value" in resolution)) throw new InvalidError('resolveAbandoned must return a `value` with the action "complete"');
+    const { result } = await this.#encode(record, resolution.value);
+    return { action, result };
+  }
+
+  async #run(attempt, work, abortOnError) {
+    const hold = new Hold(this.#settler, attempt);
+    if (hold.isLost) {
+      hold.end();
+      await this.#settler.abort(attempt);
+      unavailable(new Error("the reply to BEGIN arrived too late in the hold"));
+    }
+    const working = work(hold.signal).finally(() => hold.end());
+    // JavaScript cannot stop the work. Its value is therefore stored even after the hold.
+    const finishing = working.then(
+      (value) => this.#complete(attempt, value),
+      async (error) => {
+        const hadNoEffect = error instanceof NoEffect;
+        // After a lost hold, a resolver may already be deciding about the record.
+        if ((hadNoEffect || (abortOnError && !hold.isLost)) && (await this.#settler.abort(attempt))) this.#settings.onOutcome("aborted");
+        throw hadNoEffect ? new NoEffectError({ cause: error }) : new WorkFailed(error);
+      },
+    );
+    this.#settler.track(finishing).catch(() => {});
+    if (await hold.outlasts(working)) return finishing;
+    finishing.catch((error) => error instanceof UnstorableError && warnDropped(error.cause?.message));
+    throw new HoldLostError({ cause: hold.signal.reason.cause });
+  }
+
+  async #complete(attempt, original) {
+    const { result, value } = await this.#encode(attempt, original);
+    const stored = await this.#settler.complete(attempt, result).catch((cause) => {
+      throw cause.isFinal ? new UnstorableError({ cause, value }) : new UnsettledError({ cause, value });
+    });
+    return { outcome: "executed", value, stored };
+  }
+
+  #callInTime(name, callback) {
+    return callInTime(name, this.#settings.settleForMs, callback);
+  }
+
+  /** Also decodes the result, so that the first call returns the same value as a replay. */
+  async #encode(record, value) {
+    const { codec } = this.#settings;
+    try {
+      const encoded = await this.#callInTime("codec.encode", () => codec.encode(value));
+      // `Buffer.from` would turn an array of anything into zeros.
+      if (typeof encoded !== "string" && !(encoded instanceof Uint8Array)) throw new InvalidError("codec.encode must return a string or a Uint8Array");
+      const result = this.#encryption.encrypt(record, Buffer.from(encoded));
+      validate.integer("the size in bytes", result.length, 0, validate.RESULT_BYTES_MAX);
+      return { result, value: await this.#callInTime("codec.decode", () => codec.decode(Buffer.from(encoded))) };
+    } catch (cause) {
+      throw new UnstorableError({ cause, value });
+    }
+  }
+
+  async #decode(result) {
+    try {
+      return await this.#callInTime("codec.decode", () => this.#settings.codec.decode(result));
+    } catch (cause) {
+      throw new UndecodableError({ cause });
+    }
   }
 }
 
