@@ -26,7 +26,7 @@ class Identity {
     if (id !== undefined && !ID.test(id)) throw new Error("unexpected reply to DEPLOYMENT; check that the server is idemd");
     this.#pinned ??= id;
     if (id === this.#pinned) return;
-    if (id === undefined) throw new Error(`${connection.address} has no deployment id, but this client needs ${this.#pinned}; check the address, or upgrade that server`);
+    if (id === undefined) throw new Error(`${connection.address} has no deployment id, but this client needs ${this.#pinned}; check that the address leads to idemd`);
     throw new Error(`${connection.address} belongs to the deployment ${id}, not to ${this.#pinned}; ${ADVICE}`);
   }
 }

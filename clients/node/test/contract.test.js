@@ -138,7 +138,9 @@ test("envelopes equal the golden vectors, and damaged envelopes are rejected", (
   }
   // Status 101, status 204 with a body, header number 5, and a line feed in a header.
   ["0100650000000000", "0100cc000000000161", "0100c80105000000000000", "0100c8010100010a00000000"].forEach(rejects);
-  VECTORS.replay_headers.malformed.forEach(rejects);
+  for (const hex of VECTORS.replay_headers.malformed) {
+    assert.throws(() => envelope.decode(Buffer.from(hex, "hex")), { code: hex.startsWith("01") ? "malformedEnvelope" : "envelopeVersion" });
+  }
 });
 
 test("problem documents have the texts of the Rust layer", () => {

@@ -37,7 +37,7 @@ both("the record of an error is an ordinary envelope, without its cause or detai
   const app = await start(() => Promise.reject(error));
   for (const _ of ["first", "replay"]) check(await app.post(), 500, "error handler: No.");
   const body = '{"name":"Declined","message":"No.","details":{"name":"Declined","status":402,"expose":true}}';
-  const head = "\x02\x01\x92\x02\x01\0\x10application/json\x05\x0bidemd-error\0\x011\0\0\0";
+  const head = "\x01\x01\x92\x02\x01\0\x10application/json\x05\x0bidemd-error\0\x011\0\0\0";
   assert.ok((await shared.send("GET", app.record())).toString("latin1").endsWith(head + String.fromCharCode(body.length) + body));
 });
 

@@ -68,7 +68,7 @@ both("a mounted route replays a record of the Rust layer, and rejects a newer en
   const server = await new Server().start();
   const app = await start(mustNotRun, { namespace: "shop", principal, mount: "/payments", server });
   const send = (action, last) => server.send("IDEM", golden("storage-key-full.txt"), action, golden("fingerprint-full.hex"), "o", last);
-  for (const [hex, status, text] of [[golden("envelope-full.hex"), 201, '{"a":1}'], ["03", 500, /another version/]]) {
+  for (const [hex, status, text] of [[golden("envelope-full.hex"), 201, '{"a":1}'], ["02", 500, /another version/]]) {
     await Promise.all([server.send("FLUSHALL"), send("BEGIN", "600000"), send("COMPLETE", Buffer.from(hex, "hex"))]);
     for (const host of ["", "http://shop.example"]) {
       check(await app.post({ key: "8e03978e", path: `${host}/payments?dry=1`, body: '{"amount":5}' }), status, text);

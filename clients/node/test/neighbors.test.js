@@ -131,7 +131,7 @@ both("a header with the reserved prefix is never replayed or taken from a handle
   const fingerprint = fields[fields.indexOf("fingerprint") + 1];
   await shared.send("DEL", record);
   await shared.send("IDEM", record, "BEGIN", fingerprint, "other", "60000");
-  await shared.send("IDEM", record, "COMPLETE", fingerprint, "other", Buffer.from("\x02\0\xc8\x01\x05\x0cidemd-future\0\x011\0\0\0\x02ok", "latin1"));
+  await shared.send("IDEM", record, "COMPLETE", fingerprint, "other", Buffer.from("\x01\0\xc8\x01\x05\x0cidemd-future\0\x011\0\0\0\x02ok", "latin1"));
   assert.equal(check(await app.post(), 200, "ok")["idemd-future"], undefined);
 });
 

@@ -2,12 +2,13 @@
 //
 //   version u8 (1), status u16, header count u8, per header: number u8, length u16, value; body length u32, body
 //
-// Version 2 ends the list with at least one named header: 5 u8, name length u8, name, length u16, value.
+// The list can end with named headers: 5 u8, name length u8, name, length u16, value.
 "use strict";
 
 const { BODY_BYTES_MAX, FIELD_BYTES_MAX } = require("./limits.js");
 const { Problem } = require("./problem.js");
 
+const VERSION = 1;
 /** A header's number is its index plus one. A replay of other headers, such as Set-Cookie, could leak a session. */
 const STORED_HEADERS = ["content-type", "content-language", "etag", "last-modified"];
 const NAMED = 5;
@@ -43,8 +44,7 @@ function encode({ status, headers, body }, extraNames = []) {
   const fields = entries.flatMap(({ number, name, value }) =>
     [uint(number, 1), ...(number === NAMED ? [uint(name.length, 1), name] : []), uint(value.length, 2), value],
   );
-  const version = entries.at(-1)?.number === NAMED ? 2 : 1;
-  return Buffer.concat([uint(version, 1), uint(status, 2), uint(entries.length, 1), ...fields, uint(body.length, 4), body]);
+  return Buffer.concat([uint(VERSION, 1), uint(status, 2), uint(entries.length, 1), ...fields, uint(body.length, 4), body]);
 }
 
 /** Accepts only the exact output of `encode`. */
@@ -59,7 +59,7 @@ function decode(bytes) {
   };
   const takeUint = (size) => take(size).readUIntBE(0, size);
 
-  if (![1, 2].includes(takeUint(1))) throw new Problem("envelopeVersion");
+  if (takeUint(1) !== VERSION) throw new Problem("envelopeVersion");
   const status = takeUint(2);
   expect(status >= 200 && status <= 999);
   const headers = Object.create(null);
@@ -77,7 +77,7 @@ function decode(bytes) {
   }
   const body = take(takeUint(4));
   expect(body.length <= (hasNoBody(status) ? 0 : BODY_BYTES_MAX));
-  // This comparison checks the version, the order of the headers and the end.
+  // This comparison checks the order of the headers and the end.
   expect(encode({ status, headers, body }, extraNames).equals(bytes));
   return { status, headers: { ...headers }, body };
 }
