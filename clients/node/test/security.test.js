@@ -17,7 +17,7 @@ const dir = mkdtempSync(join(tmpdir(), "site-"));
 execFileSync(treePath("testsuite/clients/make-site"), [dir, server.host], { stdio: "pipe" });
 const config = ["--config", join(dir, "idemd.toml")];
 const [username, password, tls] = ["payments", "CHANGE-payments", { ca: readFileSync(join(dir, "ca.crt")) }];
-await server.start([...config, "--tls-port", server.port + 1000, "--appendfsync", "everysec"]);
+await server.start([...config, "--tls-port", server.port + 1000]);
 
 const url = `rediss://${username}:${password}@${server.host}:${server.port + 1000}`;
 const setUser = (...rules) => server.send("ACL", "SETUSER", ...rules);
@@ -48,7 +48,7 @@ test("a certificate for another name is refused", async () => {
   const site = mkdtempSync(join(tmpdir(), "site-"));
   execFileSync(treePath("testsuite/clients/make-site"), [site, "192.0.2.1"], { stdio: "pipe" });
   const impostor = new Server(tester);
-  await impostor.start(["--config", join(site, "idemd.toml"), "--tls-port", impostor.port + 1000, "--appendfsync", "everysec"]);
+  await impostor.start(["--config", join(site, "idemd.toml"), "--tls-port", impostor.port + 1000]);
   const lookup = (_name, { all }, done) => setImmediate(done, null, all ? [{ address: impostor.host, family: 4 }] : impostor.host, 4);
   const tls = { ca: readFileSync(join(site, "ca.crt")), lookup };
   const run = (host, options) => {

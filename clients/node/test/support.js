@@ -42,8 +42,7 @@ export class Server {
     this.#login = { database: 0, ...login };
   }
 
-  /** By default the server does not sync. Its replies still survive SIGKILL, and a busy disk causes no timeouts. */
-  async start(options = ["--appendfsync", "everysec"]) {
+  async start(options = []) {
     const args = ["--dir", this.#dir, "--bind", this.host, "--port", this.port, "--wal-segment-bytes", "1mb", ...options];
     if (process.env.IDEM_TEST_CONFIG && !args.includes("--config")) args.push("--config", process.env.IDEM_TEST_CONFIG);
     const child = (this.process = spawn(process.env.IDEMD, args, { stdio: ["ignore", "pipe", "pipe"] }));
@@ -56,7 +55,7 @@ export class Server {
 
   /** Starts a server that allows a retention of 90 days, and moves every result to disk. */
   startWithStorage() {
-    return this.start(["--appendfsync", "everysec", "--idem-max-ttl-ms", "7776000000", "--result-memory-bytes", "1"]);
+    return this.start(["--idem-max-ttl-ms", "7776000000", "--result-memory-bytes", "1"]);
   }
 
   /** Waits until the only result is on disk, and hides its file. Returns a function that restores the file. */
