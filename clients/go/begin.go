@@ -18,7 +18,6 @@ type claim struct {
 	begins      int
 	unanswered  bool // A BEGIN with this token may still arrive.
 	fence       int64
-	grantedAge  grantedAge // Only a kept operation has it.
 }
 
 type beginReply struct {
@@ -80,7 +79,7 @@ func (r *record) beginWithNewToken(ctx context.Context, retryEnd time.Time) (beg
 		reply, err := c.beginUntilAnswered(ctx, retryEnd)
 		c.deadline = time.Now().Add(r.retention)
 		latestStart := r.usableHold()
-		if isRepeatableOwner(c.owner) {
+		if r.repeatable {
 			latestStart = r.hold / 2 // At a provider without keys, only the hold separates repeatable work from its takeover.
 		}
 		if reply.grant != nil && time.Since(c.start) < latestStart {
@@ -104,8 +103,8 @@ func (c *claim) beginCommand() command {
 	if c.keepUnresolved {
 		begin.words = append(begin.words, "KEEP")
 	}
-	if c.age != nil {
-		begin.words = append(begin.words, "AGE", strconv.FormatInt(c.age.milliseconds(), 10))
+	if c.createdAt != nil {
+		begin.words = append(begin.words, "AGE", milliseconds(c.createdAt.age()))
 	}
 	if c.isTakeover {
 		begin.words = append(begin.words, "REPEAT", milliseconds(c.repeatFor))
@@ -120,7 +119,7 @@ func (c *claim) beginCommand() command {
 }
 
 func (c *claim) beginUntilAnswered(ctx context.Context, retryEnd time.Time) (beginReply, error) {
-	if err := c.cancelled(ctx); err != nil {
+	if err := ctx.Err(); err != nil {
 		return beginReply{}, err
 	}
 	for {
@@ -137,13 +136,14 @@ func (c *claim) beginUntilAnswered(ctx context.Context, retryEnd time.Time) (beg
 			return beginReply{}, err
 		}
 		sleep(ctx, min(backoff(c.begins-1), time.Until(retryEnd)))
-		if reason := c.cancelled(ctx); reason != nil {
+		if reason := ctx.Err(); reason != nil {
 			return beginReply{}, fmt.Errorf("%w; the last error was: %w", reason, err)
 		}
 	}
 }
 
 func (c *claim) parseBegin(raw any) (beginReply, error) {
+	items, _ := raw.([]any)
 	reply := beginReply{state: item[string](raw, 0)}
 	length := 1
 	var err error
@@ -154,24 +154,20 @@ func (c *claim) parseBegin(raw any) (beginReply, error) {
 	case "acquired":
 		reply.grant = c
 		if c.wantsFence {
-			length = 2
+			length = len(items) // Only the token counts.
 			c.fence, err = strconv.ParseInt(item[string](raw, 1), 10, 64)
-		}
-		if c.wantsFence && c.keepUnresolved && err == nil {
-			length, c.grantedAge.arrival = 3, time.Now()
-			c.grantedAge.reportedMilliseconds, err = strconv.ParseInt(item[string](raw, 2), 10, 64)
 		}
 	case "abandoned":
 		var since int64
 		since, err = strconv.ParseInt(item[string](raw, 2), 10, 64)
 		length = 3
-		reply.abandoned = Attempt{Key: c.callKey, Step: c.step, Owner: item[string](raw, 1), Since: time.UnixMilli(since), prefix: c.prefix}
+		reply.abandoned = Attempt{Key: c.callKey, Owner: item[string](raw, 1), Since: time.UnixMilli(since), prefix: c.prefix}
 		reply.abandoned.requestFingerprint = c.requestFingerprint()
 		reply.abandoned.Forgotten = isForgottenOwner(reply.abandoned.Owner)
 	default:
 		err = errUnexpectedReply
 	}
-	if items, _ := raw.([]any); err != nil || len(items) != length {
+	if err != nil || len(items) != length {
 		c.unanswered = true
 		return beginReply{}, errUnexpectedReply
 	}

@@ -44,24 +44,13 @@ func (r *record) protect(ctx context.Context) *Error {
 		return err
 	}
 	r.encryption = &encryptionKey{id: id, mark: r.encryptionMark(), secret: newSecret(string(secret))}
-	r.setFingerprints(r.storedForm(r.callFingerprint), r.callFingerprint)
+	if r.fingerprint != NoFingerprint {
+		if r.allowPlaintext {
+			r.plainFingerprint = r.fingerprint
+		}
+		r.fingerprint = r.hide(r.fingerprint)
+	}
 	return nil
-}
-
-// storedForm hides a fingerprint if the executor has a key ring. The empty fingerprint of a step without one stays empty.
-func (r *record) storedForm(fingerprint string) string {
-	if r.ring == nil || fingerprint == NoFingerprint || fingerprint == "" {
-		return fingerprint
-	}
-	return r.hide(fingerprint)
-}
-
-// setFingerprints sets the fingerprint for BEGIN, and during a migration also the one to try after a conflict.
-func (r *record) setFingerprints(first, second string) {
-	r.fingerprint, r.otherFingerprint = first, ""
-	if r.allowPlaintext && second != first {
-		r.otherFingerprint = second
-	}
 }
 
 func checkKey(id string, secret []byte, err error) *Error {

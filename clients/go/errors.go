@@ -60,14 +60,13 @@ func (k Kind) Retryable() bool {
 	return !slices.Contains([]Kind{ErrInvalid, ErrConflict, ErrUnstorable, ErrUndecodable, ErrKeyDestroyed}, k)
 }
 
-// Error is the error of a call, a step or a constructor.
+// Error is the error of a call or a constructor.
 //
 // [errors.Is] and [errors.As] find its causes, such as the work's error or [context.Canceled].
 // An Error matches only its own Kind: work that fails with the [ErrConflict] of a nested call gives [ErrWork].
 // Call errors.As on the result of [Error.Unwrap] to get the nested Error.
 type Error struct {
-	Kind Kind   // Kind says what happened.
-	Step string // Step names the failed step. It is empty for other errors.
+	Kind Kind // Kind says what happened.
 	// Forgotten is [Attempt.Forgotten] for [ErrAbandoned], and false for other kinds.
 	Forgotten bool
 	// RetryAfter is the call's own hold for [ErrPending], and 0 for other kinds.
@@ -78,14 +77,11 @@ type Error struct {
 	value func() any // A function keeps the result out of formatted output.
 }
 
-// Error describes the kind, the step and all causes.
+// Error describes the kind and all causes.
 func (e *Error) Error() string {
 	text := e.Kind.Error()
 	if e.Forgotten {
 		text = forgottenMessage
-	}
-	if e.Step != "" {
-		text = fmt.Sprintf("step %q: %s", e.Step, text)
 	}
 	if e.cause != nil {
 		text += ": " + e.cause.Error()
@@ -107,7 +103,7 @@ func (e *Error) Unwrap() error {
 	return inner{e.cause}
 }
 
-// Value returns the work's value after [ErrUnsettled] and [ErrUnstorable]. It returns nil for other kinds, and for a step.
+// Value returns the work's value after [ErrUnsettled] and [ErrUnstorable]. It returns nil for other kinds.
 func (e *Error) Value() any {
 	if e.value == nil {
 		return nil
@@ -131,7 +127,7 @@ func invalid(format string, args ...any) *Error { return fail(ErrInvalid, fmt.Er
 
 // NoEffect marks err as a failure that certainly had no effect, such as a refused connection. NoEffect(nil) is nil.
 //
-// Work that returns the marked error frees its key, and its call or step fails with [ErrNoEffect].
+// Work that returns the marked error frees its key, and its call fails with [ErrNoEffect].
 // That error never frees the key of an outer call.
 // The work may wrap the marked error. Of joined errors, each one needs the mark.
 func NoEffect(err error) error {

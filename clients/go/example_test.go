@@ -119,37 +119,47 @@ func ExampleWithCreatedAt() {
 	// Output: abandoned true
 }
 
-func ExampleStep() {
+// A payment with several effects makes one call for each effect. A retry replays the effects that are done, and runs the rest.
+func Example_severalEffects() {
 	store := &idemd.MemoryStore{}
-	payments, _ := idemd.New(store, "payment:", idemd.WithResumable())
-	defer payments.Close()
+	// The bank deduplicates by the derived key, so only the authorization is repeatable.
+	authorizations, _ := idemd.New(store, "payment:authorize:", idemd.Repeatable())
+	defer authorizations.Close()
+	entries, _ := idemd.New(store, "payment:ledger:")
+	defer entries.Close()
 
 	ledgerError := idemd.NoEffect(errors.New("connection refused"))
-	pay := func(ctx context.Context, op idemd.Operation) (string, error) {
-		bankKey, err := op.Derive("bank")
+	pay := func(ctx context.Context, order Order) (string, error) {
+		// Each call gets the order's fingerprint and creation time.
+		fingerprint, err := idemd.Digest([]any{order.Card, order.Cents})
 		if err != nil {
 			return "", err
 		}
-		// The bank deduplicates by bankKey, so this step is repeatable.
-		approval, err := idemd.Step(ctx, "authorize", func(context.Context) (string, error) {
+		createdAt := idemd.WithCreatedAt(order.CreatedAt)
+
+		approval, err := idemd.RunOperation(ctx, authorizations, order.ID, fingerprint, func(_ context.Context, op idemd.Operation) (string, error) {
+			bankKey, err := op.Derive("bank")
+			if err != nil {
+				return "", err
+			}
 			fmt.Println("authorizing with a key of", len(bankKey), "characters")
 			return "approval-1", nil
-		}, idemd.Repeatable())
+		}, createdAt)
 		if err != nil {
 			return "", err
 		}
-		return idemd.Step(ctx, "ledger", func(context.Context) (string, error) {
+		return idemd.Run(ctx, entries, order.ID, fingerprint, func(context.Context) (string, error) {
 			fmt.Println("posting", approval)
 			return "entry-1", ledgerError
-		})
+		}, createdAt)
 	}
 
-	if _, err := idemd.RunOperation(context.Background(), payments, "order-17", "1250", pay); err != nil {
+	order := Order{"order-17", "card-1", 1250, time.Now()}
+	if _, err := pay(context.Background(), order); err != nil {
 		fmt.Println("the first attempt failed")
 	}
 	ledgerError = nil
-	store.Advance(time.Minute) // The hold ends, so the next call takes over.
-	fmt.Println(idemd.RunOperation(context.Background(), payments, "order-17", "1250", pay))
+	fmt.Println(pay(context.Background(), order))
 	// Output:
 	// authorizing with a key of 36 characters
 	// posting approval-1
@@ -158,56 +168,38 @@ func ExampleStep() {
 	// entry-1 <nil>
 }
 
-func ExampleStep_fallback() {
-	payments, _ := idemd.New(&idemd.MemoryStore{}, "payment:", idemd.WithResumable())
-	defer payments.Close()
+// A fallback follows a failure that the work has returned as its value, because each retry replays that value and takes the same branch.
+// After an error, a retry could succeed at the first bank, and the customer would pay twice.
+func Example_fallback() {
+	store := &idemd.MemoryStore{}
+	bankA, _ := idemd.New(store, "payment:bank-a:")
+	defer bankA.Close()
+	bankB, _ := idemd.New(store, "payment:bank-b:")
+	defer bankB.Close()
 
-	fmt.Println(idemd.RunOperation(context.Background(), payments, "order-17", "1250", func(ctx context.Context, _ idemd.Operation) (string, error) {
-		// An error would end the attempt. The refusal is a stored value instead, so each retry takes the same branch.
-		answer, err := idemd.Step(ctx, "bank-a", func(context.Context) (string, error) { return "declined", nil })
+	createdAt := idemd.WithCreatedAt(time.Now())
+	pay := func(ctx context.Context) (string, error) {
+		answer, err := idemd.Run(ctx, bankA, "order-17", "1250", func(context.Context) (string, error) {
+			fmt.Println("asking bank A")
+			return "declined", nil
+		}, createdAt)
 		if err != nil || answer != "declined" {
 			return answer, err
 		}
-		return idemd.Step(ctx, "bank-b", func(context.Context) (string, error) { return "approval-1", nil })
-	}))
-	// Output: approval-1 <nil>
-}
-
-func ExampleResolveSteps() {
-	payouts, _ := idemd.New(&idemd.MemoryStore{}, "payout:", idemd.WithResumable())
-	defer payouts.Close()
-
-	findTransfer := func(_ context.Context, abandoned idemd.Attempt) (any, idemd.Resolution, error) {
-		// A real resolver asks the bank.
-		if abandoned.Step == "pay:ada" {
-			return "transfer-1", idemd.Completed, nil
-		}
-		return nil, idemd.RunAgain, nil
-	}
-	pay := func(ctx context.Context, _ idemd.Operation) (transfers []string, _ error) {
-		if err := idemd.ResolveSteps(ctx, findTransfer); err != nil {
-			return nil, err
-		}
-		for _, payee := range []string{"ada", "bob"} {
-			// The name has the payee's id. A counter would name another payee if a retry saw another order.
-			transfer, err := idemd.Step(ctx, "pay:"+payee, func(context.Context) (string, error) {
-				fmt.Println("paying", payee)
-				return "transfer-2", nil
-			})
-			if err != nil {
-				return nil, err
-			}
-			transfers = append(transfers, transfer)
-		}
-		return transfers, nil
+		return idemd.Run(ctx, bankB, "order-17", "1250", func(context.Context) (string, error) {
+			fmt.Println("asking bank B")
+			return "approval-1", nil
+		}, createdAt)
 	}
 
-	// The batch is older than the results of its steps can be, so each step needs a decision.
-	lastMonth := time.Now().AddDate(0, -1, 0)
-	fmt.Println(idemd.RunOperation(context.Background(), payouts, "batch-3", idemd.NoFingerprint, pay, idemd.WithCreatedAt(lastMonth)))
+	for range 2 {
+		fmt.Println(pay(context.Background()))
+	}
 	// Output:
-	// paying bob
-	// [transfer-1 transfer-2] <nil>
+	// asking bank A
+	// asking bank B
+	// approval-1 <nil>
+	// approval-1 <nil>
 }
 
 func ExampleOpenCluster() {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"reflect"
-	"strings"
 	"time"
 )
 
@@ -15,7 +14,7 @@ const NoFingerprint = "-"
 const (
 	tokenBytesMax  = 128
 	resultBytesMax = 4 << 20
-	keyBytesMax    = 16<<20 - len("#") - nameBytesMax
+	keyBytesMax    = 16 << 20
 )
 
 // Executor has the settings for calls, and repeats commands whose reply was lost. Create one for each kind of work.
@@ -36,7 +35,10 @@ func New(store Store, prefix string, options ...Option) (*Executor, error) {
 	if prefix == "" {
 		return nil, invalid("the prefix is empty; pass a prefix that only this kind of work uses")
 	}
-	s := settings{hold: time.Minute, retention: day, maxRetention: week, settleFor: 30 * time.Second, keepUnresolved: true, codec: jsonCodec{}}
+	s := settings{
+		hold: time.Minute, retention: day, maxRetention: week, settleFor: 30 * time.Second, repeatFor: repeatForDefault,
+		keepUnresolved: true, codec: jsonCodec{},
+	}
 	if store.hasFailover() {
 		s.retryFor = 15 * time.Second
 	}
@@ -73,8 +75,6 @@ func Execute[T any](ctx context.Context, e *Executor, key, fingerprint string, w
 }
 
 // RunOperation is like [Run], and passes an [Operation] to the work, which can then derive a provider's key.
-// With [WithResumable], the work can also use [Step].
-// The prefix and the key must not contain '#'.
 func RunOperation[T any](ctx context.Context, e *Executor, key, fingerprint string, work func(context.Context, Operation) (T, error), options ...CallOption) (T, error) {
 	return valueOf(ExecuteOperation(ctx, e, key, fingerprint, work, options...))
 }
@@ -85,30 +85,23 @@ func ExecuteOperation[T any](ctx context.Context, e *Executor, key, fingerprint 
 		return nil, invalid("the work is nil")
 	}
 	return call(ctx, e, &record{callKey: key, fingerprint: fingerprint, wantsFence: true}, func(ctx context.Context) (T, error) {
-		return work(ctx, Operation{Key: key, Fence: scopeOf(ctx).root.fence, prefix: e.prefix})
+		return work(ctx, Operation{Key: key, Fence: claimOf(ctx).fence, prefix: e.prefix})
 	}, options)
 }
 
 func call[T any](ctx context.Context, e *Executor, r *record, work func(context.Context) (T, error), options []CallOption) (Outcome[T], error) {
 	r.settings, r.settler, r.prefix, r.key = e.defaults, e.settler, e.prefix, e.prefix+r.callKey
-	r.callFingerprint = r.fingerprint
 	for _, option := range options {
 		option.apply(&r.settings)
 	}
-	if r.createdAt != nil {
-		r.age = r.createdAt
-	}
-	outcome, err := traced(ctx, r.tracer, "idem_execute_once", func(ctx context.Context) (Outcome[T], *Error) {
+	outcome, err := traced(ctx, r.tracer, func(ctx context.Context) (Outcome[T], *Error) {
 		if err := r.checkCall(); err != nil {
 			return nil, err
 		}
-		if !e.settler.enter(scopeOf(ctx) != nil) {
+		if !e.settler.enter(claimOf(ctx) != nil) {
 			return nil, fail(ErrStore, errors.New("the executor is closed"))
 		}
 		defer e.settler.leave()
-		if r.resumable {
-			r.resolver = Resolver[T](runAgain[T])
-		}
 		if err := r.protect(ctx); err != nil {
 			return nil, err
 		}
@@ -126,10 +119,6 @@ func (r *record) checkCall() *Error {
 		return invalid("the key has %d bytes, expected 1 to %d", len(r.callKey), keyBytesMax-len(r.prefix))
 	case r.fingerprint == "" || len(r.fingerprint) > tokenBytesMax:
 		return invalid("the fingerprint has %d bytes, expected 1 to 128; pass a Digest or NoFingerprint", len(r.fingerprint))
-	case r.resumable && !r.wantsFence:
-		return invalid("WithResumable needs work with steps; call RunOperation or ExecuteOperation")
-	case r.wantsFence && strings.Contains(r.key, "#"):
-		return invalid("the prefix and the key of an operation must not contain #, which starts the name of a step")
 	case r.createdAt != nil && !r.keepUnresolved:
 		return invalid("WithCreatedAt needs WithKeepUnresolved(true), which is the default")
 	case r.createdAt != nil:
@@ -142,18 +131,14 @@ func valueOf[T any](outcome Outcome[T], err error) (zero T, _ error) {
 	if err != nil {
 		return zero, err
 	}
-	value, failure := outcome.result()
-	if failure != nil {
-		return zero, failure
-	}
-	return value, nil
+	return outcome.result()
 }
 
-func traced[T any](ctx context.Context, tracer Tracer, span string, run func(context.Context) (Outcome[T], *Error)) (outcome Outcome[T], err *Error) {
+func traced[T any](ctx context.Context, tracer Tracer, run func(context.Context) (Outcome[T], *Error)) (outcome Outcome[T], err *Error) {
 	if tracer == nil {
 		return run(ctx)
 	}
-	ctx, end := tracer(ctx, span)
+	ctx, end := tracer(ctx, "idem_execute_once")
 	defer func() {
 		switch {
 		case err != nil:

@@ -82,55 +82,6 @@ func TestPanicAndGoexitEndTheAttempt(t *testing.T) {
 	}
 }
 
-func TestPanicOrGoexitOfAStepEndsTheAttempt(t *testing.T) {
-	for _, exit := range []func(){func() { panic(errProvider) }, runtime.Goexit} {
-		e := newExecutor(t, &MemoryStore{})
-		err := operate(e, "k", func(ctx context.Context) (int, error) {
-			done := make(chan struct{})
-			go func() {
-				defer func() { recover(); close(done) }()
-				Step(ctx, "s", func(context.Context) (int, error) { exit(); return 0, nil })
-			}()
-			<-done
-			Step(ctx, "fallback", returning(7))
-			return 7, nil
-		})
-		is(t, err, ErrWork)
-		h.Contains(t, err, `step "s"`)
-		h.Equal(t, []string{state(e, "k"), state(e, "k#s"), state(e, "k#fallback")}, []string{"pending", "pending", "missing"})
-	}
-}
-
-func TestRunningStepIsStoredAfterAnotherHasFailed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		e := newExecutor(t, &MemoryStore{})
-		is(t, operate(e, "k", func(ctx context.Context) (int, error) {
-			go Step(ctx, "slow", func(ctx context.Context) (int, error) { time.Sleep(time.Second); return 1, ctx.Err() })
-			synctest.Wait()
-			return Step(ctx, "failed", failing(errProvider))
-		}), ErrWork, errProvider)
-		h.Equal(t, state(e, "k")+" "+state(e, "k#slow"), "pending completed")
-	})
-}
-
-func TestResolveStepsChecksTheTypeOfTheValue(t *testing.T) {
-	e := newExecutor(t, &MemoryStore{}, WithResumable())
-	for i, value := range []any{nil, "7", 7} {
-		key := fmt.Sprint(i)
-		err := operate(e, key, func(ctx context.Context) (int, error) {
-			is(t, ResolveSteps(ctx, func(context.Context, Attempt) (any, Resolution, error) { return value, Completed, nil }), nil)
-			return Step(ctx, "s", mustNotRun)
-		}, WithCreatedAt(time.Now().Add(-week)))
-		if value == 7 {
-			is(t, err, nil)
-			continue
-		}
-		is(t, err, ErrAbandoned)
-		h.Contains(t, err, "the step returns int")
-		h.Equal(t, state(e, key+"#s"), "pending")
-	}
-}
-
 func TestNoEffectAbortsOnlyItsOwnCall(t *testing.T) {
 	marked := NoEffect(errProvider)
 	nested := try(newExecutor(t, &MemoryStore{}), "inner", failing(marked))
@@ -163,85 +114,47 @@ func TestNestedKindIsNotTheOuterKind(t *testing.T) {
 	}
 }
 
-func TestLostHoldReachesADetachedStep(t *testing.T) {
+func TestLostHoldEndsTheContextOfTheWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newExecutor(t, &MemoryStore{})
-		is(t, operate(e, "k", func(outer context.Context) (int, error) {
-			return Step(context.WithoutCancel(outer), "s", func(ctx context.Context) (int, error) {
-				<-ctx.Done()
-				h.Equal(t, []error{context.Cause(outer), context.Cause(ctx)}, []error{ErrHoldLost, ErrHoldLost})
-				return 0, ctx.Err()
-			}, Repeatable())
+		is(t, try(e, "k", func(ctx context.Context) (int, error) {
+			<-ctx.Done()
+			h.Equal(t, context.Cause(ctx), error(ErrHoldLost))
+			return 0, ctx.Err()
 		}), ErrHoldLost)
-		h.Equal(t, state(e, "k#s"), "pending")
+		h.Equal(t, state(e, "k"), "pending")
 	})
 }
 
-func TestConcurrentStepsAreRenewedAfterCancellation(t *testing.T) {
+func TestHoldsAreRenewedAfterCancellation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newExecutor(t, &faultyStore{}, WithRenewFor(time.Hour))
 		ctx, cancel := context.WithTimeout(background, time.Second)
 		defer cancel()
-		_, err := RunOperation(ctx, e, "k", NoFingerprint, func(ctx context.Context, _ Operation) (int, error) {
-			var steps sync.WaitGroup
-			for i := range 20 {
-				steps.Go(func() {
-					h.Equal(t, h.Must(Step(ctx, fmt.Sprint(i), func(context.Context) (int, error) {
-						time.Sleep(10 * time.Minute)
-						return i, nil
-					})), i)
+		var calls sync.WaitGroup
+		for i := range 20 {
+			calls.Go(func() {
+				_, err := Run(ctx, e, fmt.Sprint(i), NoFingerprint, func(context.Context) (int, error) {
+					time.Sleep(10 * time.Minute)
+					return 0, errProvider
 				})
-			}
-			steps.Wait()
-			return Step(context.WithoutCancel(ctx), "last", returning(7))
-		}, WithResumable())
-		is(t, err, nil)
+				is(t, err, ErrWork) // After a lost hold, the kind would be ErrHoldLost.
+			})
+		}
+		calls.Wait()
 	})
-}
-
-func TestCallWaitsForItsSteps(t *testing.T) {
-	for kind, workError := range map[Kind]error{ErrInvalid: nil, ErrWork: errProvider} {
-		synctest.Test(t, func(t *testing.T) {
-			e := newExecutor(t, &MemoryStore{})
-			is(t, operate(e, "k", func(ctx context.Context) (int, error) {
-				go Step(ctx, "s", func(ctx context.Context) (int, error) { time.Sleep(time.Second); return 1, ctx.Err() })
-				synctest.Wait()
-				return 7, workError
-			}), kind)
-			h.Equal(t, state(e, "k")+" "+state(e, "k#s"), "pending completed")
-		})
-	}
-}
-
-func TestCancelledStepDoesNotHideTheErrorOfTheWork(t *testing.T) {
-	is(t, operate(newExecutor(t, &MemoryStore{}), "k", func(ctx context.Context) (int, error) {
-		ctx, cancel := context.WithCancel(ctx)
-		cancel()
-		Step(ctx, "s", mustNotRun)
-		return 0, errProvider
-	}), ErrStore, errProvider)
 }
 
 func TestMisuseIsInvalid(t *testing.T) {
 	e := newExecutor(t, &MemoryStore{})
-	var ended context.Context
-	is(t, try(e, "a#b", func(context.Context) (int, error) { return 0, nil }), nil)
-	is(t, operate(e, "ended", func(ctx context.Context) (int, error) { ended = context.WithoutCancel(ctx); return 0, nil }), nil)
 	second := func(_ any, err error) error { return err }
-	step := func(key string, options ...StepOption) error {
-		return operate(e, key, func(ctx context.Context) (int, error) { return Step(ctx, "s", mustNotRun, options...) })
-	}
+	ofString := WithResolver(func(context.Context, Attempt) (string, Resolution, error) { return "", RunAgain, nil })
 	for word, err := range map[string]error{
-		"needs the context":     second(Step(background, "s", mustNotRun)),
-		"has ended":             second(Step(ended, "s", mustNotRun)),
-		"#":                     step("a#c"),
-		"call RunOperation":     try(e, "plain", func(ctx context.Context) (int, error) { return Step(ctx, "s", mustNotRun) }),
-		"ResolveSteps":          ResolveSteps(background, runAgain[any]),
-		"Resolver[int]":         step("typed", Repeatable(), WithStepResolver(runAgain[string])),
-		"WithRepeatFor is 23ns": step("short", Repeatable(), WithRepeatFor(23)),
+		"WithRepeatFor is 23ns": try(e, "k", mustNotRun, Repeatable(), WithRepeatFor(23)),
 		"WithCreatedAt is 0001": try(e, "k", mustNotRun, WithCreatedAt(time.Time{})),
 		"not to New":            second(New(&MemoryStore{}, "p:", WithCreatedAt(time.Now()))),
-		"another type":          try(e, "k", mustNotRun, WithResolver(runAgain[string])),
+		"another type":          try(e, "k", mustNotRun, ofString),
+		"Resolver[int]":         try(e, "k", mustNotRun, ofString),
 		"resolver is nil":       try(e, "k", mustNotRun, WithResolver[int](nil)),
 		"work is nil":           try[int](e, "k", nil),
 		"WithHold is 60ns":      try(e, "k", mustNotRun, WithHold(60)),

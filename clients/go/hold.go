@@ -9,42 +9,37 @@ import (
 	"time"
 )
 
-// scope is the state that a running call shares with its steps. The loss of one hold is the loss of all, for good.
-type scope struct {
-	root   *claim
-	cancel context.CancelCauseFunc
-	steps  sync.WaitGroup
+// hold watches and renews the hold of a running call. A lost hold is lost for good.
+// It needs no goroutine before the first EXTEND.
+type hold struct {
+	claim       *claim
+	cancelWork  context.CancelCauseFunc
+	timer       *time.Timer
+	stopRenewal func()
 
 	mu           sync.Mutex
-	holds        map[*hold]struct{}
-	safeUntil    time.Time // No hold ends before this time.
-	renewalEnd   time.Time
+	lossAt       time.Time
+	renewalError error
 	lost         error
-	failure      *Error // the error of the step that has ended the attempt
-	returned     bool
-	stepResolver Resolver[any]
-	names        map[string]context.CancelCauseFunc // The value is nil after the step.
 }
 
-func newScope(root *claim, cancel context.CancelCauseFunc) *scope {
-	return &scope{root: root, cancel: cancel, holds: map[*hold]struct{}{}, renewalEnd: root.start.Add(root.renewFor)}
-}
-
-type scopeKey struct{}
-
-func scopeOf(ctx context.Context) *scope {
-	s, _ := ctx.Value(scopeKey{}).(*scope)
-	return s
-}
-
+// workContext is the context that the work receives.
 type workContext struct {
 	context.Context
-	scope *scope
+	hold *hold
+}
+
+type claimKey struct{}
+
+// claimOf returns the claim of the call whose work has received ctx, or nil.
+func claimOf(ctx context.Context) *claim {
+	c, _ := ctx.Value(claimKey{}).(*claim)
+	return c
 }
 
 func (c *workContext) Value(key any) any {
-	if key == (scopeKey{}) {
-		return c.scope
+	if key == (claimKey{}) {
+		return c.hold.claim
 	}
 	return c.Context.Value(key)
 }
@@ -52,60 +47,9 @@ func (c *workContext) Value(key any) any {
 // Err reads the clock, because timers are late after a pause of the process.
 func (c *workContext) Err() error {
 	if c.Context.Err() == nil {
-		_ = c.scope.loss()
+		_ = c.hold.loss()
 	}
 	return c.Context.Err()
-}
-
-// loss returns the reason why the hold is lost, or nil. It signals the work if a hold has just ended.
-func (s *scope) loss() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.lossLocked()
-}
-
-// lossLocked rarely scans the holds. Each step calls it, so a scan in each call would take quadratic time.
-func (s *scope) lossLocked() error {
-	now := time.Now()
-	if s.lost != nil || now.Before(s.safeUntil) || len(s.holds) == 0 {
-		return s.lost
-	}
-	var first *hold
-	for h := range s.holds {
-		if first == nil || h.lossAt.Before(first.lossAt) {
-			first = h
-		}
-	}
-	if s.safeUntil = first.lossAt; !now.Before(first.lossAt) {
-		s.loseLocked(cmp.Or(first.renewalError, errors.New("the work took too long; raise WithHold or WithRenewFor")))
-	}
-	return s.lost
-}
-
-func (s *scope) loseLocked(reason error) {
-	if s.lost != nil {
-		return
-	}
-	s.lost = reason
-	s.cancel(ErrHoldLost)
-	// The context of a step need not inherit the cancellation.
-	for _, cancel := range s.names {
-		if cancel != nil {
-			cancel(ErrHoldLost)
-		}
-	}
-}
-
-// hold watches and renews the hold of one record. It needs no goroutine before the first EXTEND.
-type hold struct {
-	scope       *scope
-	claim       *claim
-	timer       *time.Timer
-	stopRenewal func()
-
-	// scope.mu guards these fields.
-	lossAt       time.Time
-	renewalError error
 }
 
 // usableHold is shorter than a renewed hold, so that the signal precedes the server's first "abandoned".
@@ -116,15 +60,9 @@ func (s *settings) usableHold() time.Duration {
 	return s.hold
 }
 
-func (s *scope) startHold(c *claim) *hold {
-	h := &hold{scope: s, claim: c, lossAt: c.start.Add(c.usableHold())}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.holds[h] = struct{}{}
-	if h.lossAt.Before(s.safeUntil) {
-		s.safeUntil = h.lossAt
-	}
-	h.timer = time.AfterFunc(time.Until(h.lossAt), func() { _ = s.loss() })
+func startHold(c *claim, cancelWork context.CancelCauseFunc) *hold {
+	h := &hold{claim: c, cancelWork: cancelWork, lossAt: c.start.Add(c.usableHold())}
+	h.timer = time.AfterFunc(time.Until(h.lossAt), func() { _ = h.loss() })
 	if c.renewFor > 0 {
 		ctx, cancel := context.WithCancel(c.settler.ctx)
 		done := make(chan struct{})
@@ -148,16 +86,32 @@ func (h *hold) end() {
 		h.stopRenewal()
 	}
 	h.timer.Stop()
-	h.scope.mu.Lock()
-	defer h.scope.mu.Unlock()
-	delete(h.scope.holds, h)
+}
+
+// loss returns the reason why the hold is lost, or nil. It signals the work if the hold has just ended.
+func (h *hold) loss() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.lossLocked()
+}
+
+func (h *hold) lossLocked() error {
+	if h.lost == nil && !time.Now().Before(h.lossAt) {
+		h.loseLocked(cmp.Or(h.renewalError, errors.New("the work took too long; raise WithHold or WithRenewFor")))
+	}
+	return h.lost
+}
+
+func (h *hold) loseLocked(reason error) {
+	h.lost = reason
+	h.cancelWork(ErrHoldLost)
 }
 
 func (h *hold) renew(ctx context.Context) {
 	c := h.claim
 	extend := c.command("EXTEND", "HOLD", milliseconds(c.hold))
-	extend.isWanted = h.scope.mayRenew
-	for failures := 0; ctx.Err() == nil && h.scope.mayRenew(); {
+	extend.isWanted = h.mayRenew
+	for failures := 0; ctx.Err() == nil && h.mayRenew(); {
 		start := time.Now()
 		extended, err := sendForBool(ctx, c.settler.store, extend)
 		h.update(start, extended, err)
@@ -175,28 +129,22 @@ func (h *hold) renew(ctx context.Context) {
 	}
 }
 
+func (h *hold) mayRenew() bool {
+	return h.loss() == nil && time.Since(h.claim.start) < h.claim.renewFor
+}
+
 // update applies the reply to an EXTEND that was sent at start.
 func (h *hold) update(start time.Time, extended bool, err error) {
-	s := h.scope
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	switch {
-	case s.lossLocked() != nil:
+	case h.lossLocked() != nil:
 	case err != nil:
 		h.renewalError = fmt.Errorf("EXTEND failed: %w", err)
-		if isFinal(err) && h.claim == s.root {
-			s.renewalEnd = start
-		}
 	case extended:
 		h.lossAt, h.renewalError = start.Add(h.claim.usableHold()), nil
 		h.timer.Reset(time.Until(h.lossAt))
 	default:
-		s.loseLocked(errors.New("the server refused EXTEND: the record was deleted or resolved, or its hold has ended"))
+		h.loseLocked(errors.New("the server refused EXTEND: the record was deleted or resolved, or its hold has ended"))
 	}
-}
-
-func (s *scope) mayRenew() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.lossLocked() == nil && time.Now().Before(s.renewalEnd)
 }

@@ -9,10 +9,10 @@ import (
 func init() {
 	bridge.ForHTTP = executorOption(func(s *settings) { s.isHTTP = true })
 	bridge.DeriveOf = func(ctx context.Context) bridge.Derive {
-		root := scopeOf(ctx).root
-		return Attempt{Key: root.callKey, prefix: root.prefix, requestFingerprint: root.requestFingerprint()}.Derive
+		c := claimOf(ctx)
+		return Attempt{Key: c.callKey, prefix: c.prefix, requestFingerprint: c.requestFingerprint()}.Derive
 	}
-	bridge.IsTakeover = func(ctx context.Context) bool { return scopeOf(ctx).root.isTakeover }
+	bridge.IsTakeover = func(ctx context.Context) bool { return claimOf(ctx).isTakeover }
 }
 
 // requestFingerprint returns the stored fingerprint of the HTTP request that the record belongs to. It returns nil for other calls.

@@ -58,7 +58,7 @@ func (m *MemoryStore) begin(key, fingerprint, owner string, args []string) (any,
 		if r.isForgotten() {
 			return r.abandoned(), nil
 		}
-		return m.acquired(b, r), nil
+		return m.acquired(b), nil
 	}
 	switch {
 	case r.fingerprint != fingerprint:
@@ -70,7 +70,7 @@ func (m *MemoryStore) begin(key, fingerprint, owner string, args []string) (any,
 	case m.isAbandoned(r) || !b.has["RETRYABLE"] || r.owner != owner:
 		return []any{"pending"}, nil
 	}
-	return m.acquired(b, r), nil
+	return m.acquired(b), nil
 }
 
 // repeatOrReport answers a BEGIN that has found an abandoned record.
@@ -84,7 +84,7 @@ func (m *MemoryStore) repeatOrReport(b memoryBegin, r *memoryRecord) []any {
 	}
 	r.owner, r.holdUntil, r.deadline = b.owner, m.now+b.hold, latestTime
 	r.kept = &keptFields{ttl: b.ttl, created: created, followsRelease: true}
-	return m.acquired(b, r)
+	return m.acquired(b)
 }
 
 func (r *memoryRecord) abandoned() []any {
@@ -114,17 +114,9 @@ func (m *MemoryStore) newRecord(b memoryBegin, released *memoryRecord) *memoryRe
 	return r
 }
 
-func (m *MemoryStore) acquired(b memoryBegin, r *memoryRecord) []any {
-	reply := []any{"acquired"}
+func (m *MemoryStore) acquired(b memoryBegin) []any {
 	if b.has["FENCE"] {
-		reply = append(reply, strconv.FormatInt(m.now, 10))
+		return []any{"acquired", strconv.FormatInt(m.now, 10)}
 	}
-	if b.has["FENCE"] && b.has["KEEP"] {
-		var age int64
-		if r.kept != nil {
-			age = m.now - r.kept.created
-		}
-		reply = append(reply, strconv.FormatInt(age, 10))
-	}
-	return reply
+	return []any{"acquired"}
 }

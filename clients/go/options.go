@@ -32,18 +32,17 @@ func (o executorOption) apply(s *settings) { o(s) }
 func (callOption) isForCalls()             {}
 
 type settings struct {
-	repetition
-	hold, retention, maxRetention, renewFor time.Duration
-	retryFor, wait, settleFor, resumeFor    time.Duration
-	abortOnError, resumable, allowPlaintext bool
-	keepUnresolved, isHTTP                  bool
-	hasHold, hasRing, hasResumeFor          bool
-	createdAt                               *creationTime
-	resolver                                any // a Resolver[T]
-	codec                                   Codec
-	ring                                    KeyRing
-	logger                                  *slog.Logger
-	tracer                                  Tracer
+	hold, retention, maxRetention, renewFor  time.Duration
+	retryFor, wait, settleFor, repeatFor     time.Duration
+	abortOnError, repeatable, allowPlaintext bool
+	keepUnresolved, isHTTP                   bool
+	hasHold, hasRing, hasRepeatFor           bool
+	createdAt                                *creationTime
+	resolver                                 any // a Resolver[T]
+	codec                                    Codec
+	ring                                     KeyRing
+	logger                                   *slog.Logger
+	tracer                                   Tracer
 }
 
 // WithHold sets how long the work may take: 1 ms up to the retention.
@@ -85,18 +84,12 @@ func WithAbortOnError() CallOption {
 	return callOption(func(s *settings) { s.abortOnError = true })
 }
 
-// WithResumable promises that all effects of the work are in steps. A call then takes over an abandoned operation.
-// [Step] needs this option. It needs [RunOperation] or [ExecuteOperation], and excludes [WithAbortOnError] and [WithResolver].
-func WithResumable() CallOption {
-	return callOption(func(s *settings) { s.resumable = true })
-}
-
-// WithResolver decides about abandoned calls, but not about their steps. A call with another T fails with [ErrInvalid].
+// WithResolver decides about abandoned calls. A call with another T fails with [ErrInvalid].
 func WithResolver[T any](resolver Resolver[T]) CallOption {
 	return callOption(func(s *settings) { s.resolver = resolver })
 }
 
-// WithCodec replaces the default [Codec] for a call and its steps.
+// WithCodec replaces the default [Codec].
 func WithCodec(codec Codec) CallOption {
 	return callOption(func(s *settings) { s.codec = codec })
 }
@@ -108,16 +101,9 @@ func WithMaxRetention(d time.Duration) Option {
 }
 
 // WithKeepUnresolved sets whether the server keeps a record without a result until it is resolved. The default is true.
-// With false, that record expires after the retention, and a retry then runs the work again. Steps, [Repeatable] and [WithCreatedAt] need true.
+// With false, that record expires after the retention, and a retry then runs the work again. [Repeatable] and [WithCreatedAt] need true.
 func WithKeepUnresolved(keep bool) Option {
 	return executorOption(func(s *settings) { s.keepUnresolved = keep })
-}
-
-// WithResumeFor sets how long the server keeps the result of a step: from the executor's retention up to [WithMaxRetention].
-// The default is 7 days, within that range. A call with a longer retention gives that retention to its steps.
-// When an operation is older than nine tenths of this time, each step without a record needs a resolver.
-func WithResumeFor(d time.Duration) Option {
-	return executorOption(func(s *settings) { s.resumeFor, s.hasResumeFor = d, true })
 }
 
 // WithRetryFor sets how long a call repeats BEGIN during an outage: 0 to 90 days.
@@ -138,7 +124,7 @@ func WithKeyRing(ring KeyRing) Option {
 }
 
 // WithAllowPlaintext accepts records from before [WithKeyRing].
-// Remove it when the retention and [WithResumeFor] have passed since the migration, and no older operation is pending.
+// Remove it when the retention has passed since the migration, and no older operation is pending.
 func WithAllowPlaintext() Option {
 	return executorOption(func(s *settings) { s.allowPlaintext = true })
 }
@@ -148,12 +134,12 @@ func WithLogger(logger *slog.Logger) Option {
 	return executorOption(func(s *settings) { s.logger = logger })
 }
 
-// WithTracer reports each call and step to tracer. The package idemotel has a tracer for OpenTelemetry.
+// WithTracer reports each call to tracer. The package idemotel has a tracer for OpenTelemetry.
 func WithTracer(tracer Tracer) Option {
 	return executorOption(func(s *settings) { s.tracer = tracer })
 }
 
-// Tracer starts the span "idem_execute_once" or "idem_step". The executor calls end once, also after a panic.
+// Tracer starts the span "idem_execute_once". The executor calls end once, also after a panic.
 // The outcome is the name of an [Outcome], or a [Kind] if failed is true.
 type Tracer func(ctx context.Context, span string) (_ context.Context, end func(outcome string, failed bool))
 
@@ -169,19 +155,9 @@ func (s *settings) check() *Error {
 		return invalid("WithKeyRing needs a ring with a fingerprint secret of 32 bytes")
 	case s.allowPlaintext && !s.hasRing:
 		return invalid("WithAllowPlaintext needs WithKeyRing")
-	case s.resumable && (s.abortOnError || s.resolver != nil):
-		return invalid("WithResumable excludes WithAbortOnError and WithResolver; give the steps their own resolvers")
-	case s.resumable && !s.keepUnresolved:
-		return invalid("WithResumable needs WithKeepUnresolved(true), which is the default")
-	case s.repeatable && s.resumable:
-		return invalid("Repeatable excludes WithResumable; make the steps repeatable instead")
-	case s.repeatable && s.abortOnError:
-		return invalid("Repeatable excludes WithAbortOnError, because a freed key could run after the provider has forgotten it")
-	case s.repeatable && !s.keepUnresolved:
-		return invalid("Repeatable needs WithKeepUnresolved(true), which is the default")
 	}
 	return cmp.Or(
-		s.repetition.check(),
+		s.checkRepeat(),
 		checkRange("WithMaxRetention", s.maxRetention, time.Millisecond, retentionMax, ""),
 		checkRange("WithRetention", s.retention, time.Millisecond, s.maxRetention, "; WithMaxRetention sets that limit"),
 		checkRange("WithHold", s.hold, time.Millisecond, s.retention, ", the retention"),
@@ -203,10 +179,7 @@ func (s *settings) checkExecutor() *Error {
 		return err
 	}
 	s.hasHold = false
-	if !s.hasResumeFor {
-		s.resumeFor = min(max(week, s.retention), s.maxRetention)
-	}
-	return checkRange("WithResumeFor", s.resumeFor, s.retention, s.maxRetention, "; WithRetention and WithMaxRetention set those limits")
+	return nil
 }
 
 func checkRange(option string, d, least, most time.Duration, note string) *Error {

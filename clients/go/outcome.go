@@ -9,7 +9,7 @@ import (
 type Outcome[T any] interface {
 	// String names the outcome. It omits the value.
 	String() string
-	result() (T, *Error)
+	result() (T, error)
 }
 
 // Executed means that the work ran in this call.
@@ -49,18 +49,18 @@ func (Abandoned[T]) String() string { return "abandoned" }
 // String returns "conflict".
 func (Conflict[T]) String() string { return "conflict" }
 
-func (o Executed[T]) result() (T, *Error)         { return o.Value, nil }
-func (o Replayed[T]) result() (T, *Error)         { return o.Value, nil }
-func (o Pending[T]) result() (zero T, _ *Error)   { return zero, o.failure() }
-func (o Abandoned[T]) result() (zero T, _ *Error) { return zero, o.unresolved(nil) }
-func (Conflict[T]) result() (zero T, _ *Error)    { return zero, fail(ErrConflict, nil) }
+func (o Executed[T]) result() (T, error)         { return o.Value, nil }
+func (o Replayed[T]) result() (T, error)         { return o.Value, nil }
+func (o Abandoned[T]) result() (zero T, _ error) { return zero, o.unresolved(nil) }
+func (Conflict[T]) result() (zero T, _ error)    { return zero, fail(ErrConflict, nil) }
 
-func (o Pending[T]) failure() *Error { return &Error{Kind: ErrPending, RetryAfter: o.RetryAfter} }
+func (o Pending[T]) result() (zero T, _ error) {
+	return zero, &Error{Kind: ErrPending, RetryAfter: o.RetryAfter}
+}
 
 // Attempt describes an abandoned attempt.
 type Attempt struct {
 	Key   string    // Key is the key of the call, without the prefix.
-	Step  string    // Step is the name of the step, or empty.
 	Owner string    // Owner is the attempt's token.
 	Since time.Time // Since is the end of the hold, on the server's clock.
 	// Forgotten means that the server has no record of an attempt, but may have lost one. The work may never have run.
@@ -101,7 +101,3 @@ const (
 	// Choose RunAgain only if that worker can no longer act, or if the provider deduplicates.
 	RunAgain
 )
-
-func runAgain[T any](context.Context, Attempt) (zero T, _ Resolution, _ error) {
-	return zero, RunAgain, nil
-}

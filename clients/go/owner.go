@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// An owner is [enc-XXXXXXXX-][resumable-|http-|http-gateway-][repeatable-]TOKEN[-forgotten].
+// An owner is [enc-XXXXXXXX-][http-|http-gateway-][repeatable-]TOKEN[-forgotten].
 // The marks tell idemctl and later attempts how to resolve the record. Only this file writes and reads them.
 
 // forgottenSuffix ends the owner of a record that the server has written for an operation in doubt.
 const forgottenSuffix = "-forgotten"
 
-var repeatableOwner = regexp.MustCompile(`^(enc-[0-9a-f]{8}-)?(resumable-|http-|http-gateway-)?repeatable-`)
+var repeatableOwner = regexp.MustCompile(`^(enc-[0-9a-f]{8}-)?(http-|http-gateway-)?repeatable-`)
 
 func isRepeatableOwner(owner string) bool { return repeatableOwner.MatchString(owner) }
 
@@ -20,18 +20,13 @@ func isForgottenOwner(owner string) bool { return strings.HasSuffix(owner, forgo
 
 func (r *record) encryptionMark() string { return "enc-" + r.hide("owner")[:8] + "-" }
 
-// newOwner returns a random token with the marks of the record. A step has only the mark of encryption.
+// newOwner returns a random token with the marks of the record.
 func (r *record) newOwner() string {
 	var marks string
 	if r.encryption != nil {
 		marks = r.encryption.mark
 	}
-	if r.parent != nil {
-		return marks + rand.Text()
-	}
-	if r.resumable {
-		marks += "resumable-"
-	} else if r.isHTTP {
+	if r.isHTTP {
 		marks += "http-"
 	}
 	if r.repeatable {

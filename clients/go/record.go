@@ -7,32 +7,26 @@ import (
 	"reflect"
 )
 
-// record describes the IDEM record of a call or a step. This file takes it from BEGIN to COMPLETE.
+// record describes the IDEM record of a call. This file takes it from BEGIN to COMPLETE.
 type record struct {
 	settings
 	settler          *settler
 	prefix, callKey  string
-	callFingerprint  string // as the caller has passed it
 	key, fingerprint string // as the server stores them
-	otherFingerprint string // During a migration, BEGIN tries this fingerprint after a conflict.
+	plainFingerprint string // During a migration, BEGIN tries this fingerprint after a conflict.
 	encryption       *encryptionKey
 	wantsFence       bool
-	age              ageSource // If it is nil, BEGIN has no AGE.
 	// isTakeover means that BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the work run at any age.
 	isTakeover bool
-
-	// Only a step has these fields.
-	step   string
-	parent *scope
 }
 
 // resolutionsMax bounds the questions of one call. It needs two if the record that it aborts is older than the server's horizon.
 const resolutionsMax = 2
 
 func execute[T any](ctx context.Context, r *record, work func(context.Context) (T, error)) (Outcome[T], *Error) {
-	resolver, err := typedResolver[T](r.resolver)
-	if err != nil {
-		return nil, err
+	resolver, _ := r.resolver.(Resolver[T])
+	if r.resolver != nil && resolver == nil {
+		return nil, invalid("the resolver is nil or has another type than %T", resolver)
 	}
 	if work == nil {
 		return nil, invalid("the work is nil")
@@ -44,8 +38,8 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 	}
 
 	reply, err := r.begin(ctx, r.askOrTakeOver)
-	if err == nil && reply.state == "conflict" && r.otherFingerprint != "" {
-		r.fingerprint, r.otherFingerprint = r.otherFingerprint, r.fingerprint
+	if err == nil && reply.state == "conflict" && r.plainFingerprint != "" {
+		r.fingerprint = r.plainFingerprint
 		reply, err = r.begin(ctx, r.askOrTakeOver)
 	}
 	if err == nil && reply.state == "abandoned" && resolver != nil {
@@ -69,15 +63,6 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 		return Conflict[T]{}, nil
 	}
 	return Pending[T]{RetryAfter: r.hold}, nil
-}
-
-// typedResolver returns nil if the option is not set.
-func typedResolver[T any](option any) (Resolver[T], *Error) {
-	resolver, _ := option.(Resolver[T])
-	if option != nil && resolver == nil {
-		return nil, invalid("the resolver is nil or has another type than %T", resolver)
-	}
-	return resolver, nil
 }
 
 // resolve asks the resolver about an abandoned record, and again about a forgotten record that replaces it.
@@ -123,16 +108,11 @@ func resolveOnce[T any](ctx context.Context, r *record, reply beginReply, resolv
 
 // perform runs the work under its hold, and sends ABORT where that is safe.
 func perform[T any](ctx context.Context, c *claim, work func(context.Context) (T, error)) (value T, failure *Error) {
-	scope := c.parent
-	if scope == nil {
-		var cancel context.CancelCauseFunc
-		ctx, cancel = context.WithCancelCause(ctx)
-		defer cancel(nil)
-		scope = newScope(c, cancel)
-	}
-	ctx = &workContext{ctx, scope}
-	hold := scope.startHold(c)
-	if err := c.cancelled(ctx); err != nil {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	hold := startHold(c, cancel)
+	ctx = &workContext{ctx, hold}
+	if err := ctx.Err(); err != nil {
 		hold.end()
 		c.abort()
 		return value, fail(ErrStore, err)
@@ -141,13 +121,10 @@ func perform[T any](ctx context.Context, c *claim, work func(context.Context) (T
 	// The deferred function also runs after a panic or runtime.Goexit.
 	err := errDidNotReturn
 	defer func() {
-		if c.parent == nil {
-			failure = scope.finish(err)
-		}
-		loss := scope.loss()
+		loss := hold.loss()
 		hold.end()
 		switch {
-		case failure != nil || err == nil:
+		case err == nil:
 		case !mayHaveEffect(err):
 			c.abort()
 			failure = fail(ErrNoEffect, err)
@@ -166,16 +143,6 @@ func perform[T any](ctx context.Context, c *claim, work func(context.Context) (T
 }
 
 var errDidNotReturn = errors.New("the work did not return")
-
-// cancelled returns the reason why the work must not start, or nil.
-func (r *record) cancelled(ctx context.Context) error {
-	if r.parent != nil {
-		if err := r.parent.ended(); err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
-}
 
 func storeValue[T any](c *claim, original T) (Outcome[T], *Error) {
 	result, value, err := encode(c.record, original)

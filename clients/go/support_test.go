@@ -65,13 +65,6 @@ func try[T any](e *Executor, key string, work func(context.Context) (T, error), 
 	return err
 }
 
-// operate is like try, for work with steps.
-func operate[T any](e *Executor, key string, work func(context.Context) (T, error), options ...CallOption) error {
-	_, err := RunOperation(background, e, key, NoFingerprint, func(ctx context.Context, _ Operation) (T, error) { return work(ctx) },
-		append(options, WithResumable())...)
-	return err
-}
-
 func is(t *testing.T, err error, targets ...error) {
 	t.Helper()
 	for _, target := range targets {

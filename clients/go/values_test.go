@@ -126,8 +126,8 @@ func TestKeyPerCustomer(t *testing.T) {
 	ring, store := customerRing{}, &MemoryStore{}
 	e := newExecutor(t, store, WithKeyRing(ring))
 	for _, name := range []string{"ada", "bob", "eve"} {
-		is(t, operate(e, name+":1", func(ctx context.Context) (int, error) { return Step(ctx, "s", returning(7)) }), nil)
-		id, _ := parseHeader([]byte(store.records["payments:"+name+":1#s"].result))
+		is(t, try(e, name+":1", returning(7)), nil)
+		id, _ := parseHeader([]byte(store.records["payments:"+name+":1"].result))
 		h.Equal(t, id, name)
 	}
 	ring["ada"], ring["bob"] = fmt.Errorf("erased: %w", ErrKeyDestroyed), errProvider

@@ -58,7 +58,7 @@ type Config struct {
 	MaxDetached int
 
 	// KeyPrefix begins each storage key, so that each service can have its own ACL pattern. The default is "idem:http:v1:".
-	// It has 1 to 128 printable ASCII characters without a space, "{", "}" or "#". After a change, every retry runs again.
+	// It has 1 to 128 printable ASCII characters without a space, "{" or "}". After a change, every retry runs again.
 	KeyPrefix string
 	// KeyHeader names the request's key. The default is "Idempotency-Key".
 	KeyHeader string
@@ -161,8 +161,8 @@ func (c *Config) check() error {
 		return errors.New("RetryAfterSeconds must be 1 or more")
 	case slices.ContainsFunc(c.ReleaseStatuses, func(status int) bool { return status < 200 || status > 599 }):
 		return errors.New("ReleaseStatuses must be 200 to 599")
-	case len(c.KeyPrefix) > 128 || !isPrintable(c.KeyPrefix) || strings.ContainsAny(c.KeyPrefix, "{}#"):
-		return errors.New("KeyPrefix must be 1 to 128 printable ASCII characters without a space, {, } or #")
+	case len(c.KeyPrefix) > 128 || !isPrintable(c.KeyPrefix) || strings.ContainsAny(c.KeyPrefix, "{}"):
+		return errors.New("KeyPrefix must be 1 to 128 printable ASCII characters without a space, { or }")
 	case !namePattern.MatchString(strings.ToLower(c.KeyHeader)):
 		return errors.New("KeyHeader must be a header name")
 	case !isStorable(marker) || isReserved(marker) || marker == "location" || slices.Contains(numberedHeaders, marker):

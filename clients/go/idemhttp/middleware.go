@@ -203,8 +203,6 @@ func (x *exchange) serve(ctx context.Context) (_ *response, p *problem) {
 func (x *exchange) notStored(failure *idemd.Error) (*response, *problem) {
 	isReleased := failure.Kind == idemd.ErrNoEffect
 	switch {
-	case failure.Step != "":
-		return nil, strayStep
 	case !isReleased && !errors.Is(failure, errUnknownEffect):
 		x.noteFailure(failure)
 		return nil, problemFor(failure)

@@ -92,7 +92,6 @@ var (
 	noResponse     = failed("The handler ran, but wrote no response.")
 	encoded        = failed("The handler ran, but its Content-Encoding is invalid or has no decoder.")
 	lateError      = failed("The handler began a response, and then reported an error.")
-	strayStep      = failed("The handler has called Step, which needs a resumable operation.")
 )
 
 func unresolved(isForgotten bool) *problem {

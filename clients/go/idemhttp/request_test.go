@@ -103,7 +103,7 @@ func TestWrongOptionsAreNamed(t *testing.T) {
 	} {
 		check(word, config)
 	}
-	for _, prefix := range []string{"a b", "a{", "a}", "a#", "é", strings.Repeat("x", 129)} {
+	for _, prefix := range []string{"a b", "a{", "a}", "é", strings.Repeat("x", 129)} {
 		check("KeyPrefix", Config{KeyPrefix: prefix})
 	}
 	for _, name := range append(h.Vector[[]string]("replay_headers", "refused"), "Idemd-Note") {
@@ -190,16 +190,6 @@ func TestCreatedAt(t *testing.T) {
 	a.expectProblem(409, forgotten, body(old), header("Decision", "error"))
 	h.Equal(t, a.runs.Load(), 1)
 	a.expect("201 first "+old, body(old), header("Decision", "again"))
-}
-
-func TestStepOfAHandlerStoresNoResponse(t *testing.T) {
-	a := (&app{config: Config{Repeatable: true}, handler: func(w http.ResponseWriter, r *http.Request) {
-		_, err := idemd.Step(r.Context(), "step", func(context.Context) (int, error) { panic("the step ran") })
-		h.Contains(t, err, "WithResumable")
-		w.WriteHeader(http.StatusOK)
-	}}).build(t)
-	a.expectProblem(500, strayStep)
-	a.expectProblem(409, pending)
 }
 
 func TestDeriveWithoutAKey(t *testing.T) {

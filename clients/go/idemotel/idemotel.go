@@ -1,4 +1,4 @@
-// Package idemotel reports the calls and steps of idemd to OpenTelemetry.
+// Package idemotel reports the calls of idemd to OpenTelemetry.
 package idemotel
 
 import (

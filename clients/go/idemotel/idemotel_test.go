@@ -18,9 +18,9 @@ import (
 func TestSpansHaveOnlyTheOutcome(t *testing.T) {
 	recorder := tracetest.NewSpanRecorder()
 	tracer := idemotel.Tracer(trace.NewTracerProvider(trace.WithSpanProcessor(recorder)))
-	e := h.Must(idemd.New(&idemd.MemoryStore{}, "p:", idemd.WithTracer(tracer), idemd.WithResumable()))
-	idemd.RunOperation(t.Context(), e, "k", idemd.NoFingerprint, func(ctx context.Context, _ idemd.Operation) (int, error) {
-		h.Must(idemd.Step(ctx, "s", func(context.Context) (int, error) { return 7, nil }))
+	e := h.Must(idemd.New(&idemd.MemoryStore{}, "p:", idemd.WithTracer(tracer)))
+	idemd.Run(t.Context(), e, "k", idemd.NoFingerprint, func(ctx context.Context) (int, error) {
+		h.Must(idemd.Run(ctx, e, "nested", idemd.NoFingerprint, func(context.Context) (int, error) { return 7, nil }))
 		return 0, errors.New("card-4242")
 	})
 	var got []string
@@ -29,6 +29,6 @@ func TestSpansHaveOnlyTheOutcome(t *testing.T) {
 		set := attribute.NewSet(span.Attributes()...)
 		got = append(got, fmt.Sprint(span.Name(), " ", set.Encoded(attribute.DefaultEncoder()), " ", span.Status(), span.Events()))
 	}
-	h.Equal(t, got, []string{"idem_step outcome=executed {Unset } []", "idem_execute_once outcome=work {Error work} []"})
+	h.Equal(t, got, []string{"idem_execute_once outcome=executed {Unset } []", "idem_execute_once outcome=work {Error work} []"})
 	h.Equal(t, spans[0].Parent().SpanID(), spans[1].SpanContext().SpanID())
 }

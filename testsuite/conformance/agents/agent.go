@@ -20,20 +20,17 @@ import (
 type fields = map[string]any
 
 type request struct {
-	ID, Executor                    int64
-	Do, Key, Name                   string
-	Fingerprint                     *string
-	Value                           any
-	Operation, Repeatable, Resolver bool
-	ValueOnly                       bool         `json:"value_only"`
-	Retention                       *json.Number `json:"retention_ms"`
-	StepResolver                    bool         `json:"step_resolver"`
-	RepeatUnlimited                 bool         `json:"repeat_unlimited"`
-	RepeatFor                       *json.Number `json:"repeat_for_ms"`
-	CreatedAt                       *int64       `json:"created_at_ms"`
-	Block                           *json.Number `json:"block_ms"`
-	Options                         fields
-	Store                           struct {
+	ID, Executor  int64
+	Do, Key, Name string
+	Fingerprint   *string
+	Value         any
+	Operation     bool
+	ValueOnly     bool         `json:"value_only"`
+	Retention     *json.Number `json:"retention_ms"`
+	CreatedAt     *int64       `json:"created_at_ms"`
+	Block         *json.Number `json:"block_ms"`
+	Options       fields
+	Store         struct {
 		Kind       string
 		URLs       []string
 		Deployment *string
@@ -98,9 +95,6 @@ func duration(ms any) time.Duration {
 func describe(err error) fields {
 	failure := err.(*idemd.Error)
 	described := fields{"kind": failure.Kind, "message": err.Error(), "value": failure.Value(), "retryable": failure.Retryable()}
-	if failure.Step != "" {
-		described["step"] = failure.Step
-	}
 	if failure.Kind == idemd.ErrAbandoned {
 		described["forgotten"] = failure.Forgotten
 	}
@@ -159,12 +153,10 @@ func (c *call) open() error {
 			"wait_ms":          idemd.WithWait(d),
 			"settle_for_ms":    idemd.WithSettleFor(d),
 			"renew_for_ms":     idemd.WithRenewFor(d),
-			"resume_for_ms":    idemd.WithResumeFor(d),
 			"repeat_for_ms":    idemd.WithRepeatFor(d),
 			"repeat_unlimited": idemd.WithRepeatFor(idemd.Forever),
 			"repeatable":       idemd.Repeatable(),
 			"abort_on_error":   idemd.WithAbortOnError(),
-			"resumable":        idemd.WithResumable(),
 			"allow_plaintext":  idemd.WithAllowPlaintext(),
 		}[name]
 		if option != nil && value != nil && value != false {
@@ -222,11 +214,6 @@ func (c *call) run() (err error) {
 	}
 	work := func(ctx context.Context) (any, error) { return c.work(ctx, idemd.Operation{}, fields{}) }
 	operate := func(ctx context.Context, op idemd.Operation) (any, error) {
-		if c.StepResolver {
-			if err := idemd.ResolveSteps(ctx, c.resolveAnyStep); err != nil {
-				return nil, err
-			}
-		}
 		return c.work(ctx, op, fields{"key": op.Key, "fence": strconv.FormatInt(op.Fence, 10)})
 	}
 	var result any
@@ -259,24 +246,15 @@ func (c *call) run() (err error) {
 }
 
 func (c *call) resolve(_ context.Context, abandoned idemd.Attempt) (any, idemd.Resolution, error) {
-	return c.decide(abandoned, fields{})
-}
-
-func (c *call) resolveAnyStep(_ context.Context, abandoned idemd.Attempt) (any, idemd.Resolution, error) {
-	return c.decide(abandoned, fields{"step": abandoned.Step})
-}
-
-func (c *call) decide(abandoned idemd.Attempt, resolving fields) (any, idemd.Resolution, error) {
-	resolving["owner"], resolving["forgotten"] = abandoned.Owner, abandoned.Forgotten
-	resolving["key"], resolving["derived"] = abandoned.Key, must(abandoned.Derive("bank"))
-	c.print("resolving", resolving)
+	c.print("resolving", fields{
+		"key": abandoned.Key, "owner": abandoned.Owner, "forgotten": abandoned.Forgotten, "derived": must(abandoned.Derive("bank")),
+	})
 	next := <-c.instructions
 	return next.Value, map[string]idemd.Resolution{"return": idemd.Completed, "run_again": idemd.RunAgain}[next.Do], nil
 }
 
 func (c *call) work(ctx context.Context, op idemd.Operation, began fields) (any, error) {
 	c.print("began", began)
-	var stepError error
 	for ctx.Err() == nil {
 		var next request
 		select {
@@ -293,44 +271,12 @@ func (c *call) work(ctx context.Context, op idemd.Operation, began fields) (any,
 			return nil, errors.New("the provider failed")
 		case "no_effect":
 			return nil, idemd.NoEffect(errors.New("the provider is unreachable"))
-		case "rethrow":
-			return nil, stepError
 		case "derive":
 			c.print("derived", fields{"value": must(op.Derive(next.Name))})
-		case "step":
-			stepError = c.step(ctx, op, next)
 		}
 	}
 	if context.Cause(ctx) == idemd.ErrHoldLost {
 		c.print("signalled", fields{})
 	}
 	return nil, ctx.Err()
-}
-
-func (c *call) step(ctx context.Context, op idemd.Operation, step request) error {
-	var options []idemd.StepOption
-	if step.Repeatable {
-		options = append(options, idemd.Repeatable())
-	}
-	if step.RepeatFor != nil {
-		options = append(options, idemd.WithRepeatFor(duration(*step.RepeatFor)))
-	}
-	if step.RepeatUnlimited {
-		options = append(options, idemd.WithRepeatFor(idemd.Forever))
-	}
-	if step.Fingerprint != nil {
-		options = append(options, idemd.WithStepFingerprint(*step.Fingerprint))
-	}
-	if step.Resolver {
-		options = append(options, idemd.WithStepResolver(c.resolve))
-	}
-	value, err := idemd.Step(ctx, step.Name, func(ctx context.Context) (any, error) {
-		return c.work(ctx, op, fields{"step": step.Name})
-	}, options...)
-	if err != nil {
-		c.print("step_error", describe(err))
-	} else {
-		c.print("stepped", fields{"step": step.Name, "value": value})
-	}
-	return err
 }
