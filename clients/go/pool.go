@@ -101,7 +101,7 @@ func (p *pool) describe(cause error, sent bool) error {
 		err.code, _, _ = strings.Cut(reply.Error(), " ")
 		// This reply quotes the arguments, which can be a password.
 		if redis.HasErrorPrefix(cause, "unknown command") {
-			err.cause = errors.New("ERR unknown command; check that the server is a current idemd")
+			err.cause = errors.New("ERR unknown command; check that the server is idemd")
 		}
 	}
 	return err

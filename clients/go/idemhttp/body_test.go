@@ -55,7 +55,7 @@ func TestParsedFormIsCompared(t *testing.T) {
 	})
 }
 
-// Otherwise a retry across an upgrade, or through the gateway, would get 409.
+// Otherwise a retry through the gateway would get 409.
 func TestBodyThatIsPutBackKeepsItsFingerprint(t *testing.T) {
 	for _, request := range [][]change{{urlencoded, body("cents=5&a=%20")}, {multiparts, upload("5", "a", "x")}} {
 		a := checking(t, func(r *http.Request) {

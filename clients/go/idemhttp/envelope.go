@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
-	"strings"
 )
 
 // An envelope is the stored form of a response. Numbers are big-endian.
@@ -14,8 +13,11 @@ import (
 //	version u8, status u16, header count u8, headers, body length u32, body
 //
 // A header is: number u8, length u16, value. The number is its position in numberedHeaders, counted from 1.
-// Version 2 ends the list with at least one named header: 5 u8, name length u8, name, length u16, value.
-const namedHeader = 5
+// The list may end with named headers: 5 u8, name length u8, name, length u16, value.
+const (
+	formatVersion = 1
+	namedHeader   = 5
+)
 
 var (
 	numberedHeaders = []string{"content-type", "content-language", "etag", "last-modified"}
@@ -31,9 +33,6 @@ var (
 func isStorable(name string) bool {
 	return namePattern.MatchString(name) && !slices.Contains(refusedHeaders, name)
 }
-
-// isReserved finds the headers that other libraries store for themselves. No client gets them.
-func isReserved(name string) bool { return strings.HasPrefix(strings.ToLower(name), "idemd-") }
 
 // cleanValue replaces control characters, which would make the envelope unreadable.
 func cleanValue(value string) string {
@@ -56,7 +55,7 @@ func (r *response) envelope(names []string) ([]byte, error) {
 
 // encode takes the lowercase names of further headers.
 func (r *response) encode(names []string) ([]byte, error) {
-	out := []byte{1, byte(r.status >> 8), byte(r.status), 0}
+	out := []byte{formatVersion, byte(r.status >> 8), byte(r.status), 0}
 	count, size := 0, 0
 	names = slices.Concat(numberedHeaders, names)
 	for i, name := range names {
@@ -67,7 +66,6 @@ func (r *response) encode(names []string) ([]byte, error) {
 			if i < len(numberedHeaders) {
 				out = append(out, byte(i+1))
 			} else {
-				out[0] = 2
 				out = append(append(out, namedHeader, byte(len(name))), name...)
 				size += len(name)
 			}
@@ -94,7 +92,7 @@ func decodeEnvelope(envelope []byte) (*response, *problem) {
 		}
 		return n
 	}
-	if version := number(1); len(envelope) > 0 && version != 1 && version != 2 {
+	if version := number(1); len(envelope) > 0 && version != formatVersion {
 		return nil, envelopeVersion
 	}
 	r := &response{outcome: "replayed", status: number(2), header: http.Header{}}
@@ -114,7 +112,7 @@ func decodeEnvelope(envelope []byte) (*response, *problem) {
 	}
 	in.Next(4)
 	r.body = in.Bytes()
-	// The comparison checks the version, all lengths, and the order and the values of the headers.
+	// The comparison checks all lengths, and the order and the values of the headers.
 	again, err := r.encode(names)
 	if err != nil || !bytes.Equal(again, envelope) || r.status < 200 || r.status > 999 ||
 		len(r.body) > bodyBytesMax || len(r.body) > 0 && hasNoBody(r.status) {

@@ -164,7 +164,11 @@ func TestEnvelopesEqualTheVectors(t *testing.T) {
 	}
 	for _, digits := range malformed {
 		_, p := decodeEnvelope(h.Must(hex.DecodeString(digits)))
-		h.Equal(t, p, malformedEnvelope)
+		if digits == "" || strings.HasPrefix(digits, "01") {
+			h.Equal(t, p, malformedEnvelope)
+		} else {
+			h.Equal(t, p, envelopeVersion)
+		}
 	}
 	toHeader := func(pairs [][2]string) http.Header {
 		header := http.Header{}
@@ -187,17 +191,12 @@ func TestEnvelopesEqualTheVectors(t *testing.T) {
 	}
 }
 
-func TestRecordsOfOtherLibraries(t *testing.T) {
-	planted := func(envelope []byte) *app {
-		a := new(app).build(t)
-		fingerprint := hashFields(append([]any{"POST", "/pay/1", nil, nil, "ok"}, callerFields("shop", ada, "acme")...)...)
-		h.Must(idemd.Run(t.Context(), a.once.executor, a.once.callKey(ada, "acme", "k"), fingerprint,
-			func(context.Context) (idemd.Raw, error) { return envelope, nil }))
-		return a
-	}
-	planted([]byte{3}).expectProblem(500, envelopeVersion)
-	noted := h.Must((&response{status: 200, header: http.Header{"Idemd-Writes": {"1"}}}).encode([]string{"idemd-writes"}))
-	h.Equal(t, planted(noted).expect("200 replay ").Header.Get("Idemd-Writes"), "")
+func TestEnvelopeOfAnotherVersionIsRefused(t *testing.T) {
+	a := new(app).build(t)
+	fingerprint := hashFields(append([]any{"POST", "/pay/1", nil, nil, "ok"}, callerFields("shop", ada, "acme")...)...)
+	h.Must(idemd.Run(t.Context(), a.once.executor, a.once.callKey(ada, "acme", "k"), fingerprint,
+		func(context.Context) (idemd.Raw, error) { return []byte{formatVersion + 1}, nil }))
+	a.expectProblem(500, envelopeVersion)
 }
 
 type failingRing struct {
