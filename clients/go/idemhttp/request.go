@@ -22,7 +22,7 @@ var methods = []string{"POST", "PUT", "PATCH", "DELETE"}
 
 // Principal is the authenticated caller. Each principal has its own keys. Each field has at most 8192 bytes.
 type Principal struct {
-	AuthenticationType string // AuthenticationType is optional. idem-gateway uses "gateway" or "credential".
+	AuthenticationType string // AuthenticationType is optional. idem-gateway uses "gateway".
 	Issuer             string // Issuer is optional. Set it if subjects come from several identity providers.
 	Subject            string // Subject identifies the caller. An empty subject causes a 401.
 }
