@@ -17,7 +17,6 @@ import io.idemd.Operation;
 import io.idemd.Outcome;
 import io.idemd.RedisStore;
 import io.idemd.Resolution;
-import io.idemd.Step;
 import io.lettuce.core.SslOptions;
 import java.io.BufferedReader;
 import java.io.ByteArrayOutputStream;
@@ -93,7 +92,7 @@ public final class Agent {
                 default -> print("digest", "value", Fingerprints.digest(request.get("value")));
             }
         } catch (Exception e) {
-            printError("error", e);
+            printError(e);
         } finally {
             REQUESTS.remove(request.get("id"));
         }
@@ -119,7 +118,6 @@ public final class Agent {
     private void open(Fields options) {
         var builder = IdemExecutor.builder(store(request.child("store")), options.text("prefix"))
                 .abortOnError(options.flag("abort_on_error"))
-                .resumable(options.flag("resumable"))
                 .repeatable(options.flag("repeatable"))
                 .allowPlaintext(options.flag("allow_plaintext"));
         options.time("hold_ms").ifPresent(builder::hold);
@@ -129,7 +127,6 @@ public final class Agent {
         options.time("wait_ms").ifPresent(builder::waitFor);
         options.time("settle_for_ms").ifPresent(builder::settleFor);
         options.time("renew_for_ms").ifPresent(builder::renewFor);
-        options.time("resume_for_ms").ifPresent(builder::resumeFor);
         options.time("repeat_for_ms").ifPresent(builder::repeatFor);
         if (options.flag("repeat_unlimited")) {
             builder.repeatFor(ChronoUnit.FOREVER.getDuration());
@@ -173,26 +170,13 @@ public final class Agent {
     }
 
     private Object operate(Operation operation) throws Exception {
-        if (request.flag("step_resolver")) {
-            operation.resolveSteps(this::resolveStep);
-        }
         print("began", "key", operation.key(), "fence", Long.toString(operation.fence()));
         return follow(operation);
     }
 
     private Resolution<Object> resolve(AbandonedAttempt abandoned) throws InterruptedException {
-        return decide(abandoned);
-    }
-
-    private Resolution<Object> resolveStep(String step, AbandonedAttempt abandoned) throws InterruptedException {
-        return decide(abandoned, "step", step);
-    }
-
-    private Resolution<Object> decide(AbandonedAttempt abandoned, Object... more) throws InterruptedException {
-        List<Object> fields = new ArrayList<>(List.of(more));
-        Collections.addAll(fields, "owner", abandoned.owner(), "forgotten", abandoned.forgotten());
-        Collections.addAll(fields, "key", abandoned.key(), "derived", abandoned.derive("bank"));
-        print("resolving", fields.toArray());
+        print("resolving", "owner", abandoned.owner(), "forgotten", abandoned.forgotten(),
+                "key", abandoned.key(), "derived", abandoned.derive("bank"));
         Fields decision = instructions.take();
         return switch (decision.text("do")) {
             case "return" -> Resolution.completed(decision.get("value"));
@@ -202,7 +186,6 @@ public final class Agent {
     }
 
     private Object follow(Operation operation) throws Exception {
-        Exception stepError = null;
         while (true) {
             Fields next;
             try {
@@ -221,37 +204,13 @@ public final class Agent {
                     return next.get("value");
                 }
                 case "no_effect" -> throw new NoEffectException("the work had no effect");
-                case "rethrow" -> throw stepError;
                 case "derive" -> print("derived", "value", operation.derive(next.text("name")));
-                case "step" -> {
-                    try {
-                        print("stepped", "step", next.text("name"), "value", step(operation, next));
-                    } catch (Exception e) {
-                        operation.checkHold();
-                        stepError = e;
-                        printError("step_error", e);
-                    }
-                }
                 default -> throw new IOException("the work failed");
             }
         }
     }
 
-    private Object step(Operation operation, Fields fields) throws Exception {
-        String name = fields.text("name");
-        Step<Object> step = Step.of(name, JSON);
-        step = fields.optional("fingerprint").map(step::fingerprint).orElse(step);
-        step = fields.flag("resolver") ? step.resolver(this::resolve) : step;
-        step = fields.flag("repeatable") ? step.repeatable() : step;
-        step = fields.time("repeat_for_ms").map(step::repeatFor).orElse(step);
-        step = fields.flag("repeat_unlimited") ? step.repeatFor(ChronoUnit.FOREVER.getDuration()) : step;
-        return operation.step(step, () -> {
-            print("began", "step", name);
-            return follow(operation);
-        });
-    }
-
-    private void printError(String event, Throwable error) {
+    private void printError(Throwable error) {
         String message = Stream.iterate(error, Objects::nonNull, Throwable::getCause)
                 .map(Throwable::toString)
                 .collect(Collectors.joining(": "));
@@ -259,7 +218,6 @@ public final class Agent {
         if (error instanceof IdemException own) {
             fields.add(own.kind().name().toLowerCase(Locale.ROOT));
             Collections.addAll(fields, "retryable", own.retryable());
-            own.step().ifPresent(step -> Collections.addAll(fields, "step", step));
             own.retryAfter().ifPresent(time -> Collections.addAll(fields, "retry_after_ms", time.toMillis()));
             own.value().ifPresent(value -> Collections.addAll(fields, "value", value));
             if (own.kind() == IdemException.Kind.ABANDONED) {
@@ -268,7 +226,7 @@ public final class Agent {
         } else {
             Collections.addAll(fields, "work", "retryable", true);
         }
-        print(event, fields.toArray());
+        print("error", fields.toArray());
     }
 
     private void print(String event, Object... namesAndValues) {

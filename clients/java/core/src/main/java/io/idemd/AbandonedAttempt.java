@@ -5,16 +5,16 @@ import java.time.Instant;
 /** The argument of a resolver: an attempt that left no result, or that the server may have forgotten. */
 public final class AbandonedAttempt {
     private final String key;
-    private final Claim operation;
+    private final Claim claim;
     private final Outcome.Abandoned<?> record;
 
-    AbandonedAttempt(String key, Claim operation, Outcome.Abandoned<?> record) {
+    AbandonedAttempt(String key, Claim claim, Outcome.Abandoned<?> record) {
         this.key = key;
-        this.operation = operation;
+        this.claim = claim;
         this.record = record;
     }
 
-    /** {@return the key of the call, without the prefix} A step has the key of its operation. */
+    /** {@return the key of the call, without the prefix} */
     public String key() {
         return key;
     }
@@ -26,7 +26,7 @@ public final class AbandonedAttempt {
      * @throws IdemException of the kind {@code INVALID} for a malformed name
      */
     public String derive(String name) {
-        return operation.derive(name);
+        return claim.derive(name);
     }
 
     /** {@return the owner token of the attempt} */

@@ -36,28 +36,41 @@ final class Acquirer {
     }
 
     private final Store store;
+    private final Scheduler scheduler;
     private final Settler settler;
     private final long retryForMs;
+    private final long waitMs;
 
-    Acquirer(Store store, Settler settler, long retryForMs) {
+    Acquirer(Store store, Scheduler scheduler, Settler settler, long retryForMs, long waitMs) {
         this.store = store;
+        this.scheduler = scheduler;
         this.settler = settler;
         this.retryForMs = retryForMs;
+        this.waitMs = waitMs;
     }
 
-    /** The guard runs before each BEGIN, and throws if the caller no longer wants a grant. */
-    Reply begin(Claim claim, Runnable guard) {
-        return awaitAnswer(claim, () -> ask(claim, guard));
+    /** Throws if the caller no longer wants a grant. This check runs before each BEGIN. */
+    void checkWanted() {
+        if (Thread.currentThread().isInterrupted()) {
+            throw new IdemException(Kind.STORE, "the thread was interrupted", new InterruptedException(), null);
+        }
+        if (scheduler.isClosed()) {
+            throw new IdemException(Kind.STORE, "the executor is closed");
+        }
+    }
+
+    Reply begin(Claim claim) {
+        return awaitAnswer(() -> ask(claim));
     }
 
     /** Each REPEAT follows its own "abandoned", because other code can abandon the record while this call waits. */
-    Reply beginOrTakeOver(Claim claim, Runnable guard) {
-        return awaitAnswer(claim, () -> {
-            Reply plain = ask(claim, guard);
+    Reply beginOrTakeOver(Claim claim) {
+        return awaitAnswer(() -> {
+            Reply plain = ask(claim);
             if (plain.state != State.ABANDONED || !claim.mayTakeOverFrom(Store.text(plain.data))) {
                 return plain;
             }
-            Reply reply = ask(claim.takeover(), guard);
+            Reply reply = ask(claim.takeover());
             // The operation is too old. With the plain claim, a resolver can abort the record.
             return reply.state == State.ABANDONED
                     ? new Reply(State.ABANDONED, plain.attempt, reply.data, reply.since)
@@ -65,8 +78,8 @@ final class Acquirer {
         });
     }
 
-    private static Reply awaitAnswer(Claim claim, Supplier<Reply> question) {
-        long waitEnd = Time.nowMs() + claim.times().waitMs();
+    private Reply awaitAnswer(Supplier<Reply> question) {
+        long waitEnd = Time.nowMs() + waitMs;
         for (int pauses = 0; ; pauses++) {
             Reply reply = question.get();
             long leftMs = waitEnd - Time.nowMs();
@@ -77,13 +90,13 @@ final class Acquirer {
         }
     }
 
-    private Reply ask(Claim claim, Runnable guard) {
+    private Reply ask(Claim claim) {
         if (settler.isFull()) {
             throw new IdemException(Kind.STORE, "too many operations wait for the store");
         }
         long retryEnd = Time.nowMs() + retryForMs;
         List<Settler.Job> earlier = settler.jobsOf(claim.key());
-        Reply reply = beginWithNewToken(claim, guard, retryEnd);
+        Reply reply = beginWithNewToken(claim, retryEnd);
         if (reply.state == State.ACQUIRED || reply.state == State.COMPLETED) {
             return reply;
         }
@@ -97,16 +110,16 @@ final class Acquirer {
         } catch (CompletionException e) {
             return reply.state == State.CONFLICT ? reply : new Reply(State.PENDING, reply.attempt);
         }
-        return own.isEmpty() ? reply : beginWithNewToken(claim, guard, retryEnd);
+        return own.isEmpty() ? reply : beginWithNewToken(claim, retryEnd);
     }
 
-    private Reply beginWithNewToken(Claim claim, Runnable guard, long retryEnd) {
+    private Reply beginWithNewToken(Claim claim, long retryEnd) {
         while (true) {
             Attempt attempt = new Attempt(claim, claim.marks().newOwner().getBytes(UTF_8));
             Reply reply;
             try {
-                reply = beginUntilAnswered(attempt, guard, retryEnd);
-            } catch (IdemException | StepFailure e) {
+                reply = beginUntilAnswered(attempt, retryEnd);
+            } catch (IdemException e) {
                 abortIfUnanswered(attempt);
                 throw e;
             }
@@ -136,21 +149,21 @@ final class Acquirer {
         }
     }
 
-    private Reply beginUntilAnswered(Attempt attempt, Runnable guard, long retryEnd) {
+    private Reply beginUntilAnswered(Attempt attempt, long retryEnd) {
         List<byte[]> command = beginCommand(attempt);
         // The hold starts and the age is read at the write, so connecting and class loading falsify neither.
         BooleanSupplier readClocks = () -> {
             if (!attempt.isUnanswered) {
                 attempt.holdStartMs = Time.nowMs();
             }
-            Age age = attempt.claim.age();
-            if (age != null) {
-                command.set(command.size() - 1, Long.toString(age.currentMs()).getBytes(UTF_8));
+            if (attempt.claim.createdAt() != null) {
+                command.set(
+                        command.size() - 1, Long.toString(attempt.claim.ageMs()).getBytes(UTF_8));
             }
             return true;
         };
         while (true) {
-            guard.run();
+            checkWanted();
             try {
                 return parse(attempt, store.send(command, readClocks).join());
             } catch (CompletionException | StoreFailure e) {
@@ -185,7 +198,7 @@ final class Acquirer {
         if (claim.isTakeover()) {
             command.addAll(Store.words("REPEAT", claim.times().repeatForMs()));
         }
-        if (claim.age() != null) {
+        if (claim.createdAt() != null) {
             command.addAll(Store.words("AGE", ""));
         }
         return command;
@@ -196,9 +209,6 @@ final class Acquirer {
             return switch (Store.text(items.get(0))) {
                 case "acquired" -> {
                     attempt.fence = attempt.claim.wantsFence() ? Long.parseLong(Store.text(items.get(1))) : 0;
-                    if (attempt.claim.wantsFence() && attempt.claim.isKept()) {
-                        attempt.operationAge = Age.startingAt(Long.parseLong(Store.text(items.get(2))));
-                    }
                     yield new Reply(State.ACQUIRED, attempt);
                 }
                 case "abandoned" -> {

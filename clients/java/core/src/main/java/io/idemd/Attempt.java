@@ -16,8 +16,6 @@ final class Attempt {
     boolean isUnanswered;
 
     long fence;
-    /** The operation's age by the server, which the steps send. Only a kept record with a fence has one. */
-    Age operationAge;
 
     Attempt(Claim claim, byte[] owner) {
         this.claim = claim;

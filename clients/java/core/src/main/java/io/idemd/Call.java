@@ -32,7 +32,6 @@ public final class Call<T> {
         Instant createdAt;
         Boolean keepUnresolved;
         boolean repeatable;
-        boolean resumable;
     }
 
     private Call(String key, Codec<T> codec, Options<T> options) {
@@ -52,7 +51,6 @@ public final class Call<T> {
         copy.createdAt = options.createdAt;
         copy.keepUnresolved = options.keepUnresolved;
         copy.repeatable = options.repeatable;
-        copy.resumable = options.resumable;
         change.accept(copy);
         return new Call<>(key, codec, copy);
     }
@@ -102,7 +100,7 @@ public final class Call<T> {
     /**
      * {@return a copy with a resolver}
      *
-     * @param resolver decides about an abandoned attempt of this key, but not about its steps
+     * @param resolver decides about an abandoned attempt of this key
      */
     public Call<T> resolver(Resolver<T> resolver) {
         return with(copy -> copy.resolver = Check.given("resolver", resolver));
@@ -156,10 +154,5 @@ public final class Call<T> {
      */
     public Call<T> repeatFor(Duration repeatFor) {
         return with(copy -> copy.repeatFor = Check.given("repeatFor", repeatFor));
-    }
-
-    /** {@return a copy that is {@linkplain IdemExecutor.Builder#resumable resumable}, whatever the executor says} */
-    public Call<T> resumable() {
-        return with(copy -> copy.resumable = true);
     }
 }

@@ -1,66 +1,51 @@
 package io.idemd;
 
+import java.time.Instant;
+import java.time.temporal.ChronoUnit;
+
 /**
- * The record that a call or a step asks for. The key is the full key. Only a kept record can have an age.
+ * The record that a call asks for. The key and the fingerprint are those that the server stores. The creation time can
+ * be null, and only a kept record can have one.
  *
  * <p>A takeover sends BEGIN with REPEAT. The attempt before it may have had its effect, so a takeover never gets ABORT.
  * That would let the work run at any age.
  */
 record Claim(
         String key,
-        StoredFingerprint storedFingerprint,
+        String fingerprint,
         Times times,
         boolean isKept,
-        Age age,
+        Instant createdAt,
         Encryption.Key encryptionKey,
         Marks marks,
         boolean wantsFence,
         boolean isTakeover) {
     /** {@code repeatForMs} is 0 unless the work is repeatable. */
-    record Times(long retentionMs, long holdMs, long renewForMs, long waitMs, long resumeForMs, long repeatForMs) {}
+    record Times(long retentionMs, long holdMs, long renewForMs, long repeatForMs) {}
 
-    String fingerprint() {
-        return storedFingerprint.value();
+    /**
+     * Returns the operation's current age, by which the server tells a late retry from a new operation. It rounds down,
+     * because a higher age would put a new server's first operations before its horizon. The clock of the operation's
+     * creator can be ahead, which gives the age 0.
+     */
+    long ageMs() {
+        return Math.max(0, ChronoUnit.MILLIS.between(createdAt, Instant.now()));
     }
 
     String derive(String name) {
-        return marks.mode() == Marks.Mode.HTTP
-                ? DerivedIds.ofRequest(name, key, fingerprint())
-                : DerivedIds.ofOperation(name, key);
+        return marks.isHttp() ? DerivedIds.ofRequest(name, key, fingerprint) : DerivedIds.ofOperation(name, key);
     }
 
-    boolean isResumable() {
-        return marks.mode() == Marks.Mode.RESUMABLE;
-    }
-
-    /** An operation without the mark may have charged without the provider's key. Steps have no such mark. */
+    /** An attempt without the mark may have charged without the provider's key. */
     boolean mayTakeOverFrom(String abandonedOwner) {
-        return times.repeatForMs > 0 && (!marks.isRepeatable() || Marks.saysRepeatable(abandonedOwner));
+        return marks.isRepeatable() && Marks.saysRepeatable(abandonedOwner);
     }
 
-    Claim withOtherFingerprint() {
-        return new Claim(
-                key, storedFingerprint.otherForm(), times, isKept, age, encryptionKey, marks, wantsFence, isTakeover);
+    Claim withFingerprint(String other) {
+        return new Claim(key, other, times, isKept, createdAt, encryptionKey, marks, wantsFence, isTakeover);
     }
 
     Claim takeover() {
-        return new Claim(key, storedFingerprint, times, isKept, age, encryptionKey, marks, wantsFence, true);
-    }
-
-    /** The fingerprint of the step's input can be null. */
-    Claim step(String name, StoredFingerprint input, Age operationAge, long repeatForMs) {
-        long waitMs = times.holdMs;
-        var stepTimes =
-                new Times(times.resumeForMs, times.holdMs, times.renewForMs, waitMs, times.resumeForMs, repeatForMs);
-        return new Claim(
-                key + "#" + name,
-                storedFingerprint.ofStep(input),
-                stepTimes,
-                true,
-                operationAge,
-                encryptionKey,
-                marks.ofStep(),
-                false,
-                false);
+        return new Claim(key, fingerprint, times, isKept, createdAt, encryptionKey, marks, wantsFence, true);
     }
 }

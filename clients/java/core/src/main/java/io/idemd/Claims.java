@@ -4,15 +4,20 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Objects.requireNonNullElse;
 
 import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
 
 /** Checks a call against the executor's options, and creates its claim. */
 final class Claims {
-    /** The server's limit, less the longest suffix of a step. */
-    private static final int KEY_BYTES_MAX = (16 << 20) - 65;
+    /** The server's limit for one argument. */
+    private static final int KEY_BYTES_MAX = 16 << 20;
 
-    private static final long DEFAULT_RESUME_FOR_MS = Duration.ofDays(7).toMillis();
     private static final Duration DEFAULT_HOLD = Duration.ofSeconds(60);
     private static final Duration DEFAULT_HTTP_HOLD = Duration.ofSeconds(120);
+    /** Providers such as Stripe forget an idempotency key after 24 hours. */
+    private static final Duration DEFAULT_REPEAT_FOR = Duration.ofHours(23);
+    /** The server's limit, which stands for any longer time. */
+    private static final Duration REPEAT_FOR_MAX = Duration.ofMillis((1L << 48) - 1);
 
     private final String prefix;
     /** Null selects a default. */
@@ -22,9 +27,6 @@ final class Claims {
     private final Duration renewFor;
     private final Duration repeatFor;
     private final long maxRetentionMs;
-    private final long waitMs;
-    private final long resumeForMs;
-    private final boolean resumable;
     private final boolean repeatable;
     private final boolean abortOnError;
     private final boolean keepUnresolved;
@@ -36,19 +38,9 @@ final class Claims {
         renewFor = options.renewFor;
         repeatFor = options.repeatFor;
         maxRetentionMs = Check.millis("maxRetention", options.maxRetention, 1, Check.LONGEST_MS);
-        waitMs = Check.millis("waitFor", options.waitFor, 0, Check.LONGEST_MS);
-        resumable = options.resumable;
         repeatable = options.repeatable;
         abortOnError = options.abortOnError;
         keepUnresolved = options.keepUnresolved;
-        long retentionMs = retentionMs(retention);
-        resumeForMs = options.resumeFor == null
-                ? Math.min(DEFAULT_RESUME_FOR_MS, maxRetentionMs)
-                : Check.millis(
-                        "resumeFor (from the retention to maxRetention)",
-                        options.resumeFor,
-                        retentionMs,
-                        maxRetentionMs);
         var usual = new Call.Options<>();
         usual.hold = hold;
         checkCombination(usual);
@@ -59,49 +51,37 @@ final class Claims {
         return prefix + call.key;
     }
 
-    Claim of(Call<?> call, boolean isOperation, Encryption encryption) {
-        return of(call, isOperation, encryption, isResumable(call.options) ? Marks.Mode.RESUMABLE : Marks.Mode.PLAIN);
+    Claim of(Call<?> call, boolean wantsFence, Encryption encryption) {
+        return of(call, wantsFence, false, encryption);
     }
 
     Claim ofRequest(Call<?> call, Encryption encryption) {
-        return of(call, false, encryption, Marks.Mode.HTTP);
+        return of(call, false, true, encryption);
     }
 
-    private Claim of(Call<?> call, boolean isOperation, Encryption encryption, Marks.Mode mode) {
+    private Claim of(Call<?> call, boolean wantsFence, boolean isHttp, Encryption encryption) {
         Call.Options<?> own = call.options;
         String key = fullKey(call);
-        Check.that(key.getBytes(UTF_8).length <= KEY_BYTES_MAX, "the prefix and the key must be shorter than 16 MiB");
-        Check.that(!isOperation || !key.contains("#"), "the prefix and the key of an operation must not contain #");
+        Check.that(key.getBytes(UTF_8).length <= KEY_BYTES_MAX, "the prefix and the key must have at most 16 MiB");
         checkCombination(own);
-        Check.that(!isResumable(own) || isOperation, "resumable needs work with steps; call runOperation");
         return new Claim(
                 key,
                 encryption.fingerprint(own.fingerprint),
-                times(own, mode == Marks.Mode.HTTP ? DEFAULT_HTTP_HOLD : DEFAULT_HOLD),
+                times(own, isHttp ? DEFAULT_HTTP_HOLD : DEFAULT_HOLD),
                 isKept(own),
-                own.createdAt == null ? null : Age.since(own.createdAt),
+                own.createdAt,
                 encryption.currentKey(key),
-                new Marks(encryption.ringId, mode, isRepeatable(own)),
-                isOperation,
+                new Marks(encryption.ringId, isHttp, isRepeatable(own)),
+                wantsFence,
                 false);
     }
 
     private void checkCombination(Call.Options<?> own) {
-        if (isResumable(own)) {
-            Check.that(!abortOnError, "resumable excludes abortOnError");
-            Check.that(isKept(own), "resumable needs the option keepUnresolved, which is off");
-            Check.that(own.resolver == null, "resumable excludes a resolver; give each step its own");
-        }
         if (isRepeatable(own)) {
             Check.that(!abortOnError, "repeatable excludes abortOnError");
-            Check.that(!isResumable(own), "repeatable excludes resumable; make the steps repeatable instead");
             Check.that(isKept(own), "repeatable needs the option keepUnresolved, which is off");
         }
         Check.that(isKept(own) || own.createdAt == null, "createdAt needs the option keepUnresolved, which is off");
-    }
-
-    private boolean isResumable(Call.Options<?> own) {
-        return resumable || own.resumable;
     }
 
     private boolean isRepeatable(Call.Options<?> own) {
@@ -112,13 +92,10 @@ final class Claims {
         return requireNonNullElse(own.keepUnresolved, keepUnresolved);
     }
 
-    private long retentionMs(Duration given) {
-        return Check.millis("retention (at most maxRetention)", given, 1, maxRetentionMs);
-    }
-
     /** Only the call's own hold must fit the retention. Any other hold is shortened. */
     private Claim.Times times(Call.Options<?> own, Duration defaultHold) {
-        long retentionMs = retentionMs(requireNonNullElse(own.retention, retention));
+        long retentionMs = Check.millis(
+                "retention (at most maxRetention)", requireNonNullElse(own.retention, retention), 1, maxRetentionMs);
         long holdMs = own.hold == null
                 ? Math.min(requireNonNullElse(hold, defaultHold).toMillis(), retentionMs)
                 : Check.millis("hold (at most the retention)", own.hold, 1, retentionMs);
@@ -127,8 +104,18 @@ final class Claims {
                 requireNonNullElse(own.renewFor, renewFor),
                 0,
                 retentionMs - holdMs);
-        long repeatForMs = Repeats.limitMs(isRepeatable(own), own.repeatFor == null ? repeatFor : own.repeatFor);
-        return new Claim.Times(
-                retentionMs, holdMs, renewForMs, waitMs, Math.max(resumeForMs, retentionMs), repeatForMs);
+        return new Claim.Times(retentionMs, holdMs, renewForMs, repeatForMs(own));
+    }
+
+    /** Returns the argument of REPEAT, or 0 for work that is not repeatable. */
+    private long repeatForMs(Call.Options<?> own) {
+        Duration given = own.repeatFor == null ? repeatFor : own.repeatFor;
+        if (!isRepeatable(own)) {
+            Check.that(given == null, "repeatFor needs repeatable");
+            return 0;
+        }
+        Duration limit = requireNonNullElse(given, DEFAULT_REPEAT_FOR);
+        Check.that(limit.compareTo(Duration.ofMillis(1)) >= 0, "repeatFor is " + limit + ", expected at least 1 ms");
+        return Collections.min(List.of(limit, REPEAT_FOR_MAX)).toMillis();
     }
 }

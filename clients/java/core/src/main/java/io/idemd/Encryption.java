@@ -35,8 +35,9 @@ final class Encryption {
     /** Tells idemctl the ring, as a mark of each owner. It is null without a ring. */
     final String ringId;
 
+    final boolean allowPlaintext;
+
     private final KeyRing ring;
-    private final boolean allowPlaintext;
     private final byte[] fingerprintSecret;
 
     Encryption(KeyRing ring, boolean allowPlaintext) {
@@ -63,11 +64,9 @@ final class Encryption {
         return bytes;
     }
 
-    StoredFingerprint fingerprint(String given) {
-        if (ring == null || given.equals(Call.NO_FINGERPRINT)) {
-            return StoredFingerprint.of(given);
-        }
-        return allowPlaintext ? new StoredFingerprint(hide(given), given, false) : StoredFingerprint.of(hide(given));
+    /** Returns the fingerprint that the server stores. */
+    String fingerprint(String given) {
+        return ring == null || given.equals(Call.NO_FINGERPRINT) ? given : hide(given);
     }
 
     Key currentKey(String fullKey) {

@@ -2,13 +2,11 @@ package io.idemd;
 
 import io.idemd.IdemException.Kind;
 import java.util.List;
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicReference;
 
 /**
- * The hold of a running attempt, and its renewal. An operation and its steps lose their holds together, and for good.
+ * The hold of a running attempt, and its renewal. A lost hold stays lost.
  *
  * <p>Each decision reads the clock, because a paused process makes timers late.
  */
@@ -18,11 +16,10 @@ final class Hold {
     private final Store store;
     private final Scheduler scheduler;
     private final Settler settler;
-    /** The operation's hold for a step, and otherwise this hold. */
-    private final Hold root;
+    private final AtomicReference<String> lossReason = new AtomicReference<>();
+    /** Null until the work starts. */
+    private volatile Signal signal;
 
-    private final Set<Signal> signals;
-    private final AtomicReference<String> lossReason;
     private volatile long lossMs;
     private volatile long renewalEndMs;
     private volatile boolean hasEnded;
@@ -30,14 +27,11 @@ final class Hold {
     private volatile Future<?> lossTimer;
     private volatile Future<?> renewalTimer;
 
-    Hold(Store store, Scheduler scheduler, Settler settler, Attempt attempt, Hold parent) {
+    Hold(Store store, Scheduler scheduler, Settler settler, Attempt attempt) {
         this.store = store;
         this.scheduler = scheduler;
         this.settler = settler;
         this.attempt = attempt;
-        root = parent == null ? this : parent;
-        signals = parent == null ? ConcurrentHashMap.newKeySet() : parent.signals;
-        lossReason = parent == null ? new AtomicReference<>() : parent.lossReason;
         renewalEndMs = attempt.holdStartMs + attempt.claim.times().renewForMs();
         startAt(attempt.holdStartMs);
     }
@@ -48,19 +42,17 @@ final class Hold {
         return startMs + times.holdMs() - (times.renewForMs() > 0 ? times.holdMs() / 20 : 0);
     }
 
-    /** Runs the work under this hold's signal. It throws only WorkFailure. */
+    /** Runs the attempt's work under this hold's signal. It throws only WorkFailure. */
     <T> T run(Work<T, ?> work) {
-        Signal signal = Signal.open();
+        signal = Signal.open();
         try {
             try {
-                signals.add(signal);
                 if (isLost()) {
                     signal.raise();
                 }
                 return work.run();
             } finally {
                 signal.close();
-                signals.remove(signal);
             }
         } catch (Throwable e) {
             throw new WorkFailure(e, signal.wasDelivered());
@@ -72,7 +64,7 @@ final class Hold {
             String error = lastError;
             lose(error == null ? "the hold has ended" : "EXTEND failed: " + error);
         }
-        return root == this ? lossReason.get() != null : root.isLost();
+        return lossReason.get() != null;
     }
 
     boolean hasEnded() {
@@ -80,8 +72,8 @@ final class Hold {
     }
 
     void lose(String reason) {
-        if (lossReason.compareAndSet(null, reason)) {
-            signals.forEach(Signal::raise);
+        if (lossReason.compareAndSet(null, reason) && signal != null) {
+            signal.raise();
         }
     }
 
@@ -118,7 +110,7 @@ final class Hold {
     }
 
     private boolean mayRenew() {
-        return !hasEnded && !isLost() && Time.nowMs() <= root.renewalEndMs;
+        return !hasEnded && !isLost() && Time.nowMs() <= renewalEndMs;
     }
 
     private void renew(int failures) {

@@ -43,10 +43,9 @@ public final class HttpAttempt implements AutoCloseable {
      * @throws Throwable the work's exception, after which the attempt is still open, or an {@link IdemException}
      */
     public Outcome<Object> begin(Work<Object, ?> work) throws Throwable {
-        var policy = new Runner.Policy<>(
-                call.key, call.codec, call.options.resolver == null ? null : this::ask, false, null);
+        Call<Object> resolving = call.options.resolver == null ? call : call.resolver(this::ask);
         return executor.enter(() -> {
-            Reply reply = runner.begin(executor.claims.ofRequest(call, runner.encryption), policy);
+            Reply reply = runner.begin(executor.claims.ofRequest(call, runner.encryption), resolving);
             if (completion != null) {
                 open(new Attempt(reply.attempt().claim, reply.data()));
                 return new Outcome.Executed<>(completion.value, false);
@@ -57,7 +56,7 @@ public final class HttpAttempt implements AutoCloseable {
             open(reply.attempt());
             isTakeover = attempt.claim.isTakeover();
             try {
-                return new Outcome.Executed<>(runner.run(attempt, policy, hold -> run(hold, work)), false);
+                return new Outcome.Executed<>(runner.run(attempt, false, hold -> run(hold, work)), false);
             } catch (IdemException e) {
                 if (e.kind() == IdemException.Kind.HOLD_LOST) {
                     // The application may still render this exception as a result, such as a decline.

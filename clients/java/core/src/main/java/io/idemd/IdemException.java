@@ -55,8 +55,6 @@ public final class IdemException extends RuntimeException {
 
     /** The reason. */
     private final Kind kind;
-    /** The failed step, or null. */
-    private final String step;
     /** Whether the abandoned record stands for an attempt that the server may have forgotten. */
     private final boolean forgotten;
 
@@ -70,21 +68,14 @@ public final class IdemException extends RuntimeException {
     }
 
     IdemException(Kind kind, String detail, Throwable cause, Object value) {
-        this(kind, detail == null ? kind.text : kind.text + " (" + detail + ")", cause, value, null, false, null);
+        this(kind, detail == null ? kind.text : kind.text + " (" + detail + ")", cause, value, false, null);
     }
 
     private IdemException(
-            Kind kind,
-            String message,
-            Throwable cause,
-            Object value,
-            String step,
-            boolean forgotten,
-            Duration retryAfter) {
+            Kind kind, String message, Throwable cause, Object value, boolean forgotten, Duration retryAfter) {
         super(message, withoutNoEffect(cause));
         this.kind = kind;
         this.value = value;
-        this.step = step;
         this.forgotten = forgotten;
         this.retryAfter = retryAfter;
     }
@@ -100,11 +91,11 @@ public final class IdemException extends RuntimeException {
 
     /** Omits the usual text of the kind. */
     static IdemException plain(Kind kind, String message) {
-        return new IdemException(kind, message, null, null, null, false, null);
+        return new IdemException(kind, message, null, null, false, null);
     }
 
     static IdemException pending(Duration retryAfter) {
-        return new IdemException(Kind.PENDING, Kind.PENDING.text, null, null, null, false, retryAfter);
+        return new IdemException(Kind.PENDING, Kind.PENDING.text, null, null, false, retryAfter);
     }
 
     /** The cause is the exception of the resolver, or null. */
@@ -112,7 +103,7 @@ public final class IdemException extends RuntimeException {
         restoreInterrupt(cause);
         String text = forgotten ? FORGOTTEN : Kind.ABANDONED.text;
         String message = cause == null ? text : text + " (the resolver failed)";
-        return new IdemException(Kind.ABANDONED, message, cause, null, null, forgotten, null);
+        return new IdemException(Kind.ABANDONED, message, cause, null, forgotten, null);
     }
 
     /** Wraps the failure of a key ring. */
@@ -132,14 +123,6 @@ public final class IdemException extends RuntimeException {
         return cause instanceof NoEffectException ? withoutNoEffect(cause.getCause()) : cause;
     }
 
-    /** Drops the value, because the caller would take it for that of the operation. */
-    IdemException inStep(String name) {
-        return step != null
-                ? this
-                : new IdemException(
-                        kind, "step " + name + ": " + getMessage(), getCause(), null, name, forgotten, retryAfter);
-    }
-
     /** {@return the reason for the failure} */
     public Kind kind() {
         return kind;
@@ -155,17 +138,12 @@ public final class IdemException extends RuntimeException {
         return Optional.ofNullable(retryAfter);
     }
 
-    /** {@return the name of the step, if a step has failed} */
-    public Optional<String> step() {
-        return Optional.ofNullable(step);
-    }
-
     /** {@return whether the kind is {@code ABANDONED}, and the record is {@link Outcome.Abandoned#forgotten}} */
     public boolean forgotten() {
         return forgotten;
     }
 
-    /** {@return the work's value for {@code UNSETTLED} and {@code UNSTORABLE}, unless it is null or a step's value} */
+    /** {@return the work's value for {@code UNSETTLED} and {@code UNSTORABLE}, unless it is null} */
     public Optional<Object> value() {
         return Optional.ofNullable(value);
     }

@@ -6,7 +6,6 @@ import io.idemd.IdemException.Kind;
 import java.time.Duration;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.function.BiFunction;
 import java.util.function.Supplier;
 
 /**
@@ -31,19 +30,11 @@ public final class IdemExecutor implements AutoCloseable {
     final Runner runner;
     final AtomicInteger calls = new AtomicInteger();
 
-    private final boolean abortOnError;
     private final AtomicBoolean isClosed = new AtomicBoolean();
 
     private IdemExecutor(Builder options) {
         claims = new Claims(options);
-        abortOnError = options.abortOnError;
-        runner = new Runner(
-                options.store,
-                new Encryption(options.keyRing, options.allowPlaintext),
-                options.tracer,
-                options.guard,
-                Check.millis("retryFor", options.retryFor, 0, Check.LONGEST_MS),
-                Check.millis("settleFor", options.settleFor, 1, Check.LONGEST_MS));
+        runner = new Runner(options);
     }
 
     /**
@@ -84,16 +75,16 @@ public final class IdemExecutor implements AutoCloseable {
      */
     public <T, E extends Throwable> Outcome<T> execute(Call<T> call, Work<T, E> work) throws E {
         Check.given("work", work);
-        return this.<T, E>call(call, false, (own, span) -> own.run(() -> runner.guard.around(work)));
+        return this.<T, E>call(call, false, operation -> work.run());
     }
 
     /**
-     * Acts like {@link #run}, for work that needs steps, a fencing token or derived keys.
+     * Acts like {@link #run}, for work that needs a fencing token, derived keys or a check of its hold.
      *
      * @param <T> the type of the value
      * @param <E> the work's checked exception
-     * @param call the key and its options; the key and the prefix must not contain {@code #}
-     * @param work the effects
+     * @param call the key and its options
+     * @param work the effect
      * @return the value of work that ran now or before
      * @throws E if the work fails
      * @throws IdemException for every other failure or outcome
@@ -107,15 +98,15 @@ public final class IdemExecutor implements AutoCloseable {
      *
      * @param <T> the type of the value
      * @param <E> the work's checked exception
-     * @param call the key and its options; the key and the prefix must not contain {@code #}
-     * @param work the effects
+     * @param call the key and its options
+     * @param work the effect
      * @return the outcome, which the caller must examine
      * @throws E if the work fails
      * @throws IdemException for every other failure
      */
     public <T, E extends Throwable> Outcome<T> executeOperation(Call<T> call, OperationWork<T, E> work) throws E {
         Check.given("work", work);
-        return this.<T, E>call(call, true, (own, span) -> new Operation(runner, call.key, own, span).run(work));
+        return call(call, true, work);
     }
 
     /**
@@ -129,14 +120,12 @@ public final class IdemExecutor implements AutoCloseable {
         return DerivedIds.ofOperation(name, claims.fullKey(Check.given("call", call)));
     }
 
-    private <T, E extends Throwable> Outcome<T> call(
-            Call<T> call, boolean isOperation, BiFunction<Hold, Tracer.Span, T> body) throws E {
+    private <T, E extends Throwable> Outcome<T> call(Call<T> call, boolean wantsFence, OperationWork<T, E> work)
+            throws E {
         Check.given("call", call);
-        return this.<T, E>enter(() -> runner.traced("idem_execute_once", null, span -> {
-            Claim claim = claims.of(call, isOperation, runner.encryption);
-            Resolver<T> resolver = claim.isResumable() ? abandoned -> Resolution.runAgain() : call.options.resolver;
-            var policy = new Runner.Policy<>(call.key, call.codec, resolver, abortOnError, null);
-            return runner.execute(claim, policy, own -> body.apply(own, span));
+        return this.<T, E>enter(() -> runner.traced(() -> {
+            Claim claim = claims.of(call, wantsFence, runner.encryption);
+            return runner.execute(claim, call, work);
         }));
     }
 
@@ -150,8 +139,6 @@ public final class IdemExecutor implements AutoCloseable {
             }
             return Signal.deferred(call);
         } catch (WorkFailure e) {
-            throw e.<E>unwrap();
-        } catch (StepFailure e) {
             throw e.<E>unwrap();
         } finally {
             calls.decrementAndGet();
@@ -205,24 +192,22 @@ public final class IdemExecutor implements AutoCloseable {
 
     /** The options of an executor. All times are whole milliseconds. */
     public static final class Builder {
-        private final Store store;
+        final Store store;
         final String prefix;
         Duration hold;
         Duration retention = Duration.ofDays(1);
         Duration maxRetention = Duration.ofDays(7);
-        Duration resumeFor;
         Duration renewFor = Duration.ZERO;
-        private Duration retryFor;
+        Duration retryFor;
         Duration waitFor = Duration.ZERO;
-        private Duration settleFor = Duration.ofSeconds(30);
+        Duration settleFor = Duration.ofSeconds(30);
         boolean abortOnError;
-        boolean resumable;
         boolean repeatable;
         Duration repeatFor;
-        private KeyRing keyRing;
-        private boolean allowPlaintext;
-        private Tracer tracer;
-        private Guard guard = new Guard() {};
+        KeyRing keyRing;
+        boolean allowPlaintext;
+        Tracer tracer;
+        Guard guard = new Guard() {};
         boolean keepUnresolved = true;
 
         private Builder(Store store, String prefix) {
@@ -262,18 +247,6 @@ public final class IdemExecutor implements AutoCloseable {
          */
         public Builder maxRetention(Duration maxRetention) {
             this.maxRetention = Check.given("maxRetention", maxRetention);
-            return this;
-        }
-
-        /**
-         * Sets how long the store keeps the result of a step. In an older operation, a step without a record is
-         * abandoned, and not repeated. A call with a longer retention gives its steps that retention.
-         *
-         * @param resumeFor the retention to {@code maxRetention}; by default, the time in that range closest to 7 days
-         * @return this builder
-         */
-        public Builder resumeFor(Duration resumeFor) {
-            this.resumeFor = Check.given("resumeFor", resumeFor);
             return this;
         }
 
@@ -333,21 +306,8 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Allows steps, and lets a call take over an abandoned operation. This excludes {@code abortOnError} and a
-         * call's resolver.
-         *
-         * @param resumable true only if all effects are in steps; false by default
-         * @return this builder
-         */
-        public Builder resumable(boolean resumable) {
-            this.resumable = resumable;
-            return this;
-        }
-
-        /**
          * Lets a retry run the work again after the hold of a failed attempt, if that attempt was repeatable too. Such
-         * a repeat never frees the key. This needs {@code keepUnresolved}, and excludes {@code abortOnError} and {@code
-         * resumable}.
+         * a repeat never frees the key. This needs {@code keepUnresolved}, and excludes {@code abortOnError}.
          *
          * @param repeatable true only if each effect is safe to repeat, such as a charge whose key comes from {@link
          *     IdemExecutor#derive}; false by default
@@ -382,8 +342,7 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Accepts records from before the key ring. Use it for one retention. With steps, use it for {@code
-         * resumeFor}, and until no older operation is pending.
+         * Accepts records from before the key ring. Use it for one retention.
          *
          * @param allowPlaintext true needs {@code keyRing}; false by default
          * @return this builder
@@ -394,7 +353,7 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Reports each call and step.
+         * Reports each call.
          *
          * @param tracer such as an {@link OpenTelemetryTracer}; by default, the executor reports nothing
          * @return this builder
@@ -406,7 +365,7 @@ public final class IdemExecutor implements AutoCloseable {
 
         /**
          * Keeps a record without a result until it is resolved. Otherwise the record expires one retention after BEGIN,
-         * and the next retry runs the work again. {@link Call#createdAt} and steps need this option.
+         * and the next retry runs the work again. {@link Call#createdAt} needs this option.
          *
          * @param keepUnresolved true by default
          * @return this builder
@@ -417,7 +376,7 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Applies a framework's rules to each call and step.
+         * Applies a framework's rules to each call.
          *
          * @param guard the rules; none by default
          * @return this builder

@@ -5,38 +5,21 @@ import java.util.regex.Pattern;
 
 /**
  * Writes and reads the marks of an owner, which tell idemctl and later attempts what kind of code made the record:
- * {@code [enc-XXXXXXXX-][resumable-|http-|http-gateway-][repeatable-]TOKEN[-forgotten]}.
+ * {@code [enc-XXXXXXXX-][http-|http-gateway-][repeatable-]TOKEN[-forgotten]}.
  *
  * @param ringId eight hexadecimal digits that identify the key ring, or null
  */
-record Marks(String ringId, Mode mode, boolean isRepeatable) {
+record Marks(String ringId, boolean isHttp, boolean isRepeatable) {
     /** The server appends this to the owner of a record that it may have lost. */
     static final String FORGOTTEN = "-forgotten";
 
-    private static final Pattern REPEATABLE =
-            Pattern.compile("(enc-[0-9a-f]{8}-)?(resumable-|http-|http-gateway-)?repeatable-");
-
-    enum Mode {
-        PLAIN(""),
-        RESUMABLE("resumable-"),
-        HTTP("http-");
-
-        private final String mark;
-
-        Mode(String mark) {
-            this.mark = mark;
-        }
-    }
+    private static final Pattern REPEATABLE = Pattern.compile("(enc-[0-9a-f]{8}-)?(http-|http-gateway-)?repeatable-");
 
     String newOwner() {
         return (ringId == null ? "" : "enc-" + ringId + "-")
-                + mode.mark
+                + (isHttp ? "http-" : "")
                 + (isRepeatable ? "repeatable-" : "")
                 + HexFormat.of().formatHex(Encryption.random(16));
-    }
-
-    Marks ofStep() {
-        return new Marks(ringId, Mode.PLAIN, false);
     }
 
     static boolean saysRepeatable(String owner) {

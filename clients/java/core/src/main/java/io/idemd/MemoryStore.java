@@ -199,7 +199,7 @@ public final class MemoryStore extends Store {
         }
         boolean isRepeat =
                 begin.options.contains("RETRYABLE") && entry.owner.equals(begin.owner) && now < entry.holdUntil;
-        return isRepeat ? acquired(entry, begin) : List.of("pending");
+        return isRepeat ? acquired(begin) : List.of("pending");
     }
 
     /** Answers a BEGIN that has found an abandoned record. */
@@ -212,7 +212,7 @@ public final class MemoryStore extends Store {
         entry.holdUntil = now + begin.holdMs;
         entry.deadline = LATEST_MS;
         entry.kept = new Kept(begin.ttlMs, createdMs, true);
-        return acquired(entry, begin);
+        return acquired(begin);
     }
 
     private List<?> create(String key, Begin begin) {
@@ -224,7 +224,7 @@ public final class MemoryStore extends Store {
         entry.holdUntil = begin.options.contains("HOLD") ? now + begin.holdMs : NO_HOLD;
         entries.put(key, entry);
         if (!begin.options.contains("KEEP")) {
-            return acquired(entry, begin);
+            return acquired(begin);
         }
 
         long createdMs = Math.max(0, now - begin.ageMs);
@@ -240,18 +240,11 @@ public final class MemoryStore extends Store {
             return abandoned(entry);
         }
         entry.deadline = LATEST_MS;
-        return acquired(entry, begin);
+        return acquired(begin);
     }
 
-    private List<?> acquired(Entry entry, Begin begin) {
-        List<Object> reply = new ArrayList<>(List.of("acquired"));
-        if (begin.options.contains("FENCE")) {
-            reply.add(Long.toString(now));
-            if (begin.options.contains("KEEP") && entry.kept != null) {
-                reply.add(Long.toString(now - entry.kept.createdMs));
-            }
-        }
-        return reply;
+    private List<?> acquired(Begin begin) {
+        return begin.options.contains("FENCE") ? List.of("acquired", Long.toString(now)) : List.of("acquired");
     }
 
     private static List<?> abandoned(Entry entry) {

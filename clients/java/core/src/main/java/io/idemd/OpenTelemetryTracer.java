@@ -2,10 +2,9 @@ package io.idemd;
 
 import io.opentelemetry.api.OpenTelemetry;
 import io.opentelemetry.api.trace.StatusCode;
-import io.opentelemetry.context.Context;
 import io.opentelemetry.context.Scope;
 
-/** Reports each call and step as an OpenTelemetry span. Only this class needs {@code opentelemetry-api}. */
+/** Reports each call as an OpenTelemetry span. Only this class needs {@code opentelemetry-api}. */
 public final class OpenTelemetryTracer implements Tracer {
     private final io.opentelemetry.api.trace.Tracer tracer;
 
@@ -19,9 +18,8 @@ public final class OpenTelemetryTracer implements Tracer {
     }
 
     @Override
-    public Span start(String name, Span parent) {
-        Context context = parent instanceof Current outer ? Context.current().with(outer.span) : Context.current();
-        var span = tracer.spanBuilder(name).setParent(context).startSpan();
+    public Span start() {
+        var span = tracer.spanBuilder(SPAN_NAME).startSpan();
         return new Current(span, span.makeCurrent());
     }
 

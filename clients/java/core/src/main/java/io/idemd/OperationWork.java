@@ -9,7 +9,7 @@ package io.idemd;
 @FunctionalInterface
 public interface OperationWork<T, E extends Throwable> {
     /**
-     * Does the work, and waits for all its steps.
+     * Does the work.
      *
      * @param operation this attempt, which is valid until the method returns
      * @return the value to store

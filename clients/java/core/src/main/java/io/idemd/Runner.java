@@ -15,53 +15,60 @@ import java.util.function.Supplier;
 import java.util.stream.BaseStream;
 import org.reactivestreams.Publisher;
 
-/** Takes one record from BEGIN to COMPLETE, on the caller's thread. Calls and steps both use it. */
+/** Takes one record from BEGIN to COMPLETE, on the caller's thread. */
 final class Runner {
-    /** The key is the call's, without the prefix. The resolver can be null. Only a step has a parent. */
-    record Policy<T>(String key, Codec<T> codec, Resolver<T> resolver, boolean abortOnError, Operation parent) {}
-
     /** After "run again", the server can report a forgotten attempt too. More rounds need a loss during the call. */
     private static final int RESOLUTIONS_MAX = 2;
 
     final Encryption encryption;
-    final Guard guard;
     final Settler settler;
     final long settleForMs;
 
     private final Store store;
     private final Scheduler scheduler = new Scheduler();
     private final Acquirer acquirer;
+    private final Guard guard;
     private final Tracer tracer;
+    private final boolean abortOnError;
     private final Set<Hold> holds = ConcurrentHashMap.newKeySet();
 
-    Runner(Store store, Encryption encryption, Tracer tracer, Guard guard, long retryForMs, long settleForMs) {
-        this.store = store;
-        this.encryption = encryption;
-        this.guard = guard;
-        this.tracer = tracer;
-        this.settleForMs = settleForMs;
+    Runner(IdemExecutor.Builder options) {
+        store = options.store;
+        encryption = new Encryption(options.keyRing, options.allowPlaintext);
+        guard = options.guard;
+        tracer = options.tracer;
+        abortOnError = options.abortOnError;
+        settleForMs = Check.millis("settleFor", options.settleFor, 1, Check.LONGEST_MS);
         settler = new Settler(store, scheduler);
-        acquirer = new Acquirer(store, settler, retryForMs);
+        acquirer = new Acquirer(
+                store,
+                scheduler,
+                settler,
+                Check.millis("retryFor", options.retryFor, 0, Check.LONGEST_MS),
+                Check.millis("waitFor", options.waitFor, 0, Check.LONGEST_MS));
     }
 
-    /** Throws WorkFailure, StepFailure or IdemException, as the body does. */
-    <T> Outcome<T> execute(Claim given, Policy<T> policy, Function<Hold, T> body) {
-        Reply reply = begin(given, policy);
-        return reply.state() == State.ACQUIRED
-                ? complete(reply.attempt(), policy.codec, run(reply.attempt(), policy, body))
-                : withoutRun(reply, policy.codec);
+    /** Throws WorkFailure or IdemException. */
+    <T> Outcome<T> execute(Claim claim, Call<T> call, OperationWork<T, ?> work) {
+        Reply reply = begin(claim, call);
+        if (reply.state() != State.ACQUIRED) {
+            return withoutRun(reply, call.codec);
+        }
+        Function<Hold, T> body = hold -> hold.run(() -> guard.around(() -> work.run(new Operation(call.key, hold))));
+        return complete(reply.attempt(), call.codec, run(reply.attempt(), abortOnError, body));
     }
 
     /** Returns the key's state after any repeat and any decision of the resolver. */
-    <T> Reply begin(Claim given, Policy<T> policy) {
+    <T> Reply begin(Claim claim, Call<T> call) {
         guard.beforeBegin();
-        Runnable check = () -> checkWanted(policy.parent);
-        Reply reply = acquirer.beginOrTakeOver(given, check);
-        if (reply.state() == State.CONFLICT && given.storedFingerprint().hasOtherForm()) {
-            reply = acquirer.beginOrTakeOver(given.withOtherFingerprint(), check);
+        Reply reply = acquirer.beginOrTakeOver(claim);
+        // During the migration to a key ring, the record can have the plain fingerprint.
+        String plain = call.options.fingerprint;
+        if (reply.state() == State.CONFLICT && encryption.allowPlaintext && !plain.equals(claim.fingerprint())) {
+            reply = acquirer.beginOrTakeOver(claim.withFingerprint(plain));
         }
-        if (reply.state() == State.ABANDONED && policy.resolver != null) {
-            reply = resolve(reply, policy, check);
+        if (reply.state() == State.ABANDONED && call.options.resolver != null) {
+            reply = resolve(reply, call);
         }
         return reply;
     }
@@ -82,29 +89,16 @@ final class Runner {
         return new Outcome.Abandoned<>(Store.text(reply.data()), reply.since());
     }
 
-    private void checkWanted(Operation parent) {
-        if (parent != null) {
-            parent.checkAttempt();
-        }
-        if (Thread.currentThread().isInterrupted()) {
-            throw new IdemException(Kind.STORE, "the thread was interrupted", new InterruptedException(), null);
-        }
-        if (scheduler.isClosed()) {
-            throw new IdemException(Kind.STORE, "the executor is closed");
-        }
-    }
-
-    private <T> Reply resolve(Reply first, Policy<T> policy, Runnable check) {
+    private <T> Reply resolve(Reply first, Call<T> call) {
         Reply reply = first;
         for (int round = 0; round < RESOLUTIONS_MAX; round++) {
-            check.run();
-            Claim operation = policy.parent == null ? reply.attempt().claim : policy.parent.hold.attempt.claim;
+            acquirer.checkWanted();
             Resolution<T> resolution =
-                    ask(policy.resolver, new AbandonedAttempt(policy.key, operation, abandoned(reply)));
+                    ask(call.options.resolver, new AbandonedAttempt(call.key, reply.attempt().claim, abandoned(reply)));
             if (resolution.action == Resolution.Action.UNKNOWN) {
                 break;
             }
-            reply = apply(resolution, reply, policy.codec, check);
+            reply = apply(resolution, reply, call.codec);
             if (reply.state() != State.ABANDONED || !abandoned(reply).forgotten()) {
                 break;
             }
@@ -123,7 +117,7 @@ final class Runner {
     }
 
     /** Completes or aborts the abandoned record, and returns the key's new state. */
-    private <T> Reply apply(Resolution<T> resolution, Reply reply, Codec<T> codec, Runnable check) {
+    private <T> Reply apply(Resolution<T> resolution, Reply reply, Codec<T> codec) {
         Attempt old = new Attempt(reply.attempt().claim, reply.data());
         if (resolution.action == Resolution.Action.RUN_AGAIN) {
             settler.abort(old).join();
@@ -137,16 +131,16 @@ final class Runner {
                 throw new IdemException(Kind.STORE, e.getMessage());
             }
         }
-        return acquirer.begin(old.claim, check);
+        return acquirer.begin(old.claim);
     }
 
-    <T> T run(Attempt attempt, Policy<T> policy, Function<Hold, T> body) {
-        Hold hold = new Hold(store, scheduler, settler, attempt, policy.parent == null ? null : policy.parent.hold);
+    <T> T run(Attempt attempt, boolean abortsOnError, Function<Hold, T> body) {
+        Hold hold = new Hold(store, scheduler, settler, attempt);
         holds.add(hold);
         boolean aborts = true;
         try {
             boolean isLate = hold.isLost();
-            checkWanted(policy.parent);
+            acquirer.checkWanted();
             if (isLate) {
                 throw new IdemException(Kind.STORE, Acquirer.LATE_GRANT);
             }
@@ -162,7 +156,7 @@ final class Runner {
             if (hold.isLost()) {
                 throw failure.replaceWith(hold.lossError(cause));
             }
-            aborts = policy.abortOnError;
+            aborts = abortsOnError;
             throw failure;
         } finally {
             hold.end();
@@ -232,14 +226,14 @@ final class Runner {
         return redacted;
     }
 
-    /** Runs a call or step in a span, which is null without a tracer. */
-    <T> Outcome<T> traced(String name, Tracer.Span parent, Function<Tracer.Span, Outcome<T>> body) {
-        Tracer.Span span = tracer == null ? null : quietly(() -> tracer.start(name, parent));
+    /** Runs a call in a span, if the executor has a tracer. */
+    <T> Outcome<T> traced(Supplier<Outcome<T>> call) {
+        Tracer.Span span = tracer == null ? null : quietly(tracer::start);
         if (span == null) {
-            return body.apply(null);
+            return call.get();
         }
         try {
-            Outcome<T> outcome = body.apply(span);
+            Outcome<T> outcome = call.get();
             endSpan(span, outcome.getClass().getSimpleName(), false);
             return outcome;
         } catch (RuntimeException | Error e) {

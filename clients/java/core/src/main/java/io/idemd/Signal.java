@@ -6,7 +6,7 @@ import java.util.function.Supplier;
 /**
  * Interrupts one piece of work at most once, and clears that interrupt when the work ends.
  *
- * <p>The interrupt waits while the thread is in a nested call or step. Their work has its own signal.
+ * <p>The interrupt waits while the thread is in a nested call, whose work has its own signal.
  */
 final class Signal {
     private static final ThreadLocal<Signal> INNERMOST = new ThreadLocal<>();
@@ -27,7 +27,7 @@ final class Signal {
         return signal;
     }
 
-    /** Runs a call or step, and defers the signal of the work around it. */
+    /** Runs a call, and defers the signal of the work around it. */
     static <T> T deferred(Supplier<T> nested) {
         Signal outer = INNERMOST.get();
         if (outer == null) {

@@ -1,25 +1,26 @@
 package io.idemd;
 
-/** Observes calls and steps. It gets no key and no value. Its exceptions do not change a call's outcome. */
+/** Observes calls. It gets no key and no value. Its exceptions do not change a call's outcome. */
 @FunctionalInterface
 public interface Tracer {
+    /** The name of a call's span in all idemd libraries. */
+    String SPAN_NAME = "idem_execute_once";
+
     /**
-     * Starts a span on the caller's thread.
+     * Starts the span of a call on the caller's thread.
      *
-     * @param name {@code idem_execute_once} or {@code idem_step}
-     * @param parent for a step, the span of its operation, which may run on another thread; otherwise null
      * @return the span, which the library ends on the same thread
      */
-    Span start(String name, Span parent);
+    Span start();
 
-    /** One running call or step. */
+    /** One running call. */
     @FunctionalInterface
     interface Span {
         /**
          * Ends the span.
          *
          * @param outcome the lowercase name of an {@link Outcome} or an {@link IdemException.Kind}, or {@code work}
-         * @param failed whether the call or step has no {@link Outcome}
+         * @param failed whether the call has no {@link Outcome}
          */
         void end(String outcome, boolean failed);
     }

@@ -75,7 +75,6 @@ class ExecutorTest extends Fixture {
                 "hold", IdemExecutor.Builder::hold,
                 "retention", IdemExecutor.Builder::retention,
                 "maxRetention", IdemExecutor.Builder::maxRetention,
-                "resumeFor", IdemExecutor.Builder::resumeFor,
                 "renewFor", IdemExecutor.Builder::renewFor,
                 "retryFor", IdemExecutor.Builder::retryFor,
                 "waitFor", IdemExecutor.Builder::waitFor,
@@ -134,6 +133,15 @@ class ExecutorTest extends Fixture {
         fails(Kind.ABANDONED, () -> once.run(call("b"), () -> once.run(resolving, Fixture::mustNotRun)));
         assertThat(Stream.of("inner", "a", "b", "dead").map(this::state))
                 .containsExactly("missing", "pending", "pending", "pending");
+    }
+
+    @Test
+    void aResolversUnstorableValueChangesNothing() {
+        plant("k");
+        memory.advance(LONG);
+        var resolving = Call.of("k", CARELESS).resolver(abandoned -> Resolution.completed("text"));
+        fails(Kind.UNSTORABLE, () -> once.run(resolving, Fixture::mustNotRun));
+        assertThat(state("k")).isEqualTo("pending");
     }
 
     @Test

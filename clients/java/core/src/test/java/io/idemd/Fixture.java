@@ -75,9 +75,14 @@ abstract class Fixture {
         return executor;
     }
 
-    String state(String key) {
-        List<Object> fields = memory.send(Store.words("payments:" + key, "INSPECT"), () -> true)
+    /** Returns the names and values of a record's fields, or nothing. */
+    List<Object> inspect(String key) {
+        return memory.send(Store.words("payments:" + key, "INSPECT"), () -> true)
                 .join();
+    }
+
+    String state(String key) {
+        List<Object> fields = inspect(key);
         return fields.isEmpty() ? "missing" : Store.text(fields.get(1));
     }
 

@@ -2,12 +2,14 @@ package io.idemd;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import io.idemd.IdemException.Kind;
 import io.idemd.testing.Idemd;
 import java.time.Instant;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -22,36 +24,42 @@ class HoldTest extends Fixture {
     }
 
     /** Returns a hold whose first EXTEND is due. The test replies to each EXTEND. */
-    private Hold halfOver(Hold parent) {
+    private Hold halfOver() {
         faults.put("EXTEND", original -> {
             var reply = new CompletableFuture<List<Object>>();
             renewals.add(reply);
             return reply;
         });
         long ms = LONG.toMillis();
-        var times = new Claim.Times(2 * ms, ms, ms, 0, 2 * ms, 0);
-        var claim = new Claim("k", StoredFingerprint.of("-"), times, true, null, null, null, false, false);
+        var times = new Claim.Times(2 * ms, ms, ms, 0);
+        var claim = new Claim("k", "-", times, true, null, null, null, false, false);
         var attempt = new Attempt(claim, new byte[1]);
         attempt.holdStartMs = Time.nowMs() - ms / 2;
-        return new Hold(store, scheduler, new Settler(store, scheduler), attempt, parent);
+        return new Hold(store, scheduler, new Settler(store, scheduler), attempt);
     }
 
     // https://github.com/lukas-krecan/ShedLock/issues/1587
     @Test
     void anUnansweredRenewalDelaysNoOtherRenewal() {
-        IntStream.range(0, 100).forEach(job -> halfOver(null));
+        IntStream.range(0, 100).forEach(job -> halfOver());
         Idemd.await("each job has sent EXTEND", () -> renewals.size() == 100);
     }
 
     @Test
-    void aLateRefusalForAFinishedStepDoesNotEndItsOperation() throws Exception {
-        Hold operation = halfOver(null);
-        renewals.take();
-        Hold step = halfOver(operation);
+    void aLateRefusalDoesNotLoseTheHoldOfFinishedWork() throws Exception {
+        Hold hold = halfOver();
         var reply = renewals.take();
-        step.end();
+        hold.end();
         scheduler.at(Time.nowMs(), () -> reply.complete(List.of(0L))).get();
-        assertThat(operation.isLost()).isFalse();
+        assertThat(hold.isLost()).isFalse();
+    }
+
+    // https://github.com/lukas-krecan/ShedLock/issues/344
+    @Test
+    void anOperationIsInvalidAfterItsCall() {
+        var kept = new AtomicReference<Operation>();
+        once.runOperation(call("k"), op -> "" + kept.getAndSet(op));
+        fails(Kind.INVALID, kept.get()::checkHold);
     }
 
     @Test
@@ -72,8 +80,11 @@ class HoldTest extends Fixture {
             Time.sleep(100);
             return original.get();
         });
-        String ageMs = once.runOperation(
-                call("k").createdAt(Instant.now()), op -> "" + op.hold.attempt.operationAge.currentMs());
+        String ageMs = once.runOperation(call("k").createdAt(Instant.now()), op -> {
+            // The store's clock gives the fencing token, and the last field is created_ms.
+            List<Object> fields = inspect("k");
+            return "" + (op.fence() - (Long) fields.get(fields.size() - 1));
+        });
         assertThat(Long.parseLong(ageMs)).isGreaterThanOrEqualTo(100);
     }
 }

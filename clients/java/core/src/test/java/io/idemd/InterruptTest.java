@@ -113,12 +113,8 @@ class InterruptTest extends Fixture {
         var resolving = call("k").resolver(abandoned -> raise(new InterruptedException()));
         fails(Kind.ABANDONED, () -> once.run(resolving, Fixture::mustNotRun));
         assertThat(Thread.interrupted()).isTrue();
-        fails(
-                Kind.INVALID,
-                () -> once.runOperation(call("steps").resumable(), op -> {
-                    fails(Kind.INVALID, () -> op.step("", TEXT, Fixture::mustNotRun));
-                    throw new InterruptedException();
-                }));
+        var noEffect = new NoEffectException("interrupted", new InterruptedException());
+        fails(Kind.NO_EFFECT, () -> once.run(call("free"), () -> raise(noEffect)));
         assertThat(Thread.interrupted()).isTrue();
     }
 

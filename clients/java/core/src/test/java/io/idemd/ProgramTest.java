@@ -33,7 +33,7 @@ class ProgramTest {
             interface Rows { Optional<String> findCharge(String id); String insertIfAbsent(String id, String charge); }
             interface Bank {
                 String charge(String id, String card, long cents) throws CardDeclinedException;
-                Optional<String> findReceipt(String id); String pay(String payee, String key);
+                String pay(String payee, String key);
                 static void use(Bank bank, Rows orders, Store store, Order order) {
                     %s
                 }
@@ -121,16 +121,15 @@ class ProgramTest {
             IdemExecutor once = IdemExecutor.builder(store, "p:")
                     .hold(limit)
                     .settleFor(limit)
-                    .resumable(true)
                     .build();
             var threads = (ExecutorService)
                     Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
             var allInWork = new CyclicBarrier(100);
-            OperationWork<String, Exception> work = op -> op.step("s", Codec.utf8(), () -> {
+            OperationWork<String, Exception> work = op -> {
                 allInWork.await();
                 op.hold.lose("test");
                 return "in work " + Thread.currentThread().isInterrupted();
-            });
+            };
             Callable<String> caller = () -> once.runOperation(Call.of("" + UUID.randomUUID(), Codec.utf8()), work)
                     + ", after " + Thread.interrupted();
             for (Future<String> result : threads.invokeAll(Collections.nCopies(100, caller))) {

@@ -44,7 +44,6 @@ import org.springframework.util.Assert;
  * @param retention Time that the server keeps a result, from 1ms to max-retention. The default is 1d.
  * @param maxRetention Value of the server's idem-max-ttl-ms. The default is 7d.
  * @param keepUnresolved Whether a record without a result stays until it is resolved. Controllers ignore this property.
- * @param resumeFor Time that the server keeps a step's result, from the retention to max-retention. The default is 7d.
  * @param renewFor Time for which the library renews a hold, up to the retention minus the hold. The default is 0.
  * @param retryFor Time for which a call repeats a failed BEGIN. The default is 0 for one server, and otherwise 15s.
  * @param waitFor Time for which a duplicate waits for the running attempt. The default is 0.
@@ -68,7 +67,6 @@ record IdemdProperties(
         Duration retention,
         Duration maxRetention,
         @DefaultValue("true") boolean keepUnresolved,
-        Duration resumeFor,
         Duration renewFor,
         Duration retryFor,
         Duration waitFor,
@@ -175,7 +173,6 @@ record IdemdProperties(
         ifSet(hold, executor::hold);
         ifSet(retention, executor::retention);
         ifSet(maxRetention, executor::maxRetention);
-        ifSet(resumeFor, executor::resumeFor);
         ifSet(renewFor, executor::renewFor);
         ifSet(retryFor, executor::retryFor);
         ifSet(waitFor, executor::waitFor);

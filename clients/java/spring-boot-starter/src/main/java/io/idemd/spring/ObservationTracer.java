@@ -4,15 +4,12 @@ import io.idemd.Tracer;
 import io.micrometer.observation.Observation;
 import io.micrometer.observation.ObservationRegistry;
 
-/** Reports each call and step to Micrometer, with the outcome as its only tag. */
+/** Reports each call to Micrometer, with the outcome as its only tag. */
 record ObservationTracer(ObservationRegistry registry) implements Tracer {
     @Override
-    public Span start(String name, Span parent) {
-        var observation = Observation.createNotStarted(name, registry);
-        if (parent instanceof Running running) {
-            observation.parentObservation(running.observation());
-        }
-        return new Running(observation.start(), observation.openScope());
+    public Span start() {
+        var observation = Observation.start(SPAN_NAME, registry);
+        return new Running(observation, observation.openScope());
     }
 
     private record Running(Observation observation, Observation.Scope scope) implements Span {

@@ -7,12 +7,12 @@ public final class Rollbacks {
     private Rollbacks() {}
 
     /**
-     * Runs work that handles its own rollbacks, such as a retry after a deadlock. The call or step around it then stores
+     * Runs work that handles its own rollbacks, such as a retry after a deadlock. The call around it then stores
      * its result, as with {@link Idempotent#checkRollbacks()} set to false.
      *
      * @param <T> the work's value
      * @param <E> the work's checked exception
-     * @param work a part of the work of a call or a step
+     * @param work a part of the work of a call
      * @return the work's value
      * @throws E if the work throws it
      */

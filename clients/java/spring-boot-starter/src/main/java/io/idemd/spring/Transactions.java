@@ -60,7 +60,7 @@ final class Transactions implements TransactionExecutionListener {
         if (TransactionSynchronizationManager.isActualTransactionActive()
                 || !UNSYNCHRONIZED.get().stream().allMatch(TransactionExecution::isCompleted)) {
             throw new IllegalTransactionStateException(
-                    "An idempotent call or step has an open transaction around it, which could roll back after COMPLETE."
+                    "An idempotent call has an open transaction around it, which could roll back after COMPLETE."
                             + " Begin and end the transaction inside the work.");
         }
     }

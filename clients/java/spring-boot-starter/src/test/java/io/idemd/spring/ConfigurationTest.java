@@ -66,7 +66,6 @@ class ConfigurationTest {
                 "retention=8d",
                 "retention=86400",
                 "max-retention=91d",
-                "resume-for=1h",
                 "shards=hunter2",
                 "cluster-name=",
                 "deployment=x",

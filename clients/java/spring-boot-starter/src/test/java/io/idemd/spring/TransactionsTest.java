@@ -13,7 +13,6 @@ import io.idemd.IdemException;
 import io.idemd.IdemException.Kind;
 import io.idemd.IdemExecutor;
 import io.idemd.NoEffectException;
-import io.idemd.OperationWork;
 import io.idemd.Work;
 import jakarta.validation.ConstraintViolationException;
 import jakarta.validation.constraints.Positive;
@@ -216,7 +215,7 @@ class TransactionsTest {
     }
 
     @Test
-    void theExecutorBeanGuardsCallsAndSteps() {
+    void theExecutorBeanGuardsItsCalls() {
         runner().withBean(PlatformTransactionManager.class, () -> manager).run(context -> {
             var executor = context.getBean(IdemExecutor.class);
             var text = Codec.utf8();
@@ -232,14 +231,11 @@ class TransactionsTest {
             executor.run(Call.of("intended", text), () -> Rollbacks.ignoreIn(lost));
             // A second run of this work would fail.
             executor.run(Call.of("intended", text), lost);
-            // The work catches each refusal, which still ends the attempt.
-            OperationWork<String, RuntimeException> insideTransaction = operation ->
-                    "" + catchThrowable(() -> template.execute(open -> operation.step("a", text, () -> "")));
-            assertThatThrownBy(() -> executor.runOperation(Call.of("2", text).resumable(), insideTransaction))
+            Work<String, RuntimeException> nested =
+                    () -> template.execute(open -> executor.run(Call.of("inner", text), () -> ""));
+            assertThatThrownBy(() -> executor.run(Call.of("2", text), nested))
                     .isInstanceOf(IllegalTransactionStateException.class);
-            OperationWork<String, RuntimeException> rolledBack =
-                    operation -> "" + catchThrowable(() -> operation.step("a", text, lost));
-            assertThatThrownBy(() -> executor.runOperation(Call.of("3", text).resumable(), rolledBack))
+            assertThatThrownBy(() -> executor.runOperation(Call.of("3", text), operation -> lost.run()))
                     .isInstanceOf(UnexpectedRollbackException.class);
         });
     }
