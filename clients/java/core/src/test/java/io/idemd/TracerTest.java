@@ -12,7 +12,7 @@ import java.io.IOException;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 
-class OperationTest extends Fixture {
+class TracerTest extends Fixture {
     @Test
     void spansHaveOnlyTheOutcomeAndFollowNestedCalls() {
         var exporter = InMemorySpanExporter.create();
