@@ -140,7 +140,7 @@ final class Link {
         String reply = error.getMessage();
         if (reply.startsWith("ERR unknown command")) {
             // This reply quotes the arguments, which can be a password.
-            reply = "ERR unknown command " + verb + "; check that the server is a current idemd";
+            reply = "ERR unknown command " + verb + "; check that the server is idemd";
         }
         String advice = switch (StoreFailure.refused(reply).code) {
             case "NOPERM" -> "; give the user +idem and a key pattern that covers the prefix";

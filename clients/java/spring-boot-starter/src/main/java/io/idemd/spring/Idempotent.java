@@ -68,8 +68,7 @@ public @interface Idempotent {
      * Lists the request's contents. A call with the same key but different contents fails with {@code CONFLICT}.
      *
      * <p>A controller always compares the method, the path and the parameters. Without this attribute, it also compares
-     * the raw body, or the parts of an upload, up to {@code idemd.http.max-request-bytes}. The exception is a method with
-     * a {@link #key}, but without {@link #scope}, {@link #repeatable} and a parameter for its body.
+     * the raw body, or the parts of an upload, up to {@code idemd.http.max-request-bytes}.
      *
      * @return SpEL expressions that each yield a string, a number, a UUID, an enum or null
      */

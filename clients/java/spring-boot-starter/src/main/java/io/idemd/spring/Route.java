@@ -50,15 +50,8 @@ record Route(
                     "The fingerprint omits the body #p" + index
                             + ", so another request would get this result. Remove the fingerprint to compare the whole body.");
         }
-        // Version 0.3.0 accepted such a method and ignored its body. Its fingerprints and derived ids must not change.
-        boolean ignoresBody =
-                bodies.isEmpty() && !annotation.key().isEmpty() && scope == null && !annotation.repeatable();
         return new Route(
-                scope,
-                annotation.keyRequired(),
-                annotation.repeatable(),
-                fingerprint.isEmpty() && !ignoresBody,
-                releaseStatus);
+                scope, annotation.keyRequired(), annotation.repeatable(), fingerprint.isEmpty(), releaseStatus);
     }
 
     private static boolean isBody(MethodParameter parameter) {

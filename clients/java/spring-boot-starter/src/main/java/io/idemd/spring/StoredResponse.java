@@ -29,6 +29,7 @@ record StoredResponse(int status, List<Header> headers, byte[] body) {
     private static final List<String> NUMBERED = STORED.subList(0, 4);
 
     private static final int NAMED = 5;
+    private static final int VERSION = 1;
     private static final int HEADER_BYTES_MAX = 8192;
     private static final int HEADER_VALUES_MAX = 255;
     private static final Pattern NAME = Pattern.compile("[a-z0-9!#$%&'*+.^_`|~-]{1,255}");
@@ -70,10 +71,9 @@ record StoredResponse(int status, List<Header> headers, byte[] body) {
         return status != 204 && status != 205 && status != 304;
     }
 
-    /** Returns the response to a retry. Earlier releases of other adapters kept notes in headers named idemd-*. */
+    /** Returns the response to a retry. */
     StoredResponse asReplay() {
         var replayed = new ArrayList<>(headers);
-        replayed.removeIf(header -> header.name.startsWith("idemd-"));
         replayed.add(new Header("Idempotent-Replayed", "true"));
         return new StoredResponse(status, replayed, body);
     }
@@ -82,7 +82,7 @@ record StoredResponse(int status, List<Header> headers, byte[] body) {
         check();
         var bytes = new ByteArrayOutputStream();
         var out = new DataOutputStream(bytes);
-        out.writeByte(version());
+        out.writeByte(VERSION);
         out.writeShort(status);
         out.writeByte(headers.size());
         for (Header header : headers) {
@@ -102,8 +102,7 @@ record StoredResponse(int status, List<Header> headers, byte[] body) {
     /** Accepts only the exact output of {@link #encode}. */
     static StoredResponse decode(byte[] envelope) {
         ByteBuffer in = ByteBuffer.wrap(envelope);
-        int version = in.get();
-        require(version == 1 || version == 2, "the result is not a response, or is from a newer release");
+        require(in.get() == VERSION, "the result is not a response, or is from a newer release");
         int status = in.getShort();
         var headers = new ArrayList<Header>();
         for (int left = Byte.toUnsignedInt(in.get()); left > 0; left--) {
@@ -115,7 +114,6 @@ record StoredResponse(int status, List<Header> headers, byte[] body) {
         }
         require(in.getInt() == in.remaining(), "the body has the wrong length");
         var response = new StoredResponse(status, headers, take(in, in.remaining()));
-        require(version == response.version(), "the version does not fit the headers");
         response.check();
         return response;
     }
@@ -142,10 +140,6 @@ record StoredResponse(int status, List<Header> headers, byte[] body) {
                 .mapToInt(header -> header.value.length() + (number(header) == NAMED ? header.name.length() : 0))
                 .sum();
         return headers.size() <= HEADER_VALUES_MAX && bytes <= HEADER_BYTES_MAX;
-    }
-
-    private int version() {
-        return headers.stream().anyMatch(header -> number(header) == NAMED) ? 2 : 1;
     }
 
     private static int number(Header header) {

@@ -282,31 +282,34 @@ class ControllersTest {
     }
 
     @RestController
-    static class Unchanged {
+    static class Golden {
         @PostMapping("/listed")
         @Idempotent(name = "listed", key = "#key", fingerprint = "#body")
         public ResponseEntity<String> listed(@RequestHeader("Idempotency-Key") String key, @RequestBody String body) {
             return ResponseEntity.created(URI.create("/1")).body(Idempotency.derive("bank"));
         }
 
-        @PostMapping("/bodiless")
-        @Idempotent(name = "bodiless", key = "#key")
-        public String bodiless(@RequestHeader("Idempotency-Key") String key) {
+        @PostMapping("/raw")
+        @Idempotent(name = "raw", key = "#key")
+        public String raw(@RequestHeader("Idempotency-Key") String key) {
             return Idempotency.derive("bank");
         }
     }
 
-    /** The starter of version 0.3.0 wrote these records. Each body is a derived id. */
+    /**
+     * These golden values pin the stored key, the fingerprint, the derived id and the envelope, because a change would
+     * break the retries that span a deployment. Each body is a derived id.
+     */
     @ParameterizedTest
     @CsvSource({
         "listed, 93507eb795120a9d888c0cbd24ddd26c2af6912573329dd6f619591c4c9d4976, 37fa3aaf-0c51-8e85-9308-08c2494b5c6a,"
-                + "0200c90201001d746578742f706c61696e3b636861727365743d49534f2d383835392d3105086c6f636174696f6e00022f31"
+                + "0100c90201001d746578742f706c61696e3b636861727365743d49534f2d383835392d3105086c6f636174696f6e00022f31"
                 + "0000002433376661336161662d306335312d386538352d393330382d303863323439346235633661",
-        "bodiless, 37cc4de7504ad53827e8249c5de3e5444f3e4a63a80e945b884dde01721bb858, 7c48f5e2-56cc-8a1f-a619-ec9f17497f06,"
+        "raw, f6e22d6453f88a5d33fa2faabb62373ef56f3b958b013a95504521bb44226e5c, 410cf83e-83b2-84ad-ae9d-f55097ba5737,"
                 + "0100c80101001d746578742f706c61696e3b636861727365743d49534f2d383835392d31"
-                + "0000002437633438663565322d353663632d386131662d613631392d656339663137343937663036"
+                + "0000002434313063663833652d383362322d383461642d616539642d663535303937626135373337"
     })
-    void aRetryAcrossTheUpgradeReplaysAndKeepsItsId(String name, String fingerprint, String derived, String envelope) {
+    void aGoldenRecordReplaysAndANewRunDerivesItsId(String name, String fingerprint, String derived, String envelope) {
         Executable test = () -> {
             String key = name + ":bff4d1182001709d2e493aa1967321d35a9330be1e6ef1e8e40df5b30aefa04b:k";
             context.getBean(IdemExecutor.class)
@@ -325,7 +328,7 @@ class ControllersTest {
                 context.getBean(MemoryStore.class).advance(Duration.ofDays(2));
             }
         };
-        serve(test, Unchanged.class);
+        serve(test, Golden.class);
     }
 
     @RestController

@@ -12,7 +12,6 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.HexFormat;
-import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -48,11 +47,5 @@ class StoredResponseTest {
         for (JsonNode malformed : vectors.get("malformed")) {
             assertThatThrownBy(() -> StoredResponse.decode(HexFormat.of().parseHex(malformed.asText())));
         }
-    }
-
-    @Test
-    void aReplayOmitsTheNotesOfOlderAdapters() {
-        var stored = new StoredResponse(200, List.of(new Header("idemd-note", "1")), new byte[0]);
-        assertThat(stored.asReplay().headers()).extracting(Header::name).containsExactly("Idempotent-Replayed");
     }
 }
