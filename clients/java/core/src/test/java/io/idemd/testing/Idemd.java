@@ -44,13 +44,10 @@ public final class Idemd implements AutoCloseable {
         Runtime.getRuntime().addShutdownHook(new Thread(this::close));
     }
 
-    /** Starts one server. Only a shard syncs each write, but all replies survive a kill. */
+    /** Starts one server. */
     public static Idemd server(String... options) {
         Idemd server = new Idemd(1);
         Node node = server.nodes.get(0);
-        if (!List.of(options).contains("--cluster-enabled")) {
-            Collections.addAll(node.options, "--appendfsync", "everysec");
-        }
         Collections.addAll(node.options, options);
         node.start();
         return server;
