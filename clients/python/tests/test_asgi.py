@@ -115,7 +115,7 @@ def test_invalid_options(server):
     for name, value in invalid.items():
         with pytest.raises(ValueError, match=name):
             policy(server, **{name: value})
-    for prefix in ("", "a b", "a{", "a}", "a#", "é", "p" * 129):
+    for prefix in ("", "a b", "a{", "a}", "é", "p" * 129):
         with pytest.raises(InvalidError, match="key_prefix"):
             policy(server, key_prefix=prefix)
     for errors in (OSError, [OSError()], ["OSError"]):

@@ -81,8 +81,6 @@ def check(reply, pattern):
         case Abandoned(owner, since):
             since_ms = b"%d" % round(since.timestamp() * 1000)
             assert tokens(pattern[1:-1]) in ([b"abandoned", owner, b"any"], [b"abandoned", owner, since_ms])
-        case Acquired(int(), int(age_ms)):
-            assert pattern in ('["acquired", any, any]', f'["acquired", any, "{age_ms}"]')
         case Acquired(int()):
             assert pattern == '["acquired", any]'
         case _:

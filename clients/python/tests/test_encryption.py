@@ -79,24 +79,6 @@ def test_the_adapters_share_encrypted_records(key_file):
     assert call(layer(server, raw(202), key_file=key_file())).status == 202
 
 
-def test_a_migration_finds_a_step_whose_operation_has_changed_its_form(key_file):
-    store = MemoryStore()
-    plain = Executor(store, prefix="t:")
-    migrating = Executor(store, prefix="t:", key_file=key_file(), allow_plaintext=True, resumable=True)
-
-    def pay_and_abort(op):
-        op.step("s", lambda: 1, fingerprint="input")
-        raise idemd.NoEffect
-
-    with pytest.raises(ZeroDivisionError):
-        plain.run_operation("k", lambda _: 1 / 0, "request")
-    store.advance(60)
-    # This attempt keeps the operation's plain fingerprint, and hides the step's. The next one hides both.
-    with pytest.raises(idemd.NoEffectError):
-        migrating.run_operation("k", pay_and_abort, "request")
-    assert migrating.run_operation("k", lambda op: op.step("s", never, fingerprint="input"), "request") == 1
-
-
 @pytest.mark.parametrize("is_plain_record", [False, True])
 def test_derive_uses_the_stored_fingerprint_and_the_owner_has_both_marks(server, key_file, is_plain_record):
     derived = []

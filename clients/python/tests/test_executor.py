@@ -219,7 +219,7 @@ def test_each_error_has_the_name_of_its_kind_and_tells_whether_to_retry():
     errors = [each for name, each in vars(idemd).items() if name.endswith("Error") and name != "IdemError"]
     assert all(each.__name__ == each.kind.title().replace("_", "") + "Error" for each in errors)
     permanent = {each.kind for each in errors if not each.retryable}
-    assert (len(errors), permanent) == (13, {"invalid", "conflict", "unstorable", "undecodable", "key_destroyed"})
+    assert (len(errors), permanent) == (12, {"invalid", "conflict", "unstorable", "undecodable", "key_destroyed"})
 
 
 def test_a_task_that_cannot_be_covered_is_rejected(server):

@@ -183,35 +183,26 @@ def test_a_value_that_would_change_is_not_stored(result_type, value, text):
     def refused(call):
         with pytest.raises(UnstorableError, match=text) as raised:
             call()
-        # A caller would take the value of a step for that of the operation.
-        assert raised.value.value is (None if raised.value.step else value)
+        assert raised.value.value is value
 
     refused(lambda: once.run_once("k", lambda: value, result_type=result_type))
     with pytest.raises(PendingError):
         once.run_once("k", never)
     refused(lambda: once.task("{order}")(charge)(1))
-    refused(
-        lambda: once.run_operation(
-            "op", lambda op: op.step("s", lambda: value, result_type=result_type), resumable=True
-        )
-    )
+    refused(lambda: once.run_operation("op", lambda _: value, result_type=result_type))
     store.advance(60)
     refused(lambda: resolving.run_once("k", never, result_type=result_type))
 
 
-def test_a_step_has_its_own_type_also_for_its_resolver():
+def test_each_call_has_its_own_type_also_for_the_resolver():
     store = MemoryStore()
-    once = Executor(store, prefix="t:", resumable=True)
-
-    def work(op, charge):
-        receipt = op.step("s", charge, result_type=Receipt, resolve_abandoned=lambda *_: Completed(RECEIPT))
-        assert op.step("json", lambda: "1") == "1"
-        return receipt.total
-
+    once = Executor(store, prefix="t:", resolve_abandoned=lambda *_: Completed(RECEIPT))
     with pytest.raises(ZeroDivisionError):
-        once.run_operation("k", lambda op: work(op, lambda: 1 / 0), result_type=Decimal)
+        once.run_once("k", lambda: 1 / 0, result_type=Receipt)
     store.advance(60)
-    assert once.run_operation("k", lambda op: work(op, never), result_type=Decimal) == Decimal("12.50")
+    receipt = once.run_once("k", never, result_type=Receipt)
+    assert once.run_once("json", lambda: "1") == "1"
+    assert once.run_operation("total", lambda _: receipt.total, result_type=Decimal) == Decimal("12.50")
 
 
 def test_a_task_uses_its_return_annotation_through_other_decorators():
@@ -240,9 +231,6 @@ def test_an_unsupported_type_is_refused_before_begin(proxy, result_type):
         with pytest.raises(InvalidError, match="type"):
             call()
     assert proxy.actions == []
-    with pytest.raises(InvalidError, match="step 's'"):
-        once.run_operation("k", lambda op: op.step("s", never, result_type=result_type), resumable=True)
-    assert proxy.actions == ["BEGIN"]
 
 
 @dataclass

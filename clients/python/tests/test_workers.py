@@ -201,16 +201,17 @@ def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
 
 
 @pytest.mark.parametrize("queue", ["celery", "rq"])
-def test_a_queue_renews_and_resumes_an_operation(server, redis_url, spawn, charges, tmp_path, queue):
-    """The first child dies between two steps, after it has renewed its hold."""
+def test_a_queue_renews_and_repeats_an_operation(server, redis_url, spawn, charges, tmp_path, queue):
+    """The first child dies between two effects, after it has renewed its hold."""
     code = f"""
 import celery, idemd, os, redis, shop, time
 app = celery.Celery(broker={redis_url!r})
 once = idemd.Executor({server.url!r}, prefix="t:")
+effects = idemd.Executor({server.url!r}, prefix="effect:")
 
-@once.task("{{order}}", hold=3, renew_for=600, resumable=True, operation=True)
+@once.task("{{order}}", hold=3, renew_for=600, repeatable=True, operation=True)
 def pay(operation, order):
-    operation.step("charge", lambda: shop.charge(order))
+    effects.run_once(operation.derive("charge"), lambda: shop.charge(order))
     if not os.path.exists("died"):
         hold_until = lambda: redis.from_url({server.url!r}, protocol=2).execute_command("IDEM", "t:a", "INSPECT")[-3]
         first = hold_until()
@@ -218,7 +219,7 @@ def pay(operation, order):
             time.sleep(0.05)
         open("died", "w").close()
         os._exit(1)
-    operation.step("receipt", lambda: shop.charge("receipt"))
+    effects.run_once(operation.derive("receipt"), lambda: shop.charge("receipt"))
 
 task = app.task(name="pay")(pay)
 """

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, assert_type
 
-from idemd import AsyncExecutor, AsyncOperation, Executor, Operation, Outcome, digest
+from idemd import AsyncExecutor, Executor, Operation, Outcome, digest
 
 
 @dataclass
@@ -24,31 +24,33 @@ def notify() -> None:
     pass
 
 
-def blocking(once: Executor, op: Operation, rows: list[dict[str, Any]], found: Receipt | None) -> None:
+def blocking(once: Executor, rows: list[dict[str, Any]], found: Receipt | None) -> None:
     assert_type(once.run_once("k", totals), dict[str, int])
     assert_type(once.run_once("k", notify), None)
     assert_type(once.run_once("k", lambda: rows), list[dict[str, Any]])
-    assert_type(once.execute_operation("k", lambda op: op.step("s", totals)), Outcome[dict[str, int]])
+    assert_type(once.execute_operation("k", lambda _: totals()), Outcome[dict[str, int]])
     once.run_once("k", lambda: {"id": "a", "cents": 5, "tags": [1, None]}, digest(["visa", 5]))
     assert_type(once.run_once("k", charge, result_type=Receipt), Receipt)
     assert_type(once.run_once("k", lambda: found, result_type=Receipt | None), Receipt | None)
-    assert_type(op.step("s", charge, result_type=Receipt), Receipt)
+    assert_type(once.run_operation("k", lambda _: charge(), result_type=Receipt), Receipt)
     assert_type(once.task("{order}")(charge)(), Receipt)
     once.run_once("k", charge)  # type: ignore[type-var]
     once.run_once("k", lambda: {"total": Decimal(1)})  # type: ignore[type-var]
     once.execute_operation("k", lambda _: [charge()])  # type: ignore[type-var]
-    op.step("s", charge)  # type: ignore[type-var]
     digest(charge())  # type: ignore[arg-type]
 
 
-async def with_asyncio(once: AsyncExecutor, op: AsyncOperation) -> None:
+async def with_asyncio(once: AsyncExecutor) -> None:
     async def receipt() -> Receipt:
         return charge()
+
+    async def fenced(op: Operation) -> Receipt:
+        return Receipt(op.fence)
 
     async def name() -> str:
         return ""
 
     assert_type(await once.run_once("k", name), str)
-    assert_type(await op.step("s", receipt, result_type=Receipt), Receipt)
+    assert_type(await once.run_operation("k", fenced, result_type=Receipt), Receipt)
     await once.run_once("k", receipt)  # type: ignore[type-var]
-    await op.step("s", receipt)  # type: ignore[type-var]
+    await once.run_operation("k", fenced)  # type: ignore[type-var]

@@ -24,7 +24,7 @@ import idemd  # noqa: E402
 
 BLOCKING = {"blocking": True, "asyncio": False}[sys.argv[1]]
 TLS_OPTIONS = {"ca": "ssl_ca_certs", "cert": "ssl_certfile", "key": "ssl_keyfile"}
-ERROR_FIELDS = ("step", "value", "forgotten")
+ERROR_FIELDS = ("value", "forgotten")
 executors, requests, printing = {}, {}, threading.Lock()
 # An executor's resolver must find the request that called it.
 current = ContextVar("request")
@@ -69,7 +69,7 @@ class Request:
     def __init__(self, fields):
         self.fields = fields
         self.instructions = queue.SimpleQueue() if BLOCKING else asyncio.Queue()
-        self.operation = self.step_error = None
+        self.operation = None
 
     def print(self, event, **fields):
         line = json.dumps({"id": self.fields["id"], "event": event, **fields})
@@ -107,7 +107,7 @@ class Request:
         method = f"{'run' if value_only else 'execute'}_{'operation' if operation else 'once'}"
         call = getattr(executors[executor], method)
         given = options(fields, "fingerprint", "retention_ms", "created_at_ms")
-        outcome = await awaited(call(key, native(self.begin), **given))
+        outcome = await awaited(call(key, native(self.work), **given))
         if value_only:
             self.print("value", value=outcome)
         elif isinstance(outcome, idemd.Abandoned):
@@ -115,14 +115,9 @@ class Request:
         else:
             self.print(type(outcome).__name__.lower(), **vars(outcome))
 
-    async def begin(self, operation=None):
+    async def work(self, operation=None):
         self.operation = operation
-        if self.fields.get("step_resolver"):
-            operation.resolve_steps(native(lambda name, key, abandoned: self.resolve(key, abandoned, step=name)))
-        return await self.work(**({"key": operation.key, "fence": str(operation.fence)} if operation else {}))
-
-    async def work(self, **began):
-        self.print("began", **began)
+        self.print("began", **({"key": operation.key, "fence": str(operation.fence)} if operation else {}))
         while True:
             match instruction := await self.next():
                 case {"do": "return"}:
@@ -134,26 +129,10 @@ class Request:
                     raise idemd.NoEffect("the work had no effect")
                 case {"do": "derive", "name": name}:
                     self.print("derived", value=self.operation.derive(name))
-                case {"do": "step"}:
-                    await self.step(**instruction)
-                case {"do": "rethrow"}:
-                    raise self.step_error
 
-    async def step(self, name, resolver=False, repeat_unlimited=False, **fields):
-        work, resolve = native(lambda: self.work(step=name)), native(self.resolve) if resolver else None
-        given = options(fields, "fingerprint", "repeatable", "repeat_for_ms")
-        if repeat_unlimited:
-            given["repeat_for"] = math.inf
-        try:
-            value = await awaited(self.operation.step(name, work, resolve_abandoned=resolve, **given))
-            self.print("stepped", step=name, value=value)
-        except Exception as error:
-            self.step_error = error
-            self.print("step_error", **{"step": name} | describe(error))
-
-    async def resolve(self, key, abandoned, **step):
+    async def resolve(self, key, abandoned):
         operation = {"key": abandoned.key, "derived": abandoned.derive("bank")}
-        self.print("resolving", owner=abandoned.owner.decode(), forgotten=abandoned.forgotten, **operation, **step)
+        self.print("resolving", owner=abandoned.owner.decode(), forgotten=abandoned.forgotten, **operation)
         decision = await self.next()
         return {"return": idemd.Completed(decision.get("value")), "run_again": idemd.RunAgain()}.get(decision["do"])
 

@@ -1,8 +1,8 @@
 """Runs an operation once, with the idemd server. README.md is the manual.
 
-    Executor, AsyncExecutor ─┬─▶ Runner ─┐              ┌─▶ Store: one command, never resent
-    Operation: steps ────────┘           ├─▶ Attempts ──┤      ▲
-    _http.Exchange ──────────────────────┘              └─▶ Settler: repeats COMPLETE and ABORT in a thread
+    Executor, AsyncExecutor ──▶ Runner ─┐              ┌─▶ Store: one command, never resent
+                                        ├─▶ Attempts ──┤      ▲
+    _http.Exchange ─────────────────────┘              └─▶ Settler: repeats COMPLETE and ABORT in a thread
 
 `asgi`, `fastapi`, `django` and `flask` adapt `_http` to a framework.
 The rules are coroutines and exist once. `_runtime` runs them with or without an event loop.
@@ -26,12 +26,11 @@ from ._errors import (
     UndecodableError,
     UnsettledError,
     UnstorableError,
-    WorkError,
 )
 from ._executor import AsyncExecutor, Executor
 from ._key_ring import FileKeyRing, KeyRing
 from ._memory import MemoryStore
-from ._operation import AsyncOperation, Operation
+from ._operation import Operation
 from ._outcomes import (
     Abandoned,
     Acquired,
@@ -52,7 +51,6 @@ __all__ = [
     "AbandonedOperation",
     "Acquired",
     "AsyncExecutor",
-    "AsyncOperation",
     "Codec",
     "Completed",
     "Conflict",
@@ -83,6 +81,5 @@ __all__ = [
     "UndecodableError",
     "UnsettledError",
     "UnstorableError",
-    "WorkError",
     "digest",
 ]

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from datetime import datetime
-from time import monotonic, time
+from time import time
 from typing import TypeAlias
 
 from ._errors import InvalidError
@@ -33,8 +33,3 @@ def age_since(created_at: object) -> Age:
     if not UNIX_SECONDS_MIN <= seconds <= time() + FUTURE_SECONDS_MAX:
         raise InvalidError(f"created_at is {created_at}, expected {EXPECTED}")
     return lambda: max(0, int(1000 * (time() - seconds)))
-
-
-def growing_age(age_ms: int, received: float) -> Age:
-    """Continues an age from the server. `received` is the time of the monotonic clock at which the reply arrived."""
-    return lambda: age_ms + int(1000 * (monotonic() - received))

@@ -20,7 +20,7 @@ from typing import TypeAlias
 
 from . import _owner
 from . import _validate as validate
-from ._age import Age, growing_age
+from ._age import Age
 from ._encryption import Encryption, EncryptionKey
 from ._errors import InvalidError, StoreError
 from ._memory import MemoryStore
@@ -53,24 +53,16 @@ class Attempt:
     retention_ms: int
     hold_ms: int
     renew_for_ms: int = 0
-    stored_forms: Sequence[bytes] = ()
-    """The forms of the fingerprint to try, in order. Only the migration to encryption has more than one."""
     keep: bool = False
     age: Age | None = None
     fenced: bool = False
-    kind: _owner.Kind = _owner.Kind.PLAIN
-    step: str | None = None
+    is_http: bool = False
     repeat_for_ms: int | None = None
     """Makes the attempt repeatable: it takes an abandoned record over while the operation is younger."""
     is_takeover: bool = False
     """BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the work run at any age."""
-    check: Callable[[], None] | None = None
-    """Raises if the step must no longer begin."""
     encryption_key: EncryptionKey | None = None
     owner: bytes = b""
-    fence: int | None = None
-    server_age: Age | None = None
-    """The age according to `acquired`. The server also knows it without `created_at`, from the first attempt."""
     tries: int = 0
     unanswered: bool = False
     """A BEGIN with this owner token got no reply, and may still arrive."""
@@ -88,12 +80,12 @@ class Attempt:
         return monotonic() + self.retention_ms / 1000 if self.keep else self.deadline
 
     def new_owner(self, ring_id: bytes | None) -> None:
-        is_marked = self.repeat_for_ms is not None and self.step is None
-        self.owner, self.tries, self.unanswered = _owner.new_owner(ring_id, self.kind, is_marked), 0, False
+        self.owner = _owner.new_owner(ring_id, is_http=self.is_http, is_repeatable=self.repeat_for_ms is not None)
+        self.tries, self.unanswered = 0, False
 
     def may_take_over(self, abandoned: Abandoned) -> bool:
-        """An operation needs the mark, because older code may have charged without the provider's key."""
-        return self.repeat_for_ms is not None and (self.step is not None or _owner.is_repeatable(abandoned.owner))
+        """Without the mark, the abandoned attempt may have charged without the provider's key."""
+        return self.repeat_for_ms is not None and _owner.is_repeatable(abandoned.owner)
 
 
 class Attempts:
@@ -130,21 +122,16 @@ class Attempts:
 
     async def begin(self, attempt: Attempt, resolve: Resolver) -> Begin:
         """Raises an `IdemError` or the exception of `resolve`. The work must then not run."""
-        wait = attempt.hold_ms / 1000
-        # A step has the encryption key of its operation, and fingerprints that are already hidden.
-        if attempt.step is None:
-            wait = self._wait
-            attempt.encryption_key = await self.encryption.current(attempt.key)
-            attempt.stored_forms = self.encryption.stored_forms(attempt.fingerprint)
-        for fingerprint in attempt.stored_forms:
+        attempt.encryption_key = await self.encryption.current(attempt.key)
+        for fingerprint in self.encryption.stored_forms(attempt.fingerprint):
             attempt.fingerprint = fingerprint
-            reply = await self._begin_and_wait(attempt, resolve, wait)
+            reply = await self._begin_and_wait(attempt, resolve)
             if not isinstance(reply, Conflict):
                 return reply
         return Conflict()
 
-    async def _begin_and_wait(self, attempt: Attempt, resolve: Resolver, wait: float) -> Begin:
-        until, pauses = monotonic() + wait, growing_pauses()
+    async def _begin_and_wait(self, attempt: Attempt, resolve: Resolver) -> Begin:
+        until, pauses = monotonic() + self._wait, growing_pauses()
         while True:
             reply = await self._begin_or_resolve(attempt, resolve)
             if not isinstance(reply, Pending) or not await self._pause(pauses, until):
@@ -232,13 +219,11 @@ class Attempts:
         self.settler.check_capacity()
         until = monotonic() + self._retry_for
         while True:
-            if attempt.check:
-                attempt.check()
             attempt.new_owner(self.encryption.ring_id())
             reply = await self._repeat_begin(attempt, until)
             if isinstance(reply, Acquired):
                 # At a provider without keys, only the hold separates repeatable work from its takeover.
-                needed_ms = attempt.hold_ms / 2 if _owner.is_repeatable(attempt.owner) else 0
+                needed_ms = attempt.hold_ms / 2 if attempt.repeat_for_ms is not None else 0
                 if monotonic() + needed_ms / 1000 < attempt.hold_until:
                     return reply
             elif not isinstance(reply, Abandoned) or reply.owner != attempt.owner:
@@ -289,7 +274,7 @@ class Attempts:
             age_ms = attempt.age() if attempt.age else None
             repeat_ms = attempt.repeat_for_ms if attempt.is_takeover else None
             try:
-                reply = self.store.begin(
+                return self.store.begin(
                     *claim,
                     retryable=self._retry_for > 0,
                     fence=attempt.fenced,
@@ -302,9 +287,6 @@ class Attempts:
                 raise
             finally:
                 attempt.deadline = monotonic() + attempt.retention_ms / 1000
-            if isinstance(reply, Acquired) and reply.age_ms is not None:
-                attempt.server_age = growing_age(reply.age_ms, received=monotonic())
-            return reply
 
         earlier = [each for each in self.settler.waiting() if each.key == attempt.key]
         reply = send()

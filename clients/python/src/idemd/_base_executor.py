@@ -1,8 +1,7 @@
-"""The options of an executor, and the rules of a call."""
+"""The options of an executor, and the checks before a call."""
 
 import os
 from collections.abc import Callable
-from functools import partial
 from typing import Any, ClassVar, NamedTuple
 
 from . import _validate as validate
@@ -10,13 +9,10 @@ from ._age import Instant, age_since
 from ._attempts import Attempt, Attempts, StoreLike, open_store
 from ._codec import Codec
 from ._encryption import Encryption
-from ._errors import InvalidError
-from ._hold import Hold
 from ._key_ring import KeyRing
-from ._operation import BaseOperation
 from ._outcomes import Outcome
-from ._owner import Kind
-from ._runner import ResolveAbandoned, Runner, run_again
+from ._result_type import codec_for
+from ._runner import ResolveAbandoned, Runner
 from ._runtime import Asyncio, Runtime
 from ._task_key import TaskKeys
 from ._tracing import Span
@@ -31,13 +27,11 @@ class CallOptions(NamedTuple):
     hold: Duration | None
     retention: Duration | None
     renew_for: Duration | None
-    resumable: bool | None = None
-    operation: type[BaseOperation] | None = None
-    """The class of the work's argument, if the work takes one."""
     created_at: Instant | None = None
     result_type: object = None
     repeatable: bool | None = None
     repeat_for: Duration | None = None
+    takes_operation: bool = False
 
 
 class BaseExecutor:
@@ -53,7 +47,6 @@ class BaseExecutor:
         retention: Duration = DAY,
         max_retention: Duration = WEEK,
         keep_unresolved: bool = True,
-        resume_for: Duration | None = None,
         renew_for: Duration = 0,
         retry_for: Duration | None = None,
         wait: Duration = 0,
@@ -62,7 +55,6 @@ class BaseExecutor:
         resolve_abandoned: ResolveAbandoned | None = None,
         repeatable: bool = False,
         repeat_for: Duration | None = None,
-        resumable: bool = False,
         codec: Codec | None = None,
         key_ring: KeyRing | None = None,
         key_file: str | os.PathLike[str] | None = None,
@@ -80,9 +72,7 @@ class BaseExecutor:
             max_retention: The upper bound of every retention: at most 90 days. The server's `idem-max-ttl-ms` must
                 allow it too.
             keep_unresolved: Keeps a record without a result until it is resolved. With `False`, every record expires
-                one retention after BEGIN, and the work can then run again. `created_at` and steps need `True`.
-            resume_for: How long the server keeps the result of a step: from the retention to `max_retention`, and by
-                default 7 days within those bounds.
+                one retention after BEGIN, and the work can then run again. `created_at` needs `True`.
             renew_for: How long a call renews its hold while the work runs. With the hold, at most the retention.
             retry_for: How long a call repeats BEGIN during an outage: 15 s for a cluster or shards, otherwise 0.
             wait: How long a call asks again while the operation is pending.
@@ -91,11 +81,9 @@ class BaseExecutor:
             resolve_abandoned: Gets the key without the prefix, and finds out whether abandoned or forgotten work took
                 effect.
             repeatable: Promises that every effect of the work is safe to repeat, so a call runs abandoned work again.
-                It excludes `abort_on_error`, `resumable` and `keep_unresolved=False`.
+                It excludes `abort_on_error` and `keep_unresolved=False`.
             repeat_for: How long the provider deduplicates: 23 hours by default, at most 90 days, or `math.inf`. An
                 older operation is left to the resolver or an operator.
-            resumable: Promises that all effects are in steps, so a call takes an abandoned operation over. Steps
-                need it.
             codec: Replaces JSON, and converts every result type by itself.
             key_ring: Encrypts results, and hides fingerprints.
             key_file: The path of a key file, instead of `key_ring`.
@@ -106,24 +94,21 @@ class BaseExecutor:
         self._max_retention_ms = validate.max_retention_ms(max_retention)
         self._retention_ms = validate.retention_ms(retention, self._max_retention_ms)
         self._keep_unresolved = validate.flag("keep_unresolved", keep_unresolved)
-        self._resume_for_ms = validate.resume_for_ms(resume_for, self._retention_ms, self._max_retention_ms)
         self._hold_ms = HOLD_MS_DEFAULT if hold is None else validate.hold_ms(hold, HOLD_MS_DEFAULT, self._retention_ms)
         first_hold_ms = min(self._hold_ms, self._retention_ms)
         self._renew_for_ms = validate.renew_for_ms(renew_for, 0, first_hold_ms, self._retention_ms)
         self._abort_on_error = validate.flag("abort_on_error", abort_on_error)
         validate.callback("resolve_abandoned", resolve_abandoned, may_be_async=self._runtime_class is Asyncio)
         self._resolve_abandoned = resolve_abandoned
-        self._resumable = validate.flag("resumable", resumable)
         self._repeatable, self._repeat_for = validate.flag("repeatable", repeatable), repeat_for
         self._repeat_for_ms(CallOptions(hold, retention, renew_for, repeat_for=repeat_for))
-        self._resolver(resumable, has_operation=True)
+        self._own_codec = codec
         self._task_keys = TaskKeys()
         store = open_store(store, deployment)
         settle_for = validate.seconds("settle_for", settle_for)
         runtime = self._runtime_class()
         encryption = Encryption(runtime, key_ring, key_file, allow_plaintext)
         self._attempts = Attempts(store, runtime, encryption, settle_for, on_outcome, retry_for, wait)
-        self._runner = Runner(self._attempts, self._prefix, codec)
 
     @property
     def unsettled(self) -> int:
@@ -144,59 +129,32 @@ class BaseExecutor:
         repeatable = self._repeatable if options.repeatable is None else options.repeatable
         repeat_for = self._repeat_for if repeatable and options.repeat_for is None else options.repeat_for
         if repeatable:
-            resumable = self._resumable if options.resumable is None else options.resumable
-            validate.excluded_by_repeatable("resumable", resumable)
             validate.excluded_by_repeatable("abort_on_error", self._abort_on_error)
             validate.excluded_by_repeatable("keep_unresolved=False", not self._keep_unresolved)
         return validate.repeat_for_ms(repeat_for, repeatable)
-
-    def _resolver(self, resumable: bool | None, has_operation: bool) -> ResolveAbandoned | None:
-        if not (self._resumable if resumable is None else validate.flag("resumable", resumable)):
-            return self._resolve_abandoned
-        if self._abort_on_error or self._resolve_abandoned:
-            raise InvalidError(
-                "resumable excludes abort_on_error and resolve_abandoned; give the steps their resolvers"
-            )
-        validate.needs_keep("resumable", self._keep_unresolved)
-        if not has_operation:
-            raise InvalidError("resumable work must have its effects in steps; use run_operation, or operation=True")
-        return run_again
 
     async def _execute(
         self, key: str, work: Callable[..., Any], fingerprint: str | bytes | None, options: CallOptions
     ) -> Outcome[Any]:
         with Span("idem_execute_once") as traced:
             validate.work(work, may_be_async=self._runtime_class is Asyncio)
-            validate.arguments(work, takes_operation=options.operation is not None)
-            resolver = self._resolver(options.resumable, options.operation is not None)
+            validate.arguments(work, takes_operation=options.takes_operation)
             attempt = self._new_attempt(key, fingerprint, options)
-            attempt.kind = Kind.RESUMABLE if resolver is run_again else Kind.PLAIN
-            runner = self._runner.with_type(options.result_type)
+            codec = self._own_codec or codec_for(options.result_type)
+            runner = Runner(self._attempts, attempt, key, codec, self._resolve_abandoned, self._abort_on_error)
             traced.outcome = "work"
-            outcome = await runner.begin(attempt, key, resolver) or await self._run(runner, attempt, key, work, options)
+            outcome = await runner.run(work)
             traced.outcome = type(outcome).__name__.lower()
         self._attempts.count(traced.outcome)
         return outcome
 
     def _new_attempt(self, key: str, fingerprint: str | bytes | None, options: CallOptions) -> Attempt:
         storage_key = self._prefix + validate.text("key", key)
-        if options.operation and b"#" in storage_key:
-            raise InvalidError("the key or the prefix of an operation contains #, which is reserved for its steps")
         durations_ms = self._durations_ms(options)
         attempt = Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms)
-        attempt.keep, attempt.fenced = self._keep_unresolved, bool(options.operation)
+        attempt.keep, attempt.fenced = self._keep_unresolved, options.takes_operation
         attempt.repeat_for_ms = self._repeat_for_ms(options)
         if options.created_at is not None:
             validate.needs_keep("created_at", self._keep_unresolved)
             attempt.age = age_since(options.created_at)
         return attempt
-
-    async def _run(
-        self, runner: Runner, attempt: Attempt, key: str, work: Callable[..., Any], options: CallOptions
-    ) -> Outcome[Any]:
-        hold = Hold()
-        if options.operation:
-            run = partial(options.operation(runner, key, attempt, hold, self._resume_for_ms)._run, work)
-        else:
-            run = partial(self._attempts.runtime.call, work, hold)
-        return await runner.complete(attempt, await runner.work(attempt, hold, run, self._abort_on_error))

@@ -17,7 +17,7 @@ def derive(name: str, *fields: bytes) -> str:
 
 @dataclass(frozen=True)
 class AbandonedOperation(Abandoned):
-    """The last argument of an executor's resolver. For a step, `key` and `derive` are those of its operation."""
+    """The last argument of an executor's resolver."""
 
     key: str
     """The key of the call, without the prefix."""

@@ -9,12 +9,11 @@ class IdemError(Exception):
     """The base of the package's errors.
 
     `kind` is the error's name in docs/reference/libraries.md. `retryable` tells whether a later call with the same
-    key can succeed. `step` is the name of the step that failed, if any.
+    key can succeed.
     """
 
     kind: ClassVar[str]
     retryable: ClassVar[bool] = False
-    step: str | None = None
 
 
 class NotCompleted(IdemError):
@@ -124,31 +123,19 @@ class KeyUnavailableError(NotCompleted):
 
 
 class NoEffect(Exception):
-    """Work raises this error when it certainly had no effect. The executor frees the key of that step or call.
+    """Work raises this error when it certainly had no effect. The executor frees the key of that call.
 
     An HTTP handler raises it from another error, which the application then renders: `raise NoEffect from error`.
     """
 
 
 class NoEffectError(NotCompleted):
-    """The work raised `NoEffect`. This error aborts no outer step or call."""
+    """The work raised `NoEffect`. This error aborts no outer call."""
 
     kind = "no_effect"
 
 
-class WorkError(NotCompleted):
-    """A step was cancelled, as by `asyncio.timeout`, and the operation's work continued. It may have taken effect."""
-
-    kind = "work"
-
-
 class InvalidError(IdemError, ValueError):
-    """An argument or an option is wrong, or a step repeats a name or begins after its call has ended."""
+    """An argument or an option is wrong."""
 
     kind = "invalid"
-
-
-def name_step(error: BaseException, step: str) -> None:
-    """Adds the step to one of the package's errors. The innermost step stays."""
-    if isinstance(error, IdemError) and error.step is None:
-        error.step, error.args = step, (f"step {step!r}: {error}",)

@@ -1,4 +1,4 @@
-"""The executors. `BaseExecutor` has the rules, and its subclasses add only the calling convention."""
+"""The executors. `BaseExecutor` makes each call, and its subclasses add only the calling convention."""
 
 import inspect
 from collections.abc import Awaitable, Callable
@@ -10,7 +10,7 @@ from ._age import Instant
 from ._base_executor import BaseExecutor, CallOptions
 from ._codec import Json
 from ._errors import InvalidError
-from ._operation import AsyncOperation, Operation
+from ._operation import Operation
 from ._outcomes import Outcome
 from ._result_type import return_type
 from ._runner import value_of
@@ -133,7 +133,7 @@ class Executor(BaseExecutor):
         renew_for: Duration | None = None,
     ) -> Outcome[T]:
         """Like `run_once`, but returns the outcome. Only `Executed` and `Replayed` mean that the work is done."""
-        options = CallOptions(hold, retention, renew_for, created_at=created_at, result_type=result_type)
+        options = CallOptions(hold, retention, renew_for, created_at, result_type)
         return Blocking.run(self._execute(key, work, fingerprint, options))
 
     @overload
@@ -147,7 +147,6 @@ class Executor(BaseExecutor):
         *,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> J: ...
 
     @overload
@@ -162,7 +161,6 @@ class Executor(BaseExecutor):
         result_type: object,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> T: ...
 
     def run_operation(
@@ -176,9 +174,8 @@ class Executor(BaseExecutor):
         result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> T:
-        """Like `run_once`, but `work` gets an `Operation`. Neither the key nor the prefix may contain `#`."""
+        """Like `run_once`, but `work` gets an `Operation`."""
         return value_of(
             self.execute_operation(
                 key,
@@ -189,7 +186,6 @@ class Executor(BaseExecutor):
                 result_type=result_type,
                 created_at=created_at,
                 renew_for=renew_for,
-                resumable=resumable,
             )
         )
 
@@ -204,7 +200,6 @@ class Executor(BaseExecutor):
         *,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> Outcome[J]: ...
 
     @overload
@@ -219,7 +214,6 @@ class Executor(BaseExecutor):
         result_type: object,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> Outcome[T]: ...
 
     def execute_operation(
@@ -233,10 +227,9 @@ class Executor(BaseExecutor):
         result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> Outcome[T]:
-        """Like `run_operation`, but returns the outcome. A step that fails still raises its error."""
-        options = CallOptions(hold, retention, renew_for, resumable, Operation, created_at, result_type)
+        """Like `run_operation`, but returns the outcome."""
+        options = CallOptions(hold, retention, renew_for, created_at, result_type, takes_operation=True)
         return Blocking.run(self._execute(key, work, fingerprint, options))
 
     @overload
@@ -251,7 +244,6 @@ class Executor(BaseExecutor):
         renew_for: Duration | None = None,
         repeatable: bool | None = None,
         repeat_for: Duration | None = None,
-        resumable: bool | None = None,
         result_type: object = None,
         operation: Literal[False] = False,
     ) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
@@ -268,7 +260,6 @@ class Executor(BaseExecutor):
         renew_for: Duration | None = None,
         repeatable: bool | None = None,
         repeat_for: Duration | None = None,
-        resumable: bool | None = None,
         result_type: object = None,
         operation: Literal[True],
     ) -> Callable[[Callable[Concatenate[Operation, P], T]], Callable[P, T]]: ...
@@ -284,7 +275,6 @@ class Executor(BaseExecutor):
         renew_for: Duration | None = None,
         repeatable: bool | None = None,
         repeat_for: Duration | None = None,
-        resumable: bool | None = None,
         result_type: object = None,
         operation: bool = False,
     ) -> Callable[[Callable[..., T]], Callable[..., T]]:
@@ -302,10 +292,11 @@ class Executor(BaseExecutor):
         validate.callback("created_at", created_at)
         if created_at:
             validate.needs_keep("created_at", self._keep_unresolved)
-        options = CallOptions(hold, retention, renew_for, resumable, Operation if operation else None)
-        options = options._replace(repeatable=repeatable, repeat_for=repeat_for)
+        validate.flag("operation", operation)
+        options = CallOptions(
+            hold, retention, renew_for, repeatable=repeatable, repeat_for=repeat_for, takes_operation=operation
+        )
         self._repeat_for_ms(options)
-        self._resolver(resumable, validate.flag("operation", operation))
         self._durations_ms(options)
 
         def decorate(function: Callable[..., T]) -> Callable[..., T]:
@@ -319,7 +310,7 @@ class Executor(BaseExecutor):
             # The annotation may name a class that the module defines later, so the first call evaluates it.
             @cache
             def find_type() -> object:
-                return return_type(function) if result_type is None and not self._runner.own_codec else result_type
+                return return_type(function) if result_type is None and not self._own_codec else result_type
 
             @wraps(function)
             def run(*args: Any, **kwargs: Any) -> T:
@@ -462,28 +453,27 @@ class AsyncExecutor(BaseExecutor):
         renew_for: Duration | None = None,
     ) -> Outcome[T]:
         """Like `run_once`, but returns the outcome. Only `Executed` and `Replayed` mean that the work is done."""
-        options = CallOptions(hold, retention, renew_for, created_at=created_at, result_type=result_type)
+        options = CallOptions(hold, retention, renew_for, created_at, result_type)
         return await self._execute(key, work, fingerprint, options)
 
     @overload
     async def run_operation(
         self,
         key: str,
-        work: Callable[[AsyncOperation], Awaitable[J]],
+        work: Callable[[Operation], Awaitable[J]],
         fingerprint: str | bytes | None = None,
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> J: ...
 
     @overload
     async def run_operation(
         self,
         key: str,
-        work: Callable[[AsyncOperation], Awaitable[T]],
+        work: Callable[[Operation], Awaitable[T]],
         fingerprint: str | bytes | None = None,
         hold: Duration | None = None,
         retention: Duration | None = None,
@@ -491,13 +481,12 @@ class AsyncExecutor(BaseExecutor):
         result_type: object,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> T: ...
 
     async def run_operation(
         self,
         key: str,
-        work: Callable[[AsyncOperation], Awaitable[T]],
+        work: Callable[[Operation], Awaitable[T]],
         fingerprint: str | bytes | None = None,
         hold: Duration | None = None,
         retention: Duration | None = None,
@@ -505,9 +494,8 @@ class AsyncExecutor(BaseExecutor):
         result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> T:
-        """Like `run_once`, but `work` gets an `AsyncOperation`. Neither the key nor the prefix may contain `#`."""
+        """Like `run_once`, but `work` gets an `Operation`."""
         return value_of(
             await self.execute_operation(
                 key,
@@ -518,7 +506,6 @@ class AsyncExecutor(BaseExecutor):
                 result_type=result_type,
                 created_at=created_at,
                 renew_for=renew_for,
-                resumable=resumable,
             )
         )
 
@@ -526,21 +513,20 @@ class AsyncExecutor(BaseExecutor):
     async def execute_operation(
         self,
         key: str,
-        work: Callable[[AsyncOperation], Awaitable[J]],
+        work: Callable[[Operation], Awaitable[J]],
         fingerprint: str | bytes | None = None,
         hold: Duration | None = None,
         retention: Duration | None = None,
         *,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> Outcome[J]: ...
 
     @overload
     async def execute_operation(
         self,
         key: str,
-        work: Callable[[AsyncOperation], Awaitable[T]],
+        work: Callable[[Operation], Awaitable[T]],
         fingerprint: str | bytes | None = None,
         hold: Duration | None = None,
         retention: Duration | None = None,
@@ -548,13 +534,12 @@ class AsyncExecutor(BaseExecutor):
         result_type: object,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> Outcome[T]: ...
 
     async def execute_operation(
         self,
         key: str,
-        work: Callable[[AsyncOperation], Awaitable[T]],
+        work: Callable[[Operation], Awaitable[T]],
         fingerprint: str | bytes | None = None,
         hold: Duration | None = None,
         retention: Duration | None = None,
@@ -562,10 +547,9 @@ class AsyncExecutor(BaseExecutor):
         result_type: object = None,
         created_at: Instant | None = None,
         renew_for: Duration | None = None,
-        resumable: bool | None = None,
     ) -> Outcome[T]:
-        """Like `run_operation`, but returns the outcome. A step that fails still raises its error."""
-        options = CallOptions(hold, retention, renew_for, resumable, AsyncOperation, created_at, result_type)
+        """Like `run_operation`, but returns the outcome."""
+        options = CallOptions(hold, retention, renew_for, created_at, result_type, takes_operation=True)
         return await self._execute(key, work, fingerprint, options)
 
     async def idle(self, timeout: float | None = None) -> bool:

@@ -96,7 +96,7 @@ class MemoryStore:
                     self._keep(record, ttl_ms, age_ms or 0, released)
                 self._records[key] = record
                 is_forgotten = record.hold_until_ms == now_ms
-                return _abandoned(record.owner, now_ms) if is_forgotten else self._acquired(record, fence, keep)
+                return _abandoned(record.owner, now_ms) if is_forgotten else self._acquired(fence)
             if record.fingerprint != fingerprint:
                 return Conflict()
             if record.result is not None:
@@ -109,8 +109,8 @@ class MemoryStore:
                     return _abandoned(record.owner, record.hold_until_ms)
                 record.owner, record.hold_until_ms, record.deadline_ms = owner, now_ms + hold_ms, TIME_MS_MAX
                 record.kept = _Kept(ttl_ms, created_ms, replaces_released=True)
-                return self._acquired(record, fence, keep)
-            return self._acquired(record, fence, keep) if retryable and record.owner == owner else Pending()
+                return self._acquired(fence)
+            return self._acquired(fence) if retryable and record.owner == owner else Pending()
 
     def complete(self, key: bytes, fingerprint: bytes, owner: bytes, result: bytes) -> bool:
         if len(result) > validate.RESULT_BYTES_MAX:
@@ -163,10 +163,8 @@ class MemoryStore:
         else:
             record.deadline_ms = TIME_MS_MAX
 
-    def _acquired(self, record: _Record, fence: bool, keep: bool) -> Acquired:
-        if not fence:
-            return Acquired()
-        return Acquired(self._now_ms, self._now_ms - record.kept.created_ms if keep and record.kept else None)
+    def _acquired(self, fence: bool) -> Acquired:
+        return Acquired(self._now_ms if fence else None)
 
     def _owned(self, key: bytes, fingerprint: bytes, owner: bytes) -> _Record | None:
         _check_tokens(fingerprint, owner)

@@ -52,13 +52,9 @@ class Conflict:
 
 @dataclass(frozen=True)
 class Acquired:
-    """The sender of BEGIN owns the record and may run the work.
-
-    `fence` is the fencing token, if requested. With `keep`, the token comes with the operation's age on the server.
-    """
+    """The sender of BEGIN owns the record and may run the work. `fence` is the fencing token, if requested."""
 
     fence: int | None = None
-    age_ms: int | None = None
 
 
 @dataclass(frozen=True)

@@ -1,30 +1,24 @@
 """Writes and reads the marks of an owner token, which tell idemctl and later attempts how to resolve a record.
 
-    [enc-XXXXXXXX-][resumable-|http-|http-gateway-][repeatable-]TOKEN[-forgotten]
+    [enc-XXXXXXXX-][http-|http-gateway-][repeatable-]TOKEN[-forgotten]
 
 A mark counts only at its position, because a token from another client can contain any text.
 """
 
 import re
 import secrets
-from enum import Enum
 
 # The server appends this mark.
 FORGOTTEN_SUFFIX = b"-forgotten"
 
-_REPEATABLE = re.compile(rb"(?:enc-[0-9a-f]{8}-)?(?:resumable-|http-|http-gateway-)?repeatable-")
+_REPEATABLE = re.compile(rb"(?:enc-[0-9a-f]{8}-)?(?:http-|http-gateway-)?repeatable-")
 
 
-class Kind(Enum):
-    PLAIN = b""
-    RESUMABLE = b"resumable-"
-    HTTP = b"http-"
-
-
-def new_owner(ring_id: bytes | None, kind: Kind, is_repeatable: bool) -> bytes:
+def new_owner(ring_id: bytes | None, *, is_http: bool, is_repeatable: bool) -> bytes:
     encrypted = b"enc-%s-" % ring_id if ring_id else b""
+    http = b"http-" if is_http else b""
     repeatable = b"repeatable-" if is_repeatable else b""
-    return encrypted + kind.value + repeatable + secrets.token_hex(16).encode()
+    return encrypted + http + repeatable + secrets.token_hex(16).encode()
 
 
 def is_repeatable(owner: bytes) -> bool:

@@ -129,21 +129,19 @@ class Asyncio:
         await asyncio.sleep(seconds)
 
     async def call(self, function: Callable[[], Any], hold: Hold | None = None) -> Any:
-        task = asyncio.current_task()
-        # A step in the task of its operation needs no second cancellation.
-        if hold is None or hold.watchdog.watches(task):
+        if hold is None:
             return await _awaited(function())
         timeout = asyncio.timeout(None)
         try:
             async with timeout:
-                hold.watchdog.add(task, timeout)
+                hold.watch(timeout)
                 return await _awaited(function())
         except TimeoutError as error:
             if timeout.expired():
                 raise hold.error() from error
             raise
         finally:
-            hold.watchdog.remove(task)
+            hold.watch(None)
 
     def spawn(self, job: Job) -> Callable[[], object]:
         return asyncio.create_task(job(asyncio.sleep)).cancel

@@ -79,12 +79,12 @@ class Settler:
             raise StoreError(f"BEGIN was not sent: {len(waiting)} operations still wait for the server; retry later")
 
     def idle(self, timeout: float | None, key: bytes | None = None) -> bool:
-        """Waits for all open settlements, or for those of `key` and its steps. Returns false after the timeout.
+        """Waits for all open settlements, or for those of `key`. Returns false after the timeout.
 
         It takes no lock, because a signal handler may call it.
         """
         started = monotonic()
-        while any(key in (None, each.key, each.key.rpartition(b"#")[0]) for each in self._open.copy()):
+        while any(key in (None, each.key) for each in self._open.copy()):
             if timeout is not None and monotonic() - started >= timeout:
                 return False
             time.sleep(IDLE_PAUSE)

@@ -129,10 +129,8 @@ class Store:
         match self._send(key, "BEGIN", fingerprint, owner, ttl_ms, *options):
             case [b"acquired"] if not fence:
                 return Acquired()
-            case [b"acquired", bytes(token)] if not keep:
+            case [b"acquired", bytes(token), *_]:
                 return Acquired(int(token))
-            case [b"acquired", bytes(token), bytes(age)]:
-                return Acquired(int(token), int(age))
             case [b"completed", bytes(result)]:
                 return Completed(result)
             case [b"pending"]:

@@ -17,13 +17,11 @@ WEEK = timedelta(days=7)
 DAY_MS = 86_400_000
 DURATION_MS_MAX = 7 * DAY_MS
 RETENTION_MS_CEILING = 90 * DAY_MS
-RESUME_FOR_MS_DEFAULT = 7 * DAY_MS
 # Providers forget their idempotency keys too, Stripe after 24 hours.
 REPEAT_FOR_MS_UNLIMITED = 2**48 - 1
 REPEAT_FOR_MS_DEFAULT = 23 * 3_600_000
 TOKEN_BYTES_MAX = 128
 RESULT_BYTES_MAX = 4 * 1024 * 1024
-RAISE_MAX_RETENTION = "; raise max_retention, which the server's idem-max-ttl-ms must allow too"
 
 
 def _to_seconds(name: str, duration: Duration) -> float:
@@ -47,16 +45,8 @@ def max_retention_ms(max_retention: Duration) -> int:
 
 
 def retention_ms(retention: Duration, max_ms: int) -> int:
-    return milliseconds("retention", retention, max_ms, RAISE_MAX_RETENTION)
-
-
-def resume_for_ms(resume_for: Duration | None, retention_ms: int, max_ms: int) -> int:
-    if resume_for is None:
-        return min(max(RESUME_FOR_MS_DEFAULT, retention_ms), max_ms)
-    ms = milliseconds("resume_for", resume_for, max_ms, RAISE_MAX_RETENTION)
-    if ms < retention_ms:
-        raise InvalidError(f"resume_for is {ms} ms, expected the retention of {retention_ms} ms to {max_ms} ms")
-    return ms
+    advice = "; raise max_retention, which the server's idem-max-ttl-ms must allow too"
+    return milliseconds("retention", retention, max_ms, advice)
 
 
 def repeat_for_ms(repeat_for: Duration | None, repeatable: bool) -> int | None:
@@ -125,7 +115,7 @@ def text(name: str, value: str) -> bytes:
 
 
 def name(value: str) -> bytes:
-    """Checks the name of a step or of a derived key."""
+    """Checks the name of a derived key."""
     if not (isinstance(value, str) and re.fullmatch(r"[A-Za-z0-9_.:-]{1,64}", value)):
         raise InvalidError(f"name is {value!r}, expected 1 to 64 characters of A-Za-z0-9_.:-")
     return value.encode()

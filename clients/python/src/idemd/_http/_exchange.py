@@ -1,6 +1,6 @@
 """The decisions about one request. An adapter calls `accept`, `begin`, the handler and `complete`, in this order.
 
-A step that returns a response ends the request with that response. A response is stored before it is sent.
+A method that returns a response ends the request with that response. A response is stored before it is sent.
 """
 
 import secrets
@@ -14,7 +14,6 @@ from .._attempts import Attempt
 from .._errors import InvalidError, KeyDestroyedError, NoEffect, NotCompleted, StoreError, UndecodableError
 from .._hold import Hold
 from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resolution
-from .._owner import Kind
 from .._tracing import record_span
 from ._fate import Fate, fate_of
 from ._keys import FIELD_BYTES_MAX, OPERATION, AbandonedRequest, OperationKey, Principal, hash_fields, storage_key
@@ -68,7 +67,7 @@ class Exchange:
         except ProblemError as error:
             return self.problem(error.problem, "refused")
         self._attempt = Attempt(key.encode(), fingerprint.encode(), policy._retention_ms, policy._hold_ms)
-        self._attempt.keep, self._attempt.kind = policy._keeps, Kind.HTTP
+        self._attempt.keep, self._attempt.is_http = policy._keeps, True
         self._attempt.repeat_for_ms = policy._repeat_for_ms
         return None
 

@@ -44,7 +44,7 @@ class BasePolicy:
 
     Attributes:
         namespace: A stable name for the service.
-        key_prefix: Precedes every storage key: 1 to 128 printable ASCII characters without spaces, `{`, `}` or `#`.
+        key_prefix: Precedes every storage key: 1 to 128 printable ASCII characters without spaces, `{` or `}`.
             After a change of this prefix or of the namespace, a retry runs again.
         principal: Returns the verified caller, or `None` for a 401.
         scope: Returns the tenant.
@@ -167,8 +167,8 @@ class BasePolicy:
                 raise InvalidError(f"{name} is {value}, expected {least} to {most}")
         if not callable(self.principal) or not callable(self.scope):
             raise InvalidError("principal and scope must be functions of the request")
-        if not re.fullmatch(rb"(?:(?![{}#])[!-~]){1,128}", validate.text("key_prefix", self.key_prefix)):
-            expected = "1 to 128 printable ASCII characters without spaces, {, } or #"
+        if not re.fullmatch(rb"(?:(?![{}])[!-~]){1,128}", validate.text("key_prefix", self.key_prefix)):
+            expected = "1 to 128 printable ASCII characters without spaces, { or }"
             raise InvalidError(f"key_prefix is {self.key_prefix!r}, expected {expected}")
         errors = self.no_effect_for
         if not isinstance(errors, Sequence) or not all(
