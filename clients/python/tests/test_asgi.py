@@ -24,7 +24,6 @@ from support import PATIENCE, ROOT, VECTORS, example, lose_command, never, until
 from idemd import Completed, InvalidError, MemoryStore, RunAgain
 from idemd._http._keys import hash_fields
 from idemd._http._problems import _TITLES, Problem
-from idemd._http._response import Response as Stored
 from idemd.asgi import IdempotencyMiddleware, OperationKey, Principal, operation_key, storage_key
 
 
@@ -121,7 +120,7 @@ def test_invalid_options(server):
     for errors in (OSError, [OSError()], ["OSError"]):
         with pytest.raises(InvalidError, match="no_effect_for"):
             policy(server, no_effect_for=errors)
-    for name in [*VECTORS["replay_headers"]["refused"], "idemd-cost"]:
+    for name in VECTORS["replay_headers"]["refused"]:
         with pytest.raises(ValueError, match=f"replay_headers contains {name.upper()!r}"):
             policy(server, replay_headers=[name.upper()])
     with pytest.raises(ValueError, match="x-again"):
@@ -268,7 +267,8 @@ def test_an_unstorable_response_stays_pending(problem, app):
 def test_an_unreadable_envelope_does_not_run_the_handler(server, envelope):
     server.abandon(KEY, FINGERPRINT)
     server.redis.execute_command("IDEM", KEY, "COMPLETE", FINGERPRINT, "dead", bytes.fromhex(envelope))
-    check(call(layer(server, never)), Problem.ENVELOPE_VERSION if envelope == "03" else Problem.ENVELOPE_MALFORMED)
+    problem = Problem.ENVELOPE_MALFORMED if envelope[:2] in ("", "01") else Problem.ENVELOPE_VERSION
+    check(call(layer(server, never)), problem)
 
 
 @pytest.mark.parametrize(("coding", "module"), [(b"gzip", gzip), (b"br", brotli), (b"zstd", zstandard)])
@@ -362,14 +362,6 @@ def test_a_middleware_inside_runs_once_and_its_error_is_a_result(server):
     ]
     app = Starlette(routes=[Route("/payments", lambda _: Response(), methods=["POST"], middleware=middleware)])
     assert ([call(app).status for _ in range(2)], len(runs)) == ([402, 402], 1)
-
-
-def test_the_notes_of_earlier_versions_are_not_replayed(server):
-    server.abandon(KEY, FINGERPRINT)
-    headers = {b"idemd-unstored": b"request.state.id", b"x-a": b"1", b"idemd-filtered": b"true"}
-    envelope = Stored(200, list(headers.items())).encode(headers)
-    server.redis.execute_command("IDEM", KEY, "COMPLETE", FINGERPRINT, "dead", envelope)
-    assert set(call(layer(server, never)).headers) == {"x-a", "idempotent-replayed", "content-length"}
 
 
 def test_a_response_is_not_sent_unless_it_is_stored(server, proxy, caplog, monkeypatch):

@@ -1,6 +1,6 @@
 """A buffered response and its stored form, the envelope. Numbers are big-endian.
 
-version  u8    2 if there is an extra header, otherwise 1
+version  u8    1
 status   u16
 headers  u8    count; each header is a name, a u16 length and the value
                a name is a u8 (1 + its index in STORED_HEADERS), or for an extra header 5, a u8 length and the text
@@ -18,11 +18,10 @@ from dataclasses import dataclass, replace
 from ._keys import FIELD_BYTES_MAX
 from ._problems import Problem, ProblemError, status_only_document
 
+VERSION = 1
 EXTRA = 5
 BODY_BYTES_MAX = 1024 * 1024
 STORED_HEADERS = (b"content-type", b"content-language", b"etag", b"last-modified")
-# Earlier versions stored notes in headers with this prefix. No client gets them.
-RESERVED = b"idemd-"
 NO_BODY = (204, 205, 304)
 TOKEN = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,255}")
 
@@ -110,15 +109,14 @@ class Response:
             raise ProblemError(Problem.HEADER_VALUES)
         if sum(len(label[2:]) + len(value) for label, value in headers) > FIELD_BYTES_MAX:
             raise ProblemError(Problem.HEADER_BYTES)
-        version = 2 if any(label[0] == EXTRA for label, _ in headers) else 1
-        parts = [struct.pack(">BHB", version, self.status, len(headers))]
+        parts = [struct.pack(">BHB", VERSION, self.status, len(headers))]
         parts += [label + struct.pack(">H", len(value)) + value for label, value in headers]
         return b"".join([*parts, struct.pack(">I", len(self.body)), self.body])
 
     @staticmethod
     def decode(envelope: bytes) -> "Response":
         """Accepts only the exact output of `encode` for a valid response."""
-        if envelope and envelope[0] not in (1, 2):
+        if envelope and envelope[0] != VERSION:
             raise ProblemError(Problem.ENVELOPE_VERSION)
         with suppress(struct.error, IndexError, ProblemError):
             status, count = struct.unpack_from(">HB", envelope, 1)
