@@ -36,9 +36,7 @@ def server(shared_server):
 @pytest.fixture
 def storage_server(tmp_path):
     """Allows a retention of 90 days, and moves every result to disk."""
-    server = Server(
-        tmp_path, "--idem-max-ttl-ms", "7776000000", "--result-memory-bytes", "1", "--appendfsync", "everysec"
-    )
+    server = Server(tmp_path, "--idem-max-ttl-ms", "7776000000", "--result-memory-bytes", "1")
     yield server
     server.stop()
 
