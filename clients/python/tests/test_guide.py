@@ -1,20 +1,22 @@
-"""The examples of docs/guides/long-operations.md, with a hold of two seconds."""
+"""The examples of docs/guides/long-operations.md. On a server, they have a hold of two seconds."""
 
 import os
 import re
 import sqlite3
 import subprocess
 import time
+from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support import ROOT, example, fail, until
+from support import ROOT, example, fail, never, until
 
 import idemd
 
 PAGE = "docs/guides/long-operations.md"
-ORDER = SimpleNamespace(id="1001", cents=500, created_at=time.time())
+DAY = 86_400
+AUTHORIZED = {"declined": False}
 
 
 def load(server, *names, **module):
@@ -23,17 +25,55 @@ def load(server, *names, **module):
     return SimpleNamespace(**module)
 
 
+def load_in_memory(*names, **module):
+    module["store"] = idemd.MemoryStore()
+    for name in names:
+        exec(re.sub(r'Store\("URL"\)|"URL"', "store", example(name, "URL", page=PAGE)), module)
+    return SimpleNamespace(**module)
+
+
+def new_order(age=0):
+    return SimpleNamespace(id="1001", card="visa", cents=500, created_at=time.time() - age)
+
+
 @pytest.fixture
-def shop(server):
-    db, effects = sqlite3.connect(":memory:"), []
-    db.executescript(
-        "CREATE TABLE payments (id, fence); INSERT INTO payments VALUES ('1001', 0);"
-        "CREATE TABLE entries (id INTEGER PRIMARY KEY, payment, cents)"
-    )
-    bank = SimpleNamespace(authorize=lambda _, key: effects.append("bank") or {"declined": False})
+def db():
+    with closing(sqlite3.connect(":memory:")) as db:
+        db.executescript(
+            "CREATE TABLE entries (id INTEGER PRIMARY KEY, payment UNIQUE, cents);"
+            "CREATE TABLE statements (id, fence); INSERT INTO statements VALUES ('may', 0);"
+            "CREATE TABLE lines (statement, cents)"
+        )
+        yield db
+
+
+@pytest.fixture
+def providers(db):
+    effects = []
+    bank = SimpleNamespace(authorize=lambda _, key: effects.append("bank") or AUTHORIZED)
     mail = SimpleNamespace(send=lambda _: effects.append("mail"))
-    yield load(server, "ledger.py", "pay.py", db=db, bank=bank, mail=mail, effects=effects)
-    db.close()
+    return {"db": db, "bank": bank, "mail": mail, "effects": effects}
+
+
+@pytest.fixture
+def shop(providers):
+    return load_in_memory("ledger.py", "pay.py", **providers)
+
+
+def effects_of(shop):
+    """Returns the calls of the bank and the mail server, and the number of ledger entries."""
+    return shop.effects, shop.db.execute("SELECT count(*) FROM entries").fetchone()[0]
+
+
+def before_next_call(executor, action):
+    """Runs `action` once, between the previous effect and this executor's BEGIN."""
+
+    def run_once(*args, **options):
+        del executor.run_once
+        action()
+        return executor.run_once(*args, **options)
+
+    executor.run_once = run_once
 
 
 def retry(call):
@@ -59,22 +99,119 @@ def test_a_batch_is_renewed_and_a_second_run_has_the_same_keys(server):
     assert (keys[:2], len(set(keys))) == (keys[2:4], 3)
 
 
-def test_an_operator_resolves_a_step_and_a_retry_finishes(server, shop, tmp_path):
+@pytest.mark.parametrize("next_effect", ["entries", "receipts"])
+def test_a_delivery_continues_at_once_after_a_death_between_effects(shop, next_effect):
+    before_next_call(getattr(shop, next_effect), lambda: fail(SystemExit))
+    with pytest.raises(SystemExit):
+        shop.pay(new_order())
+    assert shop.pay(new_order()) == shop.pay(new_order()) == AUTHORIZED
+    assert effects_of(shop) == (["bank", "mail"], 1)
+
+
+def test_a_delivery_stops_at_an_effect_that_another_has_begun(shop):
+    def second_delivery():
+        with pytest.raises(sqlite3.OperationalError):
+            shop.pay(new_order())
+
+    # The second delivery fails inside the ledger's call, and so still has its hold.
+    shop.db.execute("PRAGMA query_only = ON")
+    before_next_call(shop.entries, second_delivery)
+    with pytest.raises(idemd.PendingError):
+        shop.pay(new_order())
+    assert effects_of(shop) == (["bank"], 0)
+
+
+def test_an_abandoned_authorization_is_repeated_with_the_same_key(shop):
+    keys = []
+    shop.bank.authorize = lambda _, key: keys.append(key) or (AUTHORIZED if keys[1:] else fail(TimeoutError))
+    for error in (TimeoutError, idemd.PendingError):
+        with pytest.raises(error):
+            shop.pay(new_order())
+    shop.store.advance(30)
+    assert shop.pay(new_order()) == AUTHORIZED
+    assert (keys[1:], effects_of(shop)) == (keys[:1], (["mail"], 1))
+
+
+@pytest.mark.parametrize("has_posted", [False, True])
+def test_the_resolver_leaves_one_entry(shop, has_posted):
+    shop.db.execute("PRAGMA query_only = ON")
+    with pytest.raises(sqlite3.OperationalError):
+        shop.pay(new_order())
+    shop.db.execute("PRAGMA query_only = OFF")
+    if has_posted:
+        shop.post(new_order())
+    shop.store.advance(30)
+    assert shop.pay(new_order()) == AUTHORIZED
+    assert effects_of(shop) == (["bank", "mail"], 1)
+
+
+def test_an_operator_resolves_the_receipt_and_a_retry_finishes(server, providers, tmp_path):
+    shop, order = load(server, "ledger.py", "pay.py", **providers), new_order()
     shop.mail.send = lambda _: fail(TimeoutError)
     with pytest.raises(TimeoutError):
-        shop.pay(ORDER)
-    with pytest.raises(idemd.AbandonedError, match="receipt"):
-        retry(lambda: shop.pay(ORDER))
+        shop.pay(order)
+    with pytest.raises(idemd.AbandonedError):
+        retry(lambda: shop.pay(order))
     script = re.search(r"```sh\n(.*?)```", (ROOT / PAGE).read_text(), re.DOTALL)[1].replace("7379", str(server.port))
     path = {"PATH": str(Path(os.environ["IDEMD"]).parent)}
-    assert b"order:1001#receipt" in subprocess.check_output(["/bin/sh", "-ec", script], env=path, cwd=tmp_path)
-    assert retry(lambda: shop.pay(ORDER)) == {"declined": False}
-    assert (shop.effects, shop.db.execute("SELECT count(*) FROM entries").fetchone()) == (["bank"], (1,))
+    assert b"payments:receipt:1001" in subprocess.check_output(["/bin/sh", "-ec", script], env=path, cwd=tmp_path)
+    assert shop.pay(order) == AUTHORIZED
+    assert effects_of(shop) == (["bank"], 1)
 
 
-def test_the_ledger_refuses_a_worker_that_a_resolver_has_overtaken(shop):
-    assert shop.find_entry(ORDER, 2) == idemd.RunAgain()
-    assert shop.find_entry(ORDER, 1) is None
-    with pytest.raises(idemd.NoEffect):
-        shop.post(ORDER, 1)
-    assert idemd.Completed(shop.post(ORDER, 2)) == shop.find_entry(ORDER, 3)
+def test_a_retry_after_the_retention_runs_no_effect_unasked(shop):
+    shop.pay(new_order())
+    shop.store.advance(8 * DAY)
+    order = new_order(age=8 * DAY)
+    fingerprint = idemd.digest([order.card, order.cents]).encode()
+    for key, result in [(b"payments:authorize:1001", b'{"declined":false}'), (b"payments:receipt:1001", b"null")]:
+        with pytest.raises(idemd.AbandonedError) as raised:
+            shop.pay(order)
+        assert raised.value.forgotten
+        assert shop.store.complete(key, fingerprint, raised.value.abandoned.owner, result)
+    assert shop.pay(order) == AUTHORIZED
+    assert effects_of(shop) == (["bank", "mail"], 1)
+
+
+@pytest.fixture
+def banks():
+    bank_a, bank_b = SimpleNamespace(charge=never), SimpleNamespace(charge=never)
+    return load_in_memory("ledger.py", "pay.py", "fallback.py", bank_a=bank_a, bank_b=bank_b)
+
+
+def test_every_delivery_follows_a_returned_failure(banks):
+    banks.bank_a.charge = lambda _: fail(ConnectionRefusedError)
+    before_next_call(banks.charges_b, lambda: fail(SystemExit))
+    with pytest.raises(SystemExit):
+        banks.charge(new_order())
+    banks.bank_a.charge, banks.bank_b.charge = never, lambda _: "receipt"
+    assert banks.charge(new_order()) == "receipt"
+
+
+def test_a_timeout_leads_to_no_fallback(banks):
+    banks.bank_a.charge = lambda _: fail(TimeoutError)
+    for error in (TimeoutError, idemd.AbandonedError):
+        with pytest.raises(error):
+            banks.charge(new_order())
+        banks.store.advance(30)
+
+
+@pytest.mark.parametrize("writes_before_pause", range(3))
+def test_the_database_refuses_a_worker_that_a_successor_has_overtaken(db, writes_before_pause):
+    statement, writes = SimpleNamespace(id="may", created_at=time.time()), []
+
+    class PausingDatabase:
+        execute, __exit__ = db.execute, db.__exit__
+
+        def __enter__(self):
+            writes.append(None)
+            if len(writes) == writes_before_pause + 1:
+                job.store.advance(30)
+                job.bank.bookings = lambda _: [SimpleNamespace(cents=cents) for cents in (3, 4)]
+                job.rebuild(statement)
+
+    bank = SimpleNamespace(bookings=lambda _: [SimpleNamespace(cents=cents) for cents in (1, 2)])
+    job = load_in_memory("statements.py", db=PausingDatabase(), bank=bank)
+    with pytest.raises(RuntimeError, match="a later attempt"):
+        job.rebuild(statement)
+    assert db.execute("SELECT cents FROM lines").fetchall() == [(3,), (4,)]
