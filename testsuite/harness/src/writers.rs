@@ -57,7 +57,7 @@ struct Shared {
 impl Writers {
     /// The usual kinds of keys. Tests compare the nodes' logs after the writers have stopped, so no record may expire. A slot
     /// move would convert the deadline of a string.
-    pub const KEYS: &[Keys] = &[Keys::Timeless, Keys::Jobs, Keys::Steps, Keys::Merged];
+    pub const KEYS: &[Keys] = &[Keys::Timeless, Keys::Jobs, Keys::Merged];
 
     /// Starts one thread per role, and waits for their first acknowledged writes.
     #[track_caller]

@@ -22,7 +22,7 @@ const KEYS: [Keys; 8] = [
     Keys::Timeless,
     Keys::Jobs,
     Keys::Timeless,
-    Keys::Steps,
+    Keys::Jobs,
     Keys::Timeless,
     Keys::Merged,
     Keys::Timeless,

@@ -12,7 +12,7 @@ use super::call::{Call, Decided};
 use super::idem_args::{duration_ms, tokens};
 use crate::counters::IdemMetric;
 use crate::decision::Decision;
-use crate::prefixes::{KeyPrefix, is_step};
+use crate::prefixes::KeyPrefix;
 use crate::view::View;
 
 /// The index of the first option, and the number of arguments with all options.
@@ -81,7 +81,7 @@ fn horizon(view: &mut View<'_>) -> Option<UnixMs> {
     view.horizon().map(|horizon| horizon.time)
 }
 
-/// The error for a new operation whose prefix is at its limit. A step belongs to an operation that has begun, so it has none.
+/// The error for a new operation whose prefix is at its limit.
 ///
 /// Forgotten records have their own count, because a backlog in doubt must not keep new operations out.
 #[inline]
@@ -91,7 +91,7 @@ fn refuse_at_limit<'c, 'k>(key: &[u8], is_forgotten: bool, view: &mut View<'k>) 
         true => (pending.forgotten, "forgotten"),
         false => (pending.operations, "pending"),
     };
-    let is_refused = count >= prefix.pending_max? && !is_step(key);
+    let is_refused = count >= prefix.pending_max?;
     is_refused.then(|| Decision::error(limit_error(prefix, kind)).counted(IdemMetric::Limited))
 }
 

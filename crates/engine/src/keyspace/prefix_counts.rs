@@ -1,7 +1,7 @@
 //! Counts the entries of each prefix as they enter and leave a database.
 
 use super::entry::EntryRef;
-use crate::prefixes::{KeyPrefixes, MemoryCounts, PendingCounts, is_step};
+use crate::prefixes::{KeyPrefixes, MemoryCounts, PendingCounts};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
@@ -33,9 +33,7 @@ impl Counts {
         if !entry.is_pending() {
             return entry.is_released().then_some(&mut self.memory.released);
         }
-        Some(if is_step(entry.key()) {
-            &mut self.pending.steps
-        } else if entry.is_forgotten() {
+        Some(if entry.is_forgotten() {
             &mut self.pending.forgotten
         } else {
             &mut self.pending.operations

@@ -23,7 +23,6 @@ impl Keyspace {
             let pending = &database.counts_of_prefix(prefix).pending;
             sum.operations += pending.operations;
             sum.forgotten += pending.forgotten;
-            sum.steps += pending.steps;
         }
         sum
     }

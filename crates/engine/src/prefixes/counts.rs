@@ -7,16 +7,9 @@ pub struct PendingCounts {
     pub operations: u64,
     /// The forgotten operations, which count against the same limit on their own.
     pub forgotten: u64,
-    /// The records with `#` in their key.
-    pub steps: u64,
 }
 
-/// The libraries store a step of the operation `key` under `key#name`.
-pub(crate) fn is_step(key: &[u8]) -> bool {
-    memchr::memchr(b'#', key).is_some()
-}
-
-/// The entries of one prefix that are in memory: IDEM records in any state, their steps, and ordinary keys.
+/// The entries of one prefix that are in memory: IDEM records in any state, and ordinary keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryCounts {
     /// All entries.

@@ -14,8 +14,8 @@ const PREFIXES_MAX: usize = 256;
 const LIST_BYTES_MAX: usize = 4096;
 /// The name for the keys that have no other prefix.
 const OTHER_KEYS: &str = "*";
-/// A `*` would look like a pattern, and a `#` would make each key a step. The others would need escapes in INFO and in errors.
-const RESERVED: &str = r#"*#'"\"#;
+/// A `*` would look like a pattern. The others would need escapes in INFO and in errors.
+const RESERVED: &str = r#"*'"\"#;
 
 /// One entry of [`KeyPrefixes`].
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,6 +16,5 @@ mod trie;
 
 pub(crate) use self::activity::Activities;
 pub use self::activity::Activity;
-pub(crate) use self::counts::is_step;
 pub use self::counts::{MemoryCounts, PendingCounts};
 pub use self::list::{KeyPrefix, KeyPrefixes};

@@ -62,7 +62,6 @@ fn a_list_has_one_spelling_and_bad_entries_are_named() {
     let many: String = (0..256).map(|number| format!("{number},")).collect();
     for (text, part) in [
         ("a:*", "`a:*` is not a prefix"),
-        ("a#", "`a#` is not a prefix"),
         ("a b", "`a b` is not a prefix"),
         ("é", "`é` is not a prefix"),
         ("=5", "* alone"),
@@ -97,7 +96,6 @@ fn running_operations_finish_above_the_limit() {
         "IDEM a:1 BEGIN f o 9000 HOLD 10 KEEP RETRYABLE",
         "acquired",
     );
-    expect(world, "IDEM a:1#charge BEGIN f o 9000", "acquired");
     assert_eq!(world.line("IDEM a:1 COMPLETE f o done").text(), "1");
     expect(world, "IDEM a:1 BEGIN f p 9000", "done");
 
@@ -112,6 +110,22 @@ fn running_operations_finish_above_the_limit() {
     );
     assert_eq!(figures(world, "a:").activity.idem(IdemMetric::Limited), 2);
     assert_eq!(world.node.counters().memory_refusals(), 0);
+}
+
+#[test]
+fn no_character_in_a_key_escapes_the_limit() {
+    let world = &mut world("a:=1");
+    expect(world, "IDEM a:#1 BEGIN f o 9000", "acquired");
+    for character in b'!'..=b'~' {
+        let key = [b'a', b':', character, b'2'];
+        let reply = world.run(&[b"IDEM", &key, b"BEGIN", b"f", b"o", b"9000"]).text();
+        assert!(
+            reply.contains("limit of 1 pending operations"),
+            "{}: {reply}",
+            key.escape_ascii()
+        );
+    }
+    assert_eq!(figures(world, "a:").pending.operations, 1);
 }
 
 #[test]
@@ -205,7 +219,7 @@ proptest! {
 
     #[test]
     fn counts_and_refusals_agree_with_a_scan(
-        commands in prop::collection::vec((prop_oneof![30 => select(COMMANDS), 1 => Just("FLUSHALL")], "[ab]{1,3}#?"), 100)
+        commands in prop::collection::vec((prop_oneof![30 => select(COMMANDS), 1 => Just("FLUSHALL")], "[ab]{1,3}c?"), 100)
     ) {
         let world = &mut world("a=2,abb=1,ba,*=1");
         for (command, key) in commands {
@@ -213,7 +227,7 @@ proptest! {
             let is_new = world.line(&format!("EXISTS {key}")).text() == "0";
             let pending = figures(world, name).pending;
             let is_at_limit = limit <= if command.contains("AGE") { pending.forgotten } else { pending.operations };
-            let must_refuse = command.contains("BEGIN") && is_new && is_at_limit && !key.contains('#');
+            let must_refuse = command.contains("BEGIN") && is_new && is_at_limit;
             let reply = world.line(&command.replace("KEY", &key)).text();
             prop_assert_eq!(reply.contains("OOM"), must_refuse, "{} {}: {}", command, key, reply);
 
@@ -223,9 +237,7 @@ proptest! {
             for (name, _) in LIMITS {
                 let mut expected = PendingCounts::default();
                 for key in keys.iter().filter(|key| limit_of(key).0 == name) {
-                    if key.contains('#') {
-                        expected.steps += 1;
-                    } else if world.line(&format!("IDEM {key} INSPECT")).text().contains("o-forgotten") {
+                    if world.line(&format!("IDEM {key} INSPECT")).text().contains("o-forgotten") {
                         expected.forgotten += 1;
                     } else {
                         expected.operations += 1;

@@ -51,8 +51,11 @@ fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 10] {
     [
         (
             "pending_records",
-            figures.pending.operations + figures.pending.forgotten + figures.pending.steps,
-            Metric::gauge("idem_prefix_pending_records", "Pending operations and steps."),
+            figures.pending.operations + figures.pending.forgotten,
+            Metric::gauge(
+                "idem_prefix_pending_records",
+                "Pending operations, including forgotten ones.",
+            ),
         ),
         (
             "pending_operations",

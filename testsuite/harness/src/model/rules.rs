@@ -57,9 +57,9 @@ pub(super) fn execute(key: &mut Key, command: &Command, now: &mut Now<'_>) -> Ex
     }
 }
 
-/// A prefix's limit may refuse any new operation. A step belongs to one that has begun.
+/// A prefix's limit may refuse any new operation.
 fn meets_limit(key: &str, now: &mut Now<'_>) -> bool {
-    key.starts_with(Keys::Limited.prefix()) && !key.contains('#') && now.choices.either()
+    key.starts_with(Keys::Limited.prefix()) && now.choices.either()
 }
 
 /// Precedes each command.

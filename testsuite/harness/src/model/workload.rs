@@ -31,8 +31,6 @@ pub enum Keys {
     Jobs,
     /// Jobs whose prefix may have a limit. The model allows its error for no other key.
     Limited,
-    /// Steps under that prefix, which the limit must not refuse.
-    Steps,
     /// Jobs with which merges compete.
     Merged,
     /// Jobs whose records expire.
@@ -43,11 +41,10 @@ pub enum Keys {
 
 impl Keys {
     /// Every kind.
-    pub const ALL: [Keys; 7] = [
+    pub const ALL: [Keys; 6] = [
         Keys::Timeless,
         Keys::Jobs,
         Keys::Limited,
-        Keys::Steps,
         Keys::Merged,
         Keys::Brief,
         Keys::Edited,
@@ -58,7 +55,7 @@ impl Keys {
         match self {
             Keys::Timeless => "timeless:",
             Keys::Jobs => "job:",
-            Keys::Limited | Keys::Steps => "limited:",
+            Keys::Limited => "limited:",
             Keys::Merged => "merged:",
             Keys::Brief => "brief:",
             Keys::Edited => "edited:",
@@ -155,8 +152,7 @@ impl Workload {
         };
         let number = rng.between(oldest, first_hot + HOT_KEYS - 1);
         let kind = self.kinds[usize::try_from(number).expect("the number is small") % self.kinds.len()];
-        let step = if kind == Keys::Steps { "#charge" } else { "" };
-        (kind, format!("{}{number}{step}", kind.prefix()))
+        (kind, format!("{}{number}", kind.prefix()))
     }
 
     fn edit(&self, rng: &mut Rng) -> Action {
