@@ -222,7 +222,7 @@ fn no_hold_and_no_record_ends_early_or_returns() {
         &[granted, (110, 110, plain("b"), "[pending]")]
     ));
 
-    let mut lines = vec![(0, 0, kept("a"), "[acquired 5 0]")];
+    let mut lines = vec![(0, 0, kept("a"), "[acquired 5]")];
     check(
         &lines,
         (5, 5, kept("b")),
@@ -241,7 +241,7 @@ fn no_hold_and_no_record_ends_early_or_returns() {
         &lines,
         (900, 900, kept("c")),
         &["[abandoned a 15000]"],
-        &["[abandoned a 15001]", "[pending]", "[acquired 6 0]"],
+        &["[abandoned a 15001]", "[pending]", "[acquired 6]"],
     );
     check(
         &lines,
@@ -255,9 +255,16 @@ fn no_hold_and_no_record_ends_early_or_returns() {
     check(
         &lines,
         (22, 22, kept("c")),
-        &["[acquired 6 22000]"],
-        &["[acquired 5 22000]", "[acquired 6 60000]", "[acquired]"],
+        &["[acquired 6]"],
+        &["[acquired 5]", "[acquired]"],
     );
+    lines.push((22, 22, kept("c"), "[acquired 6]"));
+    // The server's time is 100,000.
+    let right = "[state pending fingerprint f owner c deadline_ms :281474976710655 ttl_ms :281474976610655 \
+                 result_bytes :0 hold_until_ms :110000 created_ms :78000]";
+    let too_old = "[state pending fingerprint f owner c deadline_ms :281474976710655 ttl_ms :281474976610655 \
+                   result_bytes :0 hold_until_ms :110000 created_ms :40000]";
+    check(&lines, (22, 22, Action::Inspect), &[right], &[too_old]);
 }
 
 #[test]
@@ -277,29 +284,21 @@ fn one_server_ends_nothing_a_second_early_and_its_tokens_show_its_time() {
         };
         Action::Begin(of(owner), args)
     };
-    let granted = (0, 0, repeat("a"), "[acquired 5000 0]");
+    let granted = (0, 0, repeat("a"), "[acquired 5000]");
     assert!(is_steady(&[
         granted.clone(),
-        (1, 1, repeat("b"), "[acquired 5050 1000]")
+        (1, 1, repeat("b"), "[acquired 5050]")
     ]));
-    assert!(!is_steady(&[
-        granted,
-        (1, 1, repeat("b"), "[acquired 5049 1000]")
-    ]));
+    assert!(!is_steady(&[granted, (1, 1, repeat("b"), "[acquired 5049]")]));
 }
 
 #[test]
 fn a_grant_after_an_ended_hold_has_a_higher_token() {
     let lines = [
-        (0, 0, kept("a"), "[acquired 5 0]"),
+        (0, 0, kept("a"), "[acquired 5]"),
         (20, 20, Action::Abort(of("a")), ":1"),
     ];
-    check(
-        &lines,
-        (21, 21, kept("b")),
-        &["[acquired 6 21000]"],
-        &["[acquired 5 21000]"],
-    );
+    check(&lines, (21, 21, kept("b")), &["[acquired 6]"], &["[acquired 5]"]);
 }
 
 #[test]
@@ -318,7 +317,7 @@ fn no_lag_of_the_clock_makes_an_operation_younger() {
             &forgotten,
             (0, 0, retry),
             &["[abandoned a-forgotten 5]"],
-            &["[acquired 6 100000]"],
+            &["[acquired 6]"],
         );
     }
     check(&[], (0, 0, kept("a")), &[], &["-OOM the key prefix"]);
@@ -326,7 +325,7 @@ fn no_lag_of_the_clock_makes_an_operation_younger() {
 
 #[test]
 fn a_result_has_one_deadline_that_counts_from_the_right_command() {
-    let lines = [(0, 0, kept("a"), "[acquired 5 0]"), (50, 50, complete("a"), ":1")];
+    let lines = [(0, 0, kept("a"), "[acquired 5]"), (50, 50, complete("a"), ":1")];
     let right = "[state completed fingerprint f owner a deadline_ms :150000 ttl_ms :90000 result_bytes :1]";
     let from_begin =
         "[state completed fingerprint f owner a deadline_ms :100000 ttl_ms :40000 result_bytes :1]";

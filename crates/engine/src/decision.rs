@@ -121,7 +121,6 @@ impl<'c, 'k> Decision<'c, 'k> {
 pub(crate) struct Scratch<'a> {
     /// The digits of any 64-bit integer fit inline.
     digits: OnceCell<SmallVec<[u8; 24]>>,
-    second_digits: OnceCell<SmallVec<[u8; 24]>>,
     records: OnceCell<Vec<(u8, Record<'a>)>>,
     with_tombstones: OnceCell<Vec<(u8, Record<'a>)>>,
     copy: OnceCell<Vec<u8>>,
@@ -143,19 +142,12 @@ impl<'a> Scratch<'a> {
     }
 
     pub(crate) fn digits(&self, number: i64) -> &[u8] {
-        self.digits.get_or_init(|| decimal(number))
-    }
-
-    pub(crate) fn second_digits(&self, number: i64) -> &[u8] {
-        self.second_digits.get_or_init(|| decimal(number))
+        self.digits
+            .get_or_init(|| SmallVec::from_slice(itoa::Buffer::new().format(number).as_bytes()))
     }
 
     /// Stores the sub-records of a Transaction record.
     pub(crate) fn records(&self, make: impl FnOnce() -> Vec<(u8, Record<'a>)>) -> &[(u8, Record<'a>)] {
         self.records.get_or_init(make)
     }
-}
-
-fn decimal(number: i64) -> SmallVec<[u8; 24]> {
-    SmallVec::from_slice(itoa::Buffer::new().format(number).as_bytes())
 }

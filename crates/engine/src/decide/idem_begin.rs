@@ -65,7 +65,7 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
                 let now = view.now();
                 let state = IdemState::pending(args.options.hold_ms.map(|hold_ms| now.get() + hold_ms));
                 let record = args.put(state, args.owner, Deadline::at(now.get() + args.ttl_ms));
-                let reply = acquired(call, args, state, now, view)?;
+                let reply = acquired(call, args, now, view)?;
                 Decision::record(call.db, record, reply).counted(IdemMetric::Acquired)
             }
         },
@@ -124,7 +124,7 @@ fn put_kept<'c: 'k, 'k>(
         };
         Decision::record(call.db, args.put(state, owner, deadline), reply).counted(metric)
     } else {
-        let reply = acquired(call, args, state, now, view)?;
+        let reply = acquired(call, args, now, view)?;
         Decision::record(call.db, args.put(state, args.owner, deadline), reply).counted(IdemMetric::Acquired)
     };
     decision.effects.begins_kept = Some(kept.into());
@@ -158,7 +158,7 @@ fn answer_pending<'c: 'k, 'k>(
             Pending::Reacquired if args.options.has_fence => {
                 // No record carries the present time, so a restart could grant the key at an earlier one.
                 let time = view.log_time();
-                Decision::reply(acquired(call, args, record.state, time, view)?)
+                Decision::reply(acquired(call, args, time, view)?)
             }
             Pending::Reacquired => Decision::reply(word("acquired")),
             Pending::TooLate { since_ms } => {
@@ -180,12 +180,11 @@ fn answer_pending<'c: 'k, 'k>(
     )
 }
 
-/// The reply `acquired`. FENCE adds the fencing token of `time`, and for a kept record the operation's age.
+/// The reply `acquired`. FENCE adds the fencing token of `time`.
 #[inline(always)]
 fn acquired<'c: 'k, 'k>(
     call: Call<'c>,
     args: Arguments<'c>,
-    state: IdemState,
     time: UnixMs,
     view: &View<'k>,
 ) -> Result<Reply<'k>, Text> {
@@ -195,17 +194,7 @@ fn acquired<'c: 'k, 'k>(
     let token = fencing_token(view.slot_version(args.key), time.get());
     let token = token.map_err(|error| format!("ERR {error}"))?;
     let token = call.scratch.digits(token.cast_signed());
-    Ok(match state.origin().filter(|_| args.options.has_keep) {
-        Some(origin) => {
-            let age_ms = view.now().get().saturating_sub(origin.created_ms);
-            Reply::bulks(&[
-                b"acquired",
-                token,
-                call.scratch.second_digits(age_ms.cast_signed()),
-            ])
-        }
-        None => Reply::bulks(&[b"acquired", token]),
-    })
+    Ok(Reply::bulks(&[b"acquired", token]))
 }
 
 fn abandoned<'c: 'k, 'k>(call: Call<'c>, owner: &'k [u8], since_ms: u64) -> Reply<'k> {

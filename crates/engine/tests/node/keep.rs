@@ -101,7 +101,8 @@ fn a_doubt_ends_only_if_neither_the_stored_age_nor_the_new_one_raises_it() {
         IDEM k BEGIN f b 5000 HOLD 50 KEEP => ["pending"] ~ nothing
         IDEM k BEGIN f b 555 HOLD 50 KEEP AGE 0 => ["pending"] ~ nothing
         IDEM k BEGIN g b 5000 HOLD 50 KEEP AGE 500 => ["conflict"] ~ nothing
-        IDEM k BEGIN f b 5000 HOLD 50 KEEP AGE 0 FENCE => ["acquired" "10000" "500"]
+        IDEM k BEGIN f b 5000 HOLD 50 KEEP AGE 0 FENCE => ["acquired" "10000"]
+        IDEM k INSPECT => ["state" "pending" "fingerprint" "f" "owner" "b" "deadline_ms" 281474976710655 "ttl_ms" 281474976700655 "result_bytes" 0 "hold_until_ms" 10050 "created_ms" 9500]
         IDEM k BEGIN f c 5000 HOLD 50 KEEP AGE 500 => ["pending"] ~ nothing
         IDEM k ABORT f a-forgotten => 0
         @10401
@@ -162,19 +163,45 @@ fn a_repeated_raise_writes_nothing() {
 
 #[test]
 fn the_age_counts_from_the_first_attempt_across_a_release() {
-    check(
-        r#"
-        @1000
-        IDEM k BEGIN f a 5000 HOLD 10 KEEP AGE 300 FENCE => ["acquired" "1000" "300"]
-        @1005
-        IDEM k BEGIN f a 5000 HOLD 10 KEEP FENCE RETRYABLE => ["acquired" "1000" "305"] ~ nothing
-        @2000
-        IDEM k ABORT f a => 1
-        IDEM k BEGIN g b 5000 HOLD 10 KEEP FENCE => ["acquired" "2000" "1300"]
-        IDEM k ABORT g b => 1 ~ idem k 7000 released
-        IDEM k BEGIN f c 5000 HOLD 10 KEEP AGE 1500 FENCE => ["acquired" "2000" "1500"]
-        "#,
-    );
+    let world = &mut World::new(Durability::Always);
+    for (script, created_ms) in [
+        (
+            r#"
+            @1000
+            IDEM k BEGIN f a 5000 HOLD 10 KEEP AGE 300 FENCE => ["acquired" "1000"]
+            "#,
+            700,
+        ),
+        (
+            r#"
+            @1005
+            IDEM k BEGIN f a 5000 HOLD 10 KEEP FENCE RETRYABLE => ["acquired" "1000"] ~ nothing
+            "#,
+            700,
+        ),
+        (
+            r#"
+            @2000
+            IDEM k ABORT f a => 1
+            IDEM k BEGIN g b 5000 HOLD 10 KEEP FENCE => ["acquired" "2000"]
+            "#,
+            700,
+        ),
+        (
+            r#"
+            IDEM k ABORT g b => 1 ~ idem k 7000 released
+            IDEM k BEGIN f c 5000 HOLD 10 KEEP AGE 1500 FENCE => ["acquired" "2000"]
+            "#,
+            500,
+        ),
+    ] {
+        check_in(world, script);
+        let record = world.line("IDEM k INSPECT").text();
+        assert!(
+            record.ends_with(&format!(r#""created_ms" {created_ms}]"#)),
+            "{script}{record}"
+        );
+    }
 }
 
 #[test]

@@ -45,7 +45,7 @@ impl Expected {
             (Expected::Error(code), _) => reply.as_error().is_some_and(|error| error.starts_with(code)),
             (Expected::Words(expected), _) => words.iter().copied().eq(expected.iter().map(String::as_bytes)),
             (Expected::Completed(result), _) => words == [b"completed", &result.to_bytes()[..]],
-            (Expected::Acquired(args), _) => accept_grant(*args, &words, key, now),
+            (Expected::Acquired(args), _) => accept_grant(*args, &words, key),
             (Expected::Abandoned, Stored::Record(record)) => accept_abandoned(record, &words, now),
             (Expected::Abandoned, _) => unreachable!("only a record is abandoned"),
             (Expected::Inspection, Stored::Record(record)) if !record.is_released() => {
@@ -74,24 +74,15 @@ fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
 /// The fencing token of a grant. Without shards, it is a time that the server has reached.
 pub(super) fn fencing_token(reply: &Value) -> Option<i64> {
     match reply.as_items()? {
-        [word, token, ..] if word.as_bytes()? == b"acquired" => number(token.as_bytes()?),
+        [word, token] if word.as_bytes()? == b"acquired" => number(token.as_bytes()?),
         _ => None,
     }
 }
 
-fn accept_grant(args: Begin, words: &[&[u8]], key: &mut Key, now: &Now<'_>) -> bool {
-    let origin = match &key.stored {
-        Stored::Record(record) if args.has_keep => record.origin(),
-        _ => None,
-    };
-    let token = match (words, origin) {
-        ([b"acquired"], _) => return !args.has_fence,
-        ([b"acquired", token], None) => token,
-        ([b"acquired", token, age], Some(origin))
-            if number(age).is_some_and(|age_ms: i64| now.is_ahead_by(origin.created, -age_ms)) =>
-        {
-            token
-        }
+fn accept_grant(args: Begin, words: &[&[u8]], key: &mut Key) -> bool {
+    let token = match words {
+        [b"acquired"] => return !args.has_fence,
+        [b"acquired", token] => token,
         _ => return false,
     };
     let token_min = key.token + u64::from(key.has_grant_ended);

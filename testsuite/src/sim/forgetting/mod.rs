@@ -14,7 +14,7 @@
 //! | `grant_follows_abort` | A second owner acquires a key only after an ABORT, or with REPEAT. |
 //! | `kept_stays` | A kept record ends only by a result, ABORT or an injected loss. |
 //! | `no_needless_doubt` | A young operation that was created after the last loss is never in doubt. |
-//! | `age_is_true` | The age in `acquired` is that of the operation, on whichever shard. |
+//! | `age_is_true` | After a grant, the record has the operation's age, on whichever shard. |
 //! | `operations_end` | Each operation completes once the faults have stopped. |
 //! | `old_needs_resolver` | No abandoned operation runs unasked after `repeat_for`. |
 //! | `no_needless_refusal` | REPEAT takes a younger one over. |

@@ -59,7 +59,7 @@ impl Operation {
             } else if !self.has_age() {
                 self.aged_since = shards.now;
             }
-            self.check_age(reply[2].parse().expect("the age is a number"), shards)?;
+            self.check_age(shards)?;
             self.note_grant(worker, shards)?;
         } else if reply[0] == "abandoned" && meets_attempt {
             self.note_refusal(shards, reached)?;
@@ -108,7 +108,14 @@ impl Operation {
             .is_some_and(|repeatable| self.age_ms_min(shards) >= repeatable.repeat_for_ms)
     }
 
-    fn check_age(&self, age_ms: u64, shards: &Shards) -> Result<(), Violation> {
+    fn check_age(&self, shards: &mut Shards) -> Result<(), Violation> {
+        let record = shards.call(&self.key, &format!("IDEM {} INSPECT", self.key));
+        let field = |name: &str| {
+            let number = record.entry(name.as_bytes()).and_then(Value::as_int);
+            number.expect("a kept record has this field").cast_unsigned()
+        };
+        let server_ms = field("deadline_ms") - field("ttl_ms");
+        let age_ms = server_ms.saturating_sub(field("created_ms"));
         let ages_ms = self.age_ms_min(shards)..=self.age_ms_max(shards);
         let is_falsified =
             shards.lacks(Safeguard::DoubtOldOperations) || shards.lacks(Safeguard::InheritCreation);
