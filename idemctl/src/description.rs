@@ -10,7 +10,6 @@ use crate::exit::Result;
 use crate::operation::{Fields, Name, Operation, State, db_flag};
 use crate::output::{counted, duration, escaped, key_word, time, word};
 use crate::primary::{Primary, Session};
-use crate::steps::may_be_step;
 
 /// The bytes of a result that the text shows.
 const SHOWN_BYTES_MAX: usize = 2000;
@@ -136,12 +135,9 @@ impl Description {
         self.operation.as_ref().map_or(State::Missing, Operation::state)
     }
 
-    /// A step's derived ids are those of its operation, which has another record.
+    /// The id for `--derive`.
     fn derived_id(&self) -> Option<String> {
-        let operation = self
-            .operation
-            .as_ref()
-            .filter(|operation| !may_be_step(operation))?;
+        let operation = self.operation.as_ref()?;
         operation.derived_id(Some(self.derive_name.as_deref()?))
     }
 
@@ -281,9 +277,6 @@ pub(crate) fn rows_of_result(result: &[u8], is_http: bool) -> Vec<(&'static str,
 fn meaning_of(operation: &Operation) -> &'static str {
     match operation.state() {
         State::Completed => "a retry gets the stored result",
-        State::Abandoned if operation.is_resumable() => {
-            "its worker has died or hangs, and the next retry resumes it"
-        }
         State::Abandoned if operation.marks().is_repeatable => {
             "its work has failed and may have taken effect; a retry within repeat_for finishes it, so complete it only if all its effects exist"
         }
@@ -294,9 +287,6 @@ fn meaning_of(operation: &Operation) -> &'static str {
 
 fn meaning_of_forgotten(operation: &Operation) -> &'static str {
     match operation.state() {
-        State::Abandoned if operation.is_resumable() => {
-            "the server may have lost its record, and the next retry resumes it"
-        }
         State::Abandoned => {
             "it is older than the horizon or than nine tenths of its retention, so it may have run although the server has no record of that"
         }

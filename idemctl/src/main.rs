@@ -43,7 +43,6 @@ mod primary;
 mod result;
 mod scan;
 mod shards;
-mod steps;
 mod survey;
 mod waiting;
 

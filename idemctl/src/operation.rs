@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use idem_client::Inspection;
-use idem_client::internal::{OwnerKind, OwnerMarks, derive, derive_for_request, split_step_key};
+use idem_client::internal::{OwnerKind, OwnerMarks, derive, derive_for_request};
 use idem_client::redis::{self, Cmd, FromRedisValue, RedisResult, Value};
-use idem_http_format::hash::{GATEWAY_NAME, STORAGE_PREFIX, derive_in_version_0_2};
+use idem_http_format::hash::GATEWAY_NAME;
 use idem_protocol::Deadline;
 use serde::Serialize;
 
@@ -34,14 +34,7 @@ impl<'a> Attempt<'a> {
 
     /// Whether an HTTP adapter has begun the operation. Its key then contains a hash, and its result must be an envelope.
     pub(crate) fn is_http(self) -> bool {
-        matches!(self.marks().kind, OwnerKind::Http | OwnerKind::Gateway) || self.is_unmarked_http()
-    }
-
-    /// The adapters of version 0.2.0 had one prefix, and no mark. A handler's step has that prefix too.
-    fn is_unmarked_http(self) -> bool {
-        self.marks().kind == OwnerKind::Plain
-            && self.key.starts_with(STORAGE_PREFIX.as_bytes())
-            && split_step_key(self.key).is_none()
+        matches!(self.marks().kind, OwnerKind::Http | OwnerKind::Gateway)
     }
 }
 
@@ -204,10 +197,6 @@ impl Operation {
         }
     }
 
-    pub(crate) fn is_resumable(&self) -> bool {
-        self.marks().kind == OwnerKind::Resumable
-    }
-
     pub(crate) fn is_http(&self) -> bool {
         self.attempt().is_http()
     }
@@ -222,17 +211,11 @@ impl Operation {
 
     /// The key that the work got from `derive(name)`. The gateway has one such key, which needs no name.
     pub(crate) fn derived_id(&self, name: Option<&str>) -> Option<String> {
-        let key = &self.key;
-        let fingerprint = &self.record.fingerprint;
-        match self.marks().kind {
-            OwnerKind::Gateway => derive_for_request(GATEWAY_NAME, key, fingerprint).ok(),
-            OwnerKind::Http => derive_for_request(name?, key, fingerprint).ok(),
-            _ if self.attempt().is_unmarked_http() => Some(derive_in_version_0_2(
-                key,
-                fingerprint,
-                name.unwrap_or(GATEWAY_NAME),
-            )),
-            OwnerKind::Plain | OwnerKind::Resumable => derive(name?, key).ok(),
+        let is_gateway = self.marks().kind == OwnerKind::Gateway;
+        let name = if is_gateway { GATEWAY_NAME } else { name? };
+        match self.is_http() {
+            true => derive_for_request(name, &self.key, &self.record.fingerprint).ok(),
+            false => derive(name, &self.key).ok(),
         }
     }
 

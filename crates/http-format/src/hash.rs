@@ -54,9 +54,3 @@ pub fn storage_key(prefix: &str, namespace: &str, principal: [&str; 3], scope: &
     let hash = fields.fold(FieldHash::default(), |hash, field| hash.field(field.as_bytes()));
     format!("{prefix}{{{}}}", hash.hex())
 }
-
-/// The derived key that a handler got from version 0.2.0. idemctl needs it for the records that this version has left.
-pub fn derive_in_version_0_2(storage_key: &[u8], fingerprint: &[u8], purpose: &str) -> String {
-    let hash = FieldHash::default().field(storage_key).field(fingerprint);
-    hash.field(purpose.as_bytes()).hex()
-}

@@ -1,21 +1,19 @@
 //! `idemctl pending`: lists unfinished operations.
 
 use idem_cli::parse::{self, Bytes};
-use serde::Serialize;
 
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Exit, Result};
-use crate::operation::{Fields, db_flag};
-use crate::output::{Output, counted, duration, key_word, note, table, to_json};
+use crate::operation::{Operation, db_flag};
+use crate::output::{Output, counted, duration, key_word, note, table, to_json, word};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
-use crate::steps::{beside_operations, state_in_words};
 
 const HELP: &str = "\
 The list has only the keys that the user may read. Keys are quoted where needed, so that you can paste them into \
-`idemctl resolve`. A step follows its operation. Operations without KEEP come first, because they can run again at their \
+`idemctl resolve`. Operations without KEEP come first, because they can run again at their \
 deadline. The others follow, oldest first. JSON fields: key, owner, fingerprint, hold_until_ms, deadline_ms, created_ms, \
-kept, forgotten, db unless it is 0, and step for such a step.";
+kept, forgotten, and db unless it is 0.";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -36,14 +34,6 @@ pub(crate) struct Args {
     target: Target,
 }
 
-#[derive(Serialize)]
-struct Line<'a> {
-    #[serde(flatten)]
-    fields: Fields,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    step: Option<&'a str>,
-}
-
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let query = Query {
         db: args.db,
@@ -53,20 +43,18 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         limit: args.limit,
     };
     let found = scan(&mut Primary::find(Deployment::new(&args.target)?).await?, &query).await?;
-    let rows = beside_operations(&found.operations);
     if out.is_json {
-        out.lines(rows.iter().map(|row| {
-            let fields = row.record.fields();
-            let step = row.step;
-            to_json(&Line { fields, step })
-        }))?;
-    } else if !rows.is_empty() {
-        let rows = rows.iter().map(|row| {
-            let operation = row.record;
-            let indent = row.step.map_or("", |_| "  ");
+        out.lines(
+            found
+                .operations
+                .iter()
+                .map(|operation| to_json(&operation.fields())),
+        )?;
+    } else if !found.operations.is_empty() {
+        let rows = found.operations.iter().map(|operation| {
             [
-                format!("{indent}{}{}", key_word(&operation.key), db_flag(operation.db)),
-                state_in_words(row),
+                key_word(&operation.key) + &db_flag(operation.db),
+                state_in_words(operation),
                 operation.hold(),
                 operation
                     .age_ms()
@@ -98,4 +86,15 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     }
     found.check_gap()?;
     Ok(Exit::fine_if(found.is_complete()))
+}
+
+/// The state for the list, such as `abandoned request`.
+fn state_in_words(operation: &Operation) -> String {
+    let kind = if operation.is_http() { " request" } else { "" };
+    let doubt = if operation.is_forgotten() {
+        ", forgotten"
+    } else {
+        ""
+    };
+    word(operation.state()) + kind + doubt
 }

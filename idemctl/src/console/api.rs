@@ -15,7 +15,6 @@ use crate::operation::{Operation, State, db_flag};
 use crate::output::{escaped, key_word};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
-use crate::steps::beside_operations;
 use crate::survey::{Info, Survey};
 
 /// The page lists this many abandoned operations.
@@ -89,10 +88,8 @@ impl Api {
             limit: LISTED_MAX,
         };
         let found = scan(&mut self.primary().0, &query).await?;
-        let operations = beside_operations(&found.operations).into_iter().map(|row| {
-            let operation = row.record;
+        let operations = found.operations.iter().map(|operation| {
             json!({
-                "step": row.step,
                 "key": escaped(&operation.key[..operation.key.len().min(KEY_BYTES_MAX)]),
                 "is_truncated": operation.key.len() > KEY_BYTES_MAX,
                 "db": operation.db,

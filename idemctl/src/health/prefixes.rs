@@ -25,7 +25,7 @@ const OUTCOMES: [&str; 8] = [
 #[derive(Debug, Serialize)]
 pub(crate) struct PrefixRow {
     pub(crate) prefix: String,
-    /// Operations and steps.
+    /// Includes the forgotten operations.
     pub(crate) pending: u64,
     pub(crate) abandoned: u64,
     /// The keys of any kind in the primary's memory, and their size.
@@ -38,7 +38,7 @@ pub(crate) struct PrefixRow {
     pub(crate) written_bytes: u64,
 }
 
-/// Pending operations, without their steps.
+/// Pending operations, without the forgotten ones.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Limit {
     pub(crate) used: u64,

@@ -118,10 +118,10 @@ async function main(browser) {
   assert.doesNotMatch(await page.locator("dialog").innerText(), /--postpone|run again/);
   await checkLayout(page, "forgotten-key");
   await page.keyboard.press("Escape");
-  // A step follows its operation, although its deadline would put it first.
-  await redis.call("IDEM", `${keys[0]}#ledger`, "BEGIN", "f", "o", DAY_MS / 3, "HOLD", 1);
-  await sees("#abandoned tbody tr:nth-child(2)", new RegExp(`step ${keys[0]}#ledger.*7h 5\\dm$`));
-  keys.push(`${keys[0]}#ledger`);
+  // An operation without KEEP comes first, because it can run again at its deadline.
+  keys.push("payments:order-48230");
+  await redis.call("IDEM", keys.at(-1), "BEGIN", "f", "o", DAY_MS / 3, "HOLD", 1);
+  await sees("#abandoned tbody tr:nth-child(1)", /order-48230.*7h 5\dm$/);
   await redis.call("IDEM", HOSTILE, "BEGIN", "f", HOSTILE, DAY_MS, "HOLD", 1);
   await page.locator("#abandoned button", { hasText: HOSTILE_TEXT }).press("Enter");
   await page.locator("dialog .command", { hasText: "--abort" }).getByRole("button").press("Enter");

@@ -30,6 +30,7 @@ fn a_program_cannot_abort_a_request_without_its_derived_id() {
     abandon(&node, text("key"), text("fingerprint"), "enc-12345678-http-o");
     let resolve = "resolve ADDR --prefix payments: --ask ./ask --yes";
     check(&idemctl(&node, resolve), 2, "pass --derive");
+    check(&idemctl(&node, "pending ADDR"), 0, "abandoned request");
     check(
         &idemctl(&node, &format!("{resolve} --derive 'a b'")),
         1,
@@ -60,35 +61,18 @@ fn the_gateways_id_needs_no_name() {
     assert_eq!(asked(&node), format!("{},1,{}\n", text("key"), text("derived")));
 }
 
-/// The step of a handler has an ordinary result, although its key has the prefix of a request.
 #[test]
-fn a_step_has_the_derived_id_of_its_operation() {
+fn an_executors_id_depends_only_on_its_key() {
     let node = Node::primary(options());
-    let vector = vectors()["http_derived"][0].take();
+    let vector = vectors()["operations"][0].take();
     let text = |name: &str| vector[name].as_str().unwrap();
-    let step = format!("{}#charge", text("key"));
-    abandon(&node, &step, &"a".repeat(64), "o");
+    let key = [text("prefix"), text("key")].concat();
+    abandon(&node, &key, "f", "o");
     let resolve = format!(
-        "resolve ADDR --prefix idem: --ask ./ask --steps --yes --derive {}",
+        "resolve ADDR --prefix {} --ask ./ask --yes --derive {}",
+        text("prefix"),
         text("name")
     );
-    check(&idemctl(&node, &resolve), 2, "needs its operation");
-    abandon(&node, text("key"), text("fingerprint"), "http-o");
-    check(&idemctl(&node, &resolve), 0, "2 aborted");
-    assert!(asked(&node).contains(&format!("{step},,{}\n", text("derived"))));
-}
-
-#[test]
-fn a_clients_key_with_a_hash_sign_is_not_a_step() {
-    let node = Node::primary(options());
-    abandon(&node, "shop:pay:user:invoice#7", &"a".repeat(64), "http-o");
-    check(&idemctl(&node, "pending ADDR"), 0, "abandoned request");
-    check(
-        &idemctl(
-            &node,
-            "resolve ADDR --prefix shop: --ask ./ask --derive bank --yes",
-        ),
-        0,
-        "1 aborted",
-    );
+    check(&idemctl(&node, &resolve), 0, "1 aborted");
+    assert_eq!(asked(&node), format!("{key},,{}\n", text("derived")));
 }

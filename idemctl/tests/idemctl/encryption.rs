@@ -26,11 +26,11 @@ fn server() -> Node {
     node
 }
 
-fn abandon_encrypting(node: &Node, key: &str, fingerprint: &str) {
+fn abandon_encrypting(node: &Node, key: &str, fingerprint: &str, owner: &str) {
     let encryption = Encryption::new(KeyFile::read(node.dir.path().join("keys")).unwrap());
     let mark = String::from_utf8(encryption.mark()).unwrap();
     let begin = |owner| node.ask(&format!("IDEM {key} BEGIN {fingerprint} {owner} 600000 HOLD 1"));
-    begin(format!("enc-{mark}-dead"));
+    begin(format!("enc-{mark}-{owner}"));
     wait_until("the hold has ended", || {
         begin("other".to_owned()).contains("abandoned")
     });
@@ -42,7 +42,7 @@ async fn a_worker_replays_the_results_that_resolve_and_replace_have_encrypted() 
     let encryption = Encryption::new(KeyFile::read(node.dir.path().join("keys")).unwrap());
     let fingerprint = String::from_utf8(encryption.fingerprint(b"request")).unwrap();
     for key in ["pay:1", "pay:2", "large"] {
-        abandon_encrypting(&node, key, &fingerprint);
+        abandon_encrypting(&node, key, &fingerprint, "dead");
     }
     node.ask("IDEM foreign BEGIN f enc-01234567-dead 600000 HOLD 1");
     abandon(&node, ["plain"]);
@@ -106,7 +106,7 @@ async fn a_worker_replays_the_results_that_resolve_and_replace_have_encrypted() 
 fn inspect_decrypts_a_result_or_names_its_key() {
     let node = server();
     let key = "idem:http:v1:a";
-    abandon_encrypting(&node, key, "f");
+    abandon_encrypting(&node, key, "f", "http-dead");
     let resolve = format!("resolve ADDR {key} --completed result --http-status 201 --encryption-key-file");
     check(
         &idemctl(&node, &format!("{resolve} result")),

@@ -18,7 +18,6 @@ mod pair;
 mod pending;
 mod replace;
 mod resolve;
-mod steps;
 mod support;
 mod teams;
 mod tls;

@@ -9,8 +9,8 @@ use idem_harness::wait::wait_until;
 use serde_json::{Value, json};
 
 use crate::support::{
-    HOUR_MS, abandon, abandon_kept, begin, begin_kept, check, idemctl, in_terminal, install, json_lines,
-    without_horizon,
+    HOUR_MS, abandon, abandon_kept, abandon_request, begin, begin_kept, check, idemctl, in_terminal, install,
+    json_lines, without_horizon,
 };
 
 /// The lines of a `--stream` program that set `key` for each question.
@@ -169,8 +169,15 @@ fn one_program_answers_for_all_keys() {
     ];
     abandon_kept(
         &node,
-        answers.map(|(key, ..)| (key, if key == "late" { 30 * HOUR_MS } else { 0 })),
+        [
+            ("done", 0),
+            ("unknown", 0),
+            ("text", 0),
+            ("empty", 0),
+            ("late", 30 * HOUR_MS),
+        ],
     );
+    let id = abandon_request(&node, "idem:http:v1:a");
     abandon(&node, ["done\n"]);
     let cases =
         answers.map(|(key, fields, _)| format!(r#"{key}) printf '%s\n' '{{"key":"{key}",{fields}}}' ;;"#));
@@ -205,11 +212,7 @@ fn one_program_answers_for_all_keys() {
         serde_json::from_str::<Value>(questions.lines().next().unwrap()).unwrap(),
         json!({ "key": "late", "db": 0, "hashed": false, "operation": null, "created_ms": created_ms, "forgotten": true })
     );
-    assert!(questions.contains(&idem_http_format::hash::derive_in_version_0_2(
-        b"idem:http:v1:a",
-        b"f",
-        "gateway"
-    )));
+    assert!(questions.contains(&id));
 }
 
 /// The program answers correctly for the first key, and misbehaves for the second one.

@@ -6,7 +6,7 @@ use idem_harness::process::program;
 use idem_harness::require;
 use idem_protocol::escape::escape;
 
-use crate::support::{HOSTILE, abandon, begin, check, idemctl, install, json_lines, shell};
+use crate::support::{HOSTILE, abandon, abandon_request, begin, check, idemctl, install, json_lines, shell};
 
 fn server() -> Node {
     let node = Node::primary(options());
@@ -268,7 +268,7 @@ fn a_shell_reads_each_key_exactly_or_is_not_asked() {
 #[test]
 fn an_empty_body_needs_a_flag_or_a_status_without_a_body() {
     let node = server();
-    abandon(&node, ["idem:http:v1:a"]);
+    abandon_request(&node, "idem:http:v1:a");
     fs::write(node.dir.path().join("empty"), "").unwrap();
     for (status, flag, is_accepted) in [(200, "", false), (200, "--raw", true), (204, "", true)] {
         install(&node.dir.path().join("ask"), &format!("echo done {status}"));
@@ -380,7 +380,8 @@ fn an_answer_about_one_attempt_never_touches_another() {
 #[test]
 fn an_http_key_gets_only_a_response_that_the_layer_can_replay() {
     let node = server();
-    node.ask("IDEM idem:http:v1:a BEGIN f o 600000 HOLD 1; IDEM idem:http:v1:b BEGIN f o 600000 HOLD 1");
+    abandon_request(&node, "idem:http:v1:a");
+    let id = abandon_request(&node, "idem:http:v1:b");
     abandon(&node, ["plain"]);
     for (arguments, text) in [
         ("idem:http:v1:a", "--http-status"),
@@ -432,7 +433,6 @@ fn an_http_key_gets_only_a_response_that_the_layer_can_replay() {
         reply.as_items().unwrap()[1].as_bytes().unwrap().to_vec(),
     )
     .unwrap();
-    let id = idem_http_format::hash::derive_in_version_0_2(b"idem:http:v1:b", b"f", "gateway");
     assert_eq!(
         (response.status().as_u16(), &response.body()[..]),
         (402, id.as_bytes())

@@ -3,9 +3,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use idem_client::internal::derive_for_request;
 use idem_harness::nodes::Node;
 use idem_harness::process::program::{self, Output};
 use idem_harness::wait::wait_until;
+use idem_http_format::hash::GATEWAY_NAME;
 use serde_json::Value;
 
 pub(crate) const IDEMCTL: &str = env!("CARGO_BIN_EXE_idemctl");
@@ -128,6 +130,14 @@ pub(crate) fn abandon(node: &Node, keys: impl IntoIterator<Item: AsRef<[u8]>>) {
         assert_eq!(begin(node, key.as_ref()).0, "acquired");
     }
     wait_for_holds(node);
+}
+
+/// Like [`abandon`], for a request of the gateway with the fingerprint `f`. Returns its derived id.
+pub(crate) fn abandon_request(node: &Node, key: &str) -> String {
+    let begin = format!("IDEM {key} BEGIN f http-gateway-dead 86400000 HOLD 1 KEEP");
+    assert_eq!(node.ask(&begin), "[acquired]");
+    wait_for_holds(node);
+    derive_for_request(GATEWAY_NAME, key.as_bytes(), b"f").unwrap()
 }
 
 /// A BEGIN of the owner `dead`, with a retention of one day. An age above nine tenths of that is in doubt.

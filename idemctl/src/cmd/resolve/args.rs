@@ -98,9 +98,6 @@ pub(crate) struct Args {
     /// With --stream: also about keys that idemctl escapes.
     #[arg(long, conflicts_with_all = ["completed", "abort", "postpone"])]
     pub(super) binary_keys: bool,
-    /// With --prefix, also act on steps, and abort operations that have steps. A step's key ends with `#` and its name.
-    #[arg(long, conflicts_with_all = ["operation", "postpone"])]
-    pub(super) steps: bool,
     #[command(flatten)]
     pub(super) key_file: KeyFileFlag,
     /// With --prefix, do not ask after the preview.

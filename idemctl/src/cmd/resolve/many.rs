@@ -19,7 +19,6 @@ use crate::output::{Output, counted, duration, key_word, note};
 use crate::primary::Primary;
 use crate::result;
 use crate::scan::{Found, Query, scan};
-use crate::steps::{Parents, may_be_step};
 
 /// One run handles this many operations, to bound the memory.
 const OPERATIONS_MAX: usize = 1_000_000;
@@ -55,26 +54,13 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
     let found = scan(&mut primary, &query).await?;
     explain_exclusions(&mut primary, &query, &found).await?;
 
-    let parents = Parents::of(&found.operations);
-    let (mut selected, mut skipped) = (Vec::new(), Vec::new());
-    for operation in &found.operations {
-        match reason_to_skip(args, operation, &parents) {
-            None => selected.push(operation),
-            Some(reason) => skipped.push((operation, Outcome::unresolved("unknown", reason))),
-        }
-    }
+    let selected = &found.operations;
     if let (Some(bytes), Some(first)) = (&result, selected.first()) {
         result::encode_checked(first.attempt(), bytes.clone(), args.response(), args.raw)
             .map_err(Error::new)?;
     }
     if args.postpone.is_none() && !selected.is_empty() {
-        note(preview(&selected, result.is_none()).join("\n  "));
-        if !skipped.is_empty() {
-            let count = skipped.len();
-            note(format!(
-                "{count} steps and operations with steps are not selected; they need --steps, and a decision for each step"
-            ));
-        }
+        note(preview(selected, result.is_none()).join("\n  "));
         let asking_ms = selected.len() as u64 * 1000 / u64::from(args.rate);
         if args.ask.is_some() && asking_ms >= NOTABLE_ASKING_MS {
             note(format!(
@@ -89,7 +75,7 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
         // With a program, a dry run continues, because only the answers show what would happen.
         if args.dry_run && args.ask.is_none() {
             found.check_gap()?;
-            return Ok(Exit::fine_if(selected.len() as u64 == found.total));
+            return Ok(Exit::fine_if(found.is_complete()));
         }
         if !args.dry_run && !args.yes {
             confirm(&question(args, selected.len()))?;
@@ -97,10 +83,9 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
     }
 
     let mut tally = Tally::default();
-    tally.print(skipped, out)?;
     let decider = Decider::new(args, prefix, result.as_deref())?;
     let applier = Applier::new(primary, encryption.as_ref(), args.dry_run);
-    let ran = decide_and_apply(args, &selected, &parents, &decider, applier, &mut tally, out).await;
+    let ran = decide_and_apply(args, selected, &decider, applier, &mut tally, out).await;
     decider.finish().await;
     note(tally.summary(&found));
     ran.map_err(|error| error.and("The remaining operations stay pending, and a second run is safe"))?;
@@ -143,20 +128,6 @@ async fn explain_exclusions(primary: &mut Primary, query: &Query<'_>, found: &Fo
     Ok(())
 }
 
-fn reason_to_skip(args: &Args, operation: &Operation, parents: &Parents<'_>) -> Option<&'static str> {
-    if args.steps || args.postpone.is_some() {
-        None
-    } else if may_be_step(operation) {
-        Some("the key is that of a step; pass --steps if the decision holds for KEY#STEP")
-    } else if parents.has_steps(operation) {
-        Some(
-            "the operation has steps; pass --steps with a program that decides each step, and answers not-done for this key",
-        )
-    } else {
-        None
-    }
-}
-
 fn question(args: &Args, count: usize) -> String {
     let operations = counted(count as u64, "operation");
     match (&args.ask, &args.completed) {
@@ -167,24 +138,9 @@ fn question(args: &Args, count: usize) -> String {
 }
 
 /// Gets the decision, and rejects one that cannot be right.
-async fn decide(
-    args: &Args,
-    operation: &Operation,
-    parents: &Parents<'_>,
-    decider: &Decider<'_>,
-) -> Result<Decision> {
-    let id = parents
-        .operation_of(operation)
-        .and_then(|whole| whole.derived_id(args.derive.as_deref()));
-    if id.is_none() && args.derive.is_some() {
-        return Ok(Err(
-            "the derived id of a step needs its operation, which is not abandoned".into(),
-        ));
-    }
+async fn decide(args: &Args, operation: &Operation, decider: &Decider<'_>) -> Result<Decision> {
+    let id = operation.derived_id(args.derive.as_deref());
     Ok(match decider.decide(operation, id.as_deref()).await? {
-        Ok(Action::Complete(_)) if parents.has_steps(operation) => Err(
-            "a result would skip the operation's remaining steps; abort it, so that a retry runs them".into(),
-        ),
         Ok(Action::Abort) if args.ask.is_some() && operation.is_http() && id.is_none() => Err(
             "the key of an HTTP request contains a hash, so `not-done` proves nothing; pass --derive with the name that the handler uses, and ask about IDEM_OPERATION".into(),
         ),
@@ -194,15 +150,14 @@ async fn decide(
 
 async fn decide_and_apply(
     args: &Args,
-    operations: &[&Operation],
-    parents: &Parents<'_>,
+    operations: &[Operation],
     decider: &Decider<'_>,
     mut applier: Applier<'_>,
     tally: &mut Tally,
     out: Output,
 ) -> Result<()> {
-    let mut decisions = futures_util::stream::iter(operations.iter().copied())
-        .map(async |operation| (operation, decide(args, operation, parents, decider).await))
+    let mut decisions = futures_util::stream::iter(operations)
+        .map(async |operation| (operation, decide(args, operation, decider).await))
         .buffer_unordered(decider.concurrency());
     loop {
         let mut batch = Batch::default();

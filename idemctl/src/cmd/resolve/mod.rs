@@ -17,12 +17,10 @@
 //! |---|---|
 //! | `23` for `order:123`, with the prefix `order:1` | needs a prefix that ends with a separator, or `--stream` |
 //! | a key that a shell or an escape changes | skips it without `--binary-keys` |
-//! | a step, such as `17#ledger` | skips it without `--steps` |
 //! | the hashed key of an HTTP request | rejects `not-done`, unless the program also got a derived id |
 //!
-//! The opposite mistake is `done` for an operation with steps, of which the provider has seen only the first. That result would
-//! skip the remaining steps, so `--prefix` never completes such an operation. Each doubt leaves the operation pending, for
-//! the operator to decide. `--postpone` cannot cause a second run, so it needs neither a preview nor `--steps`.
+//! Each doubt leaves the operation pending, for the operator to decide. `--postpone` cannot cause a second run, so it needs
+//! no preview.
 
 mod action;
 mod args;

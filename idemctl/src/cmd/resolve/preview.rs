@@ -6,7 +6,7 @@ use crate::output::{counted, duration, key_word, time};
 const KEYS_SHOWN: usize = 5;
 
 /// The lines of the preview. `operations` must not be empty.
-pub(super) fn preview(operations: &[&Operation], may_abort: bool) -> Vec<String> {
+pub(super) fn preview(operations: &[Operation], may_abort: bool) -> Vec<String> {
     let count = |is_counted: fn(&Operation) -> bool| {
         operations
             .iter()

@@ -199,11 +199,11 @@ function drawList() {
   byId("abandoned-section").hidden = !total && !error;
 }
 
-function listRow({ key, is_truncated, db, owner, step, forgotten }) {
+function listRow({ key, is_truncated, db, owner, forgotten }) {
   const button = element("button", { type: "button" }, key || "(empty)");
   button.addEventListener("click", () => showOperation(key, db));
   return element("tr", {},
-    element("td", { class: step && "step" }, element("span", { class: "quiet" }, step ? "step " : ""), is_truncated ? `${key}…` : button, element("span", { class: "quiet" }, db ? ` db ${db}` : ""),
+    element("td", {}, is_truncated ? `${key}…` : button, element("span", { class: "quiet" }, db ? ` db ${db}` : ""),
       forgotten ? " " : "", element("span", { class: "forgotten" }, forgotten ? "forgotten" : "")),
     element("td", { class: "wide mono quiet" }, owner),
     element("td", { class: "wide number" }),
