@@ -289,7 +289,7 @@ fn a_program_gets_the_whole_key_whatever_the_prefix_and_never_a_lookalike() {
     let node = server();
     let long = format!("a:b:{}", "1".repeat(200_000));
     abandon(&node, ["a:b:1", "a:b:1\n", "a:b:\x001"]);
-    // Only an older version has accepted such a key.
+    // BEGIN refuses so long a key, but SET does not.
     let mut client = node.client();
     let record = client.ask("GET a:b:1").as_bytes().unwrap().to_vec();
     client

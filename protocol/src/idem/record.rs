@@ -24,7 +24,7 @@ pub const HEADER_BYTES: usize = 11;
 /// Longest fingerprint and longest owner, in bytes; the shortest is one byte.
 pub const TOKEN_BYTES_MAX: usize = 128;
 /// The longest key for which BEGIN writes a new record. The limit of a prefix counts records, so it bounds their memory only
-/// if a record is small. A longer key that an older version has stored still gets its answers.
+/// if a record is small. SET can put a record under a longer key, so no reader may rely on this bound.
 pub const NEW_KEY_BYTES_MAX: usize = 4096;
 /// Longest result, in bytes; the shortest is empty.
 pub const RESULT_BYTES_MAX: usize = 4_194_304;

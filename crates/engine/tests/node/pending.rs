@@ -80,7 +80,7 @@ fn the_worst_pattern_ends_a_step_early_or_fails_it() {
     let refusal = "MATCH would compare more than 16777216 bytes";
     assert!(world.line(&format!("SCAN 0 {pattern}")).text().contains(refusal));
 
-    // An older version has accepted this key. Its operation still gets its answers, and a prefix still finds it.
+    // SET can put a record under a key that BEGIN refuses. Its operation still gets its answers, and a prefix still finds it.
     let record = world.line(&format!("GET {}", key(0, 'a'))).reply.unwrap();
     let long = "a".repeat(2 << 20);
     world.line("FLUSHALL");

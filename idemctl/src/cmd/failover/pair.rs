@@ -289,10 +289,8 @@ impl Server {
                 "{address} is a cluster node, and ADDR is not; correct ADDR or --to"
             )));
         }
-        if info.get("wal_position").is_none() && !info.is_loading() {
-            return Err(Error::new(format!(
-                "{address} runs an older version of idemd; upgrade it"
-            )));
+        if !info.is("server_name", "idemd") {
+            return Err(Error::new(format!("{address} is not idemd; check the address")));
         }
         let mut server = Server {
             address: address.to_owned(),
