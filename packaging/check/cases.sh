@@ -34,11 +34,12 @@ hardening() {
     on 1 redis-cli -e REPLICAOF NO ONE
 }
 
-# The server's metrics port is the backend. It rejects a POST, and the gateway replays that response.
+# The server's metrics port is the backend. It rejects a POST, and the gateway replays that response. curl acts as the trusted proxy.
 gateway() {
-    local pay=(in_network curl --noproxy '*' -si -H 'Authorization: a' -H 'Idempotency-Key: k' -d x http://127.0.0.1:8080/)
+    local pay=(in_network curl --noproxy '*' -si -H 'X-User: ada' -H 'Idempotency-Key: k' -d x http://127.0.0.1:8080/)
     prints 600 on 1 stat -c %a /etc/idem-gateway/gateway.toml
-    on 1 "sed -i 's/auth-url=[^\"]*/credential=Authorization/; s/:3000/:9379/' /etc/idem-gateway/gateway.toml; $(block gateway)"
+    on 1 "sed -i 's/auth-url=[^\"]*/header=X-User/; s/:3000/:9379/' /etc/idem-gateway/gateway.toml
+        echo 'trusted-proxies = \"127.0.0.1\"' >>/etc/idem-gateway/gateway.toml; $(block gateway)"
     on 1 'systemd-analyze security --threshold=20 idem-gateway | tail -1'
     wait_until in_network curl --noproxy '*' -sSf http://127.0.0.1:9122/readyz
     "${pay[@]}"

@@ -125,6 +125,10 @@ func provide() {
 	handle("/reset", func(*order, url.Values) any { book = ledger{}; return nil })
 	// The gateway's backend. Only a replay repeats a response.
 	handle("/unique", func(*order, url.Values) any { return rand.Text() })
+	// The gateway's auth-url. Each token is the name of its user.
+	http.HandleFunc("/whoami", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Principal", r.Header.Get("Authorization"))
+	})
 	http.HandleFunc("/payer", func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, os.Args[0]) })
 	check(http.ListenAndServe(":8080", nil))
 }

@@ -23,6 +23,11 @@ def backend_url():
         result = charge(new_order(card=request.json["card"]))
         return result, 402 if result["declined"] else 201
 
+    @app.get("/whoami")
+    def whoami():
+        """Identifies each caller by its token, which the guide lists as a trap."""
+        return "", 200, {"X-Principal": request.authorization.token}
+
     backend = make_server("127.0.0.1", 0, app, threaded=True)
     threading.Thread(target=backend.serve_forever, daemon=True).start()
     yield f"http://127.0.0.1:{backend.port}"
@@ -35,7 +40,7 @@ def caller(server, backend_url, monkeypatch):
     monkeypatch.setenv("PAYMENTS_URL", f"http://127.0.0.1:{port}/payments")
     save("callers.md", "caller.py", server)
     addresses = ["--listen", f"127.0.0.1:{port}", "--upstream", backend_url, "--store", server.url]
-    identity = ["--namespace", "shop", "--scope", "fixed=shop", "--principal", "credential=Authorization"]
+    identity = ["--namespace", "shop", "--scope", "fixed=shop", "--principal", f"auth-url={backend_url}/whoami"]
     with running("idem-gateway", *addresses, *identity):
         until(lambda: socket.create_connection(("127.0.0.1", port)), OSError).close()
         yield load("caller")

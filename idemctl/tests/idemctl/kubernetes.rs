@@ -170,7 +170,7 @@ fn each_program_ends_on_a_signal_as_process_1() {
     let site = Site::create();
     let (_socket, closed) = reserve_port();
     let gateway = format!(
-        "--listen 127.0.0.1:0 --upstream http://{closed} --store redis://{closed} --namespace n --scope host --principal credential=a"
+        "--listen 127.0.0.1:0 --upstream http://{closed} --store redis://{closed} --namespace n --scope host --principal auth-url=http://{closed}"
     );
     let node = Node::primary(options());
     // Both servers are still starting, because their primary is missing. walctl logs nothing, and creates its directory.

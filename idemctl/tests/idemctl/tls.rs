@@ -119,7 +119,7 @@ fn the_four_programs_use_the_same_sentences() {
         ));
         replica.args(client.map(|_| "--tls-replication"));
         let mut gateway = Command::new(binaries::gateway());
-        gateway.args("--listen 127.0.0.1:0 --upstream http://127.0.0.1:1 --namespace n --scope fixed=s --principal credential=Authorization".split(' '));
+        gateway.args("--listen 127.0.0.1:0 --upstream http://127.0.0.1:1 --namespace n --scope fixed=s --principal auth-url=http://127.0.0.1:1".split(' '));
         gateway.args([
             "--store",
             &format!("{}://{address}", client.map_or("redis", |_| "rediss")),

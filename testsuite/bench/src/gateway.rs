@@ -86,8 +86,8 @@ pub(crate) fn round(testbed: &Testbed, options: &Options, round: usize) -> Resul
                         proxy_set_header X-Forwarded-Host $http_host;";
         let gateway = start(&testbed.gateway, |address| {
             let flags = format!(
-                "--listen {address} --upstream http://{} --store redis://{} --namespace bench --principal credential=Authorization \
-                 --scope fixed=bench --threads 1 --metrics-port 0",
+                "--listen {address} --upstream http://{} --store redis://{} --namespace bench --principal header=X-User \
+                 --trusted-proxies 127.0.0.1 --scope fixed=bench --threads 1 --metrics-port 0",
                 backend.address,
                 store.address()
             );
@@ -226,7 +226,7 @@ fn latencies(nginx: &Proxy, store: &Server, gateway: &Proxy, options: &Options) 
     let (began, fingerprint, owner) = (Instant::now(), "f".repeat(64), "o".repeat(32));
     for number in (0..options.phase_operations).take_while(|_| began.elapsed() < options.phase_time) {
         let more = format!(
-            "Idempotency-Key: {number}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{BODY}",
+            "X-User: ada\r\nIdempotency-Key: {number}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{BODY}",
             BODY.len()
         );
         let post = request("POST /payments", &more);

@@ -122,9 +122,9 @@ impl World {
         };
         let mut processes = vec![Application::when_ready(Daemon::start(&mut command))];
         if self.recipe == Recipe::Gateway {
-            // These clients are their own proxy, and name the user with their token.
+            // These clients are their own proxy, and name the user themselves.
             let flags = format!(
-                "--principal header=Authorization --trusted-proxies 127.0.0.1 --repeatable --hold-ms {HOLD_MS}"
+                "--principal header=X-User --trusted-proxies 127.0.0.1 --repeatable --hold-ms {HOLD_MS}"
             );
             processes.push(Application::gateway(self.store, processes[0].address, &flags));
         }

@@ -86,7 +86,7 @@ impl Order {
     pub(super) fn send(&self, address: SocketAddr) -> std::io::Result<Message> {
         let bank = if self.has_keys { "modern" } else { "legacy" };
         let body = json!({"card": self.card, "cents": 4200, "bank": bank});
-        let request = Message::post("/orders", &self.card, &body.to_string());
+        let request = Message::post("/orders", &self.card, &body.to_string()).set("x-user", "ada");
         Connection::open(address)?.call(&request.set("content-type", "application/json"))
     }
 
