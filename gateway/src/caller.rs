@@ -1,6 +1,5 @@
 //! Finds the principal and the scope of a covered request.
 
-use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,6 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use idem_http::Principal;
-use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout_at};
 
 use crate::config::{Options, PrincipalSource, Scope};
@@ -57,7 +55,6 @@ impl AuthCookies {
 enum Source {
     AuthUrl(Box<Upstream>, HeaderName),
     Header(HeaderName),
-    Credential(HeaderName),
 }
 
 pub(crate) struct Callers {
@@ -74,7 +71,6 @@ impl Callers {
                 options.principal_header.clone(),
             ),
             PrincipalSource::Header(name) => Source::Header(name.clone()),
-            PrincipalSource::Credential(name) => Source::Credential(name.clone()),
         };
         Callers {
             source,
@@ -91,19 +87,14 @@ impl Callers {
         peer: &Peer,
     ) -> Result<(Caller, AuthCookies), Box<Reply>> {
         let mut answer = HeaderMap::new();
-        let named = |subject: String| Principal::new("gateway", "", subject);
-        let principal = match &self.source {
+        let subject = match &self.source {
             Source::AuthUrl(server, name) => {
                 answer = self.authorize(server, name, request, host).await?;
-                answered(&answer, name).map(named)
+                answered(&answer, name)
             }
-            Source::Header(name) => text(&request.headers, name)
-                .filter(|_| peer.is_trusted)
-                .map(named),
-            Source::Credential(name) => headers::only(&request.headers, name)
-                .filter(|credential| !credential.is_empty())
-                .map(|credential| Principal::new("credential", "", sha256_hex(credential.as_bytes()))),
+            Source::Header(name) => text(&request.headers, name).filter(|_| peer.is_trusted),
         };
+        let principal = subject.map(|subject| Principal::new("gateway", "", subject));
         let scope = match &self.scope {
             Scope::Host => scope_of(host),
             Scope::Header(name) => answered(&answer, name).unwrap_or_default(),
@@ -216,11 +207,4 @@ fn answered(answer: &HeaderMap, name: &HeaderName) -> Option<String> {
 fn text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
     let text = str::from_utf8(headers::only(headers, name)?.as_bytes()).ok()?;
     (!text.is_empty()).then(|| text.to_owned())
-}
-
-fn sha256_hex(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().fold(String::new(), |mut hex, byte| {
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    })
 }

@@ -34,7 +34,6 @@ use crate::reply::{Problem, Reply, boxed};
 use crate::resolver::Resolver;
 use crate::store::ReloadableStore;
 use crate::tls::Certificates;
-use crate::unverified;
 use crate::upstream::{Upstream, relay};
 use crate::watched::Upload;
 
@@ -51,8 +50,6 @@ struct Backend {
     upstream: Arc<Upstream>,
     release_status: Vec<StatusCode>,
     forward_key: bool,
-    takes_any_login: bool,
-    timeout: Duration,
     /// During a shutdown: a request that is sent later might not finish before the exit.
     send_until: OnceLock<Instant>,
 }
@@ -125,8 +122,6 @@ impl Covered {
                 upstream,
                 release_status,
                 forward_key: options.forward_key,
-                takes_any_login: options.takes_any_login(),
-                timeout: options.backend_timeout(),
                 send_until: OnceLock::new(),
             }),
             client_timeout: options.client_timeout,
@@ -225,9 +220,8 @@ impl Backend {
                 || headers::asks_for_retries(name)
                 || !self.forward_key && headers::is_key(name)
         });
-        let started = Instant::now();
         let response = match self.send_until.get() {
-            Some(end) if started >= *end => Err(Problem::Stopping),
+            Some(end) if Instant::now() >= *end => Err(Problem::Stopping),
             _ => self.upstream.send(request.map(boxed)).await,
         };
         let (mut reply, effect) = match response {
@@ -256,24 +250,14 @@ impl Backend {
                          redirect with 307 or 308 before the work and with 303 after it, or see --release-status"
                     );
                     });
-                    return Ok(self.finish(relay(response), started).await);
+                    return Ok(relay(response));
                 }
-                _ => return Ok(self.finish(relay(response), started).await),
+                _ => return Ok(relay(response)),
             },
             Err(unsent @ (Problem::Unreachable | Problem::Stopping)) => (unsent.reply(), Effect::None),
             Err(problem) => (problem.reply(), Effect::Unknown),
         };
         reply.extensions_mut().insert(effect);
         Ok(reply)
-    }
-
-    /// Prepares a response that completes its key.
-    async fn finish(&self, reply: Reply, started: Instant) -> Reply {
-        if self.takes_any_login && (reply.status().is_redirection() || reply.status().is_client_error()) {
-            // The wait must end before the layer's timeout, which would leave the key pending.
-            let patience = self.timeout.saturating_sub(started.elapsed()) / 2;
-            return unverified::mark(reply, patience).await;
-        }
-        reply
     }
 }

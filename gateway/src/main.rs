@@ -43,7 +43,6 @@ mod skip;
 mod status;
 mod store;
 mod tls;
-mod unverified;
 mod upstream;
 mod watched;
 

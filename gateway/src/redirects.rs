@@ -9,7 +9,7 @@ use std::time::Duration;
 use http::header::LOCATION;
 use http::{Response, StatusCode};
 use idem_client::{Admission, Encryption, Error, Settler, SettlerOptions};
-use idem_http::{OperationKey, Reused, Unverified};
+use idem_http::{OperationKey, Reused};
 
 use crate::config::Options;
 use crate::reply::{Reply, full};
@@ -24,7 +24,6 @@ pub(crate) struct Redirects {
     pub(crate) settler: Settler<ReloadableStore>,
     encryption: Option<Encryption>,
     retention: Duration,
-    location_bytes_max: usize,
 }
 
 impl Redirects {
@@ -46,11 +45,6 @@ impl Redirects {
             store,
             encryption,
             retention: options.retention,
-            location_bytes_max: if options.takes_any_login() {
-                Unverified::BYTES_MAX
-            } else {
-                usize::MAX
-            },
         }
     }
 
@@ -61,7 +55,6 @@ impl Redirects {
         } else if let Some(Released(operation)) = reply.extensions().get()
             && reply.status().is_redirection()
             && let Some(location) = reply.headers().get(LOCATION)
-            && location.len() <= self.location_bytes_max
         {
             let redirect = [reply.status().as_str().as_bytes(), location.as_bytes()].concat();
             self.remember(&self.key(operation), redirect).await.map(|()| None)

@@ -34,7 +34,7 @@ use idem_http_format::envelope::StoredResponse;
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
-use crate::extensions::{Effect, Reused, Unverified};
+use crate::extensions::{Effect, Reused};
 use crate::fate::{self, Fate, Turn};
 use crate::layer_body::LayerBody;
 use crate::log::Log;
@@ -94,8 +94,7 @@ impl<B> Finished<B> {
 
 /// The handler's response, by its [`Fate`].
 enum Handled<B> {
-    /// The envelope, and the response that the first caller gets once it is stored.
-    Final(Bytes, Finished<B>),
+    Final(Storable),
     NoEffect(Response<B>),
     Unknown(&'static str, Response<B>),
 }
@@ -260,16 +259,14 @@ where
         let response = inner.call(request.map(LayerBody::buffered)).await?;
         Ok(
             match fate::of(response.status(), effect(settings, &response), turn) {
-                Fate::Complete => finalize(settings, response).await,
+                Fate::Complete => Storable::capture(settings, response).await.map(Handled::Final),
                 Fate::Abort => Ok(Handled::NoEffect(response)),
                 Fate::Pending(reason) => Ok(Handled::Unknown(reason, response)),
             },
         )
     });
     let failure = match handled.await.unwrap_or(Ok(Err(too_slow))) {
-        Ok(Ok(Handled::Final(envelope, first))) => {
-            return Ok(store(settings, log, attempt, envelope, first).await);
-        }
+        Ok(Ok(Handled::Final(storable))) => return Ok(store(settings, log, attempt, storable).await),
         Ok(Ok(Handled::NoEffect(response))) => {
             release(log, attempt).await;
             return Ok(Finished::unstored(Outcome::NotStored, response, settings));
@@ -291,25 +288,6 @@ where
         release(log, attempt).await;
     }
     failure.map(|problem| Finished::problem(Outcome::Failed, problem, settings))
-}
-
-/// Prepares a final response for the store and for the first caller.
-async fn finalize<B: Body>(settings: &Settings, response: Response<B>) -> Result<Handled<B>, Problem> {
-    let (mut parts, body) = response.into_parts();
-    let storable = match parts.extensions.remove::<Unverified>() {
-        None => Storable::capture(settings, Response::from_parts(parts, body)).await?,
-        Some(unverified) => match Storable::unverified(settings, parts.clone(), unverified).await {
-            Some(storable) => storable,
-            None => {
-                let envelope = Storable::shortened(settings, parts.status)?.envelope;
-                let first =
-                    Finished::unstored(Outcome::Executed, Response::from_parts(parts, body), settings);
-                return Ok(Handled::Final(envelope, first));
-            }
-        },
-    };
-    let first = Finished::buffered(Outcome::Executed, storable.first_response);
-    Ok(Handled::Final(storable.envelope, first))
 }
 
 fn hold_left<S: Store>(attempt: &Attempt<S>) -> Duration {
@@ -347,11 +325,10 @@ async fn store<S: Store, B>(
     settings: &Settings,
     log: &Log<'_>,
     attempt: Attempt<S>,
-    envelope: Bytes,
-    first: Finished<B>,
+    storable: Storable,
 ) -> Finished<B> {
-    match attempt.complete(envelope).await {
-        Ok(true) => first,
+    match attempt.complete(storable.envelope).await {
+        Ok(true) => Finished::buffered(Outcome::Executed, storable.first_response),
         Ok(false) => {
             log.warn(Problem::CompletionRefused.detail());
             Finished::problem(Outcome::Failed, Problem::CompletionRefused, settings)

@@ -1,7 +1,5 @@
 //! Response extensions with which a handler and an outer service exchange facts with the layer.
 
-use bytes::Bytes;
-
 use crate::operation::OperationKey;
 
 /// A handler adds this to the extensions of a response that must not be stored. The layer sends that response unchanged.
@@ -26,17 +24,3 @@ pub enum Unfinished {
 /// The layer adds this to the extensions of its response for a reused key. It has the operation of the rejected request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reused(pub OperationKey);
-
-/// idem-gateway adds this to a 3xx or 4xx for a caller whose login it has not checked. Unless the response fits into
-/// [`Unverified::BYTES_MAX`], the layer stores only its status, and sends it unchanged.
-#[doc(hidden)]
-#[derive(Clone, Debug)]
-pub struct Unverified {
-    /// A copy of the body. `None` if it is too large or incomplete.
-    pub body: Option<Bytes>,
-}
-
-impl Unverified {
-    /// The limit for the stored headers and the body together.
-    pub const BYTES_MAX: usize = 4096;
-}

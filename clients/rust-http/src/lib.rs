@@ -85,7 +85,7 @@ mod storable;
 pub mod testing;
 mod uuid;
 
-pub use extensions::{Effect, Reused, Unfinished, Unverified};
+pub use extensions::{Effect, Reused, Unfinished};
 pub use idem_client::{Encryption, KeyFile, RETENTION_CEILING, RETENTION_MAX, Resolution};
 pub use idem_http_format::envelope::{decode_response, encode_response};
 #[doc(hidden)]

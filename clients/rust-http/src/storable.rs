@@ -1,13 +1,11 @@
 //! Turns a handler's final response into the envelope for COMPLETE.
 
 use bytes::Bytes;
-use http::{Response, StatusCode, response};
+use http::{Response, response};
 use http_body::Body;
-use http_body_util::Full;
 use idem_http_format::envelope::{StoredResponse, first_response, has_no_body};
 
 use crate::body::{self, ResponseError};
-use crate::extensions::Unverified;
 use crate::policy::Settings;
 use crate::problem::Problem;
 
@@ -33,33 +31,15 @@ impl Storable {
             Err(Problem::Unstorable(ResponseError::TooLarge) | Problem::Envelope(_))
                 if status.is_redirection() || status.is_client_error() =>
             {
-                Storable::shortened(settings, status)
+                let (parts, body) = Problem::Shortened(status).response(settings).into_parts();
+                Storable::new(
+                    settings,
+                    parts,
+                    if has_no_body(status) { Bytes::new() } else { body },
+                )
             }
             storable => storable,
         }
-    }
-
-    /// Returns `None` if the response must be shortened, because it is too large or cannot be replayed.
-    pub(crate) async fn unverified(
-        settings: &Settings,
-        parts: response::Parts,
-        unverified: Unverified,
-    ) -> Option<Storable> {
-        let response = Response::from_parts(parts, Full::new(unverified.body?));
-        let limit = settings.max_response_bytes.min(Unverified::BYTES_MAX);
-        let (parts, body) = body::capture(response, limit).await.ok()?;
-        let storable = Storable::new(settings, parts, body).ok()?;
-        (storable.envelope.len() <= Unverified::BYTES_MAX).then_some(storable)
-    }
-
-    /// The status with a short problem document.
-    pub(crate) fn shortened(settings: &Settings, status: StatusCode) -> Result<Storable, Problem> {
-        let (parts, body) = Problem::Shortened(status).response(settings).into_parts();
-        Storable::new(
-            settings,
-            parts,
-            if has_no_body(status) { Bytes::new() } else { body },
-        )
     }
 
     fn new(settings: &Settings, parts: response::Parts, body: Bytes) -> Result<Storable, Problem> {

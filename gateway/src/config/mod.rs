@@ -90,12 +90,6 @@ fn check(options: &Options) -> Result<(), &'static str> {
     if options.allow_plaintext && options.encryption_key_file.is_none() {
         return Err("--allow-plaintext needs --encryption-key-file");
     }
-    if options.created_at.is_some() && options.takes_any_login() {
-        return Err(
-            "--created-at excludes --principal credential=NAME, because a false token with an old key would leave a record \
-             that never expires; use --principal auth-url=URL",
-        );
-    }
     let keeps = options.keep_unresolved.unwrap_or(options.repeatable);
     if options.created_at.is_some() && !keeps {
         return Err("--created-at needs --keep-unresolved");
@@ -103,12 +97,6 @@ fn check(options: &Options) -> Result<(), &'static str> {
     if options.repeatable && !keeps {
         return Err(
             "--repeatable excludes --keep-unresolved no, because an expired key could run after --repeat-for-ms",
-        );
-    }
-    if options.repeatable && options.takes_any_login() {
-        return Err(
-            "--repeatable excludes --principal credential=NAME, because a retry with a refreshed token gets another \
-             Idempotency-Operation, and charges again; use --principal auth-url=URL",
         );
     }
     if options.repeat_for.is_some() && !options.repeatable {

@@ -82,11 +82,11 @@ pub(crate) struct Options {
     /// The name of this service. After a change, every request can run again
     #[arg(long, help_heading = KEYS, value_name = "NAME")]
     pub(crate) namespace: String,
-    /// The source of the caller's identity: auth-url=URL, header=NAME, or on trusted networks only, credential=NAME
+    /// The source of the caller's identity: auth-url=URL, or header=NAME from a trusted proxy. NAME cannot be Authorization or Cookie
     #[arg(long, help_heading = KEYS, value_name = "SOURCE", value_parser = values::principal)]
     pub(crate) principal: PrincipalSource,
     /// The header of the auth-url's answer that has the principal
-    #[arg(long, help_heading = KEYS, value_name = "NAME", default_value = "X-Principal")]
+    #[arg(long, help_heading = KEYS, value_name = "NAME", default_value = "X-Principal", value_parser = values::identity_header)]
     pub(crate) principal_header: HeaderName,
     /// The proxies that may set the principal and X-Forwarded-* headers: addresses or CIDR ranges
     #[arg(long, help_heading = KEYS, value_name = "LIST", value_delimiter = ',', value_parser = values::network)]
@@ -214,17 +214,8 @@ pub(crate) struct Options {
 impl Options {
     /// A connect must fail before the layer gives up. Otherwise a request that was never sent would stay pending.
     pub(crate) fn connect_timeout(&self) -> Duration {
-        self.connect_timeout.min(self.backend_timeout() / 2)
-    }
-
-    /// The layer gives up on the backend after this time.
-    pub(crate) fn backend_timeout(&self) -> Duration {
-        self.response_timeout.min(self.hold.unwrap_or(Duration::MAX))
-    }
-
-    /// Whether a request with a false token begins an operation.
-    pub(crate) fn takes_any_login(&self) -> bool {
-        matches!(self.principal, PrincipalSource::Credential(_))
+        let backend_timeout = self.response_timeout.min(self.hold.unwrap_or(Duration::MAX));
+        self.connect_timeout.min(backend_timeout / 2)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use http::header::{AUTHORIZATION, COOKIE};
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use idem_client::DeploymentId;
 use ipnet::IpNet;
@@ -11,7 +12,6 @@ use ipnet::IpNet;
 pub(crate) enum PrincipalSource {
     AuthUrl(Uri),
     Header(HeaderName),
-    Credential(HeaderName),
 }
 
 /// `--scope`
@@ -39,9 +39,8 @@ pub(super) fn created_at(text: &str) -> Result<CreatedAt, String> {
 pub(super) fn principal(text: &str) -> Result<PrincipalSource, String> {
     match text.split_once('=') {
         Some(("auth-url", text)) => url(text).map(PrincipalSource::AuthUrl),
-        Some(("header", name)) => header(name).map(PrincipalSource::Header),
-        Some(("credential", name)) => header(name).map(PrincipalSource::Credential),
-        _ => Err("expected auth-url=URL, header=NAME or credential=NAME".to_owned()),
+        Some(("header", name)) => identity_header(name).map(PrincipalSource::Header),
+        _ => Err("expected auth-url=URL or header=NAME".to_owned()),
     }
 }
 
@@ -52,15 +51,23 @@ pub(super) fn scope(text: &str) -> Result<Scope, String> {
     };
     match text.split_once('=') {
         None if text == "host" => Ok(Scope::Host),
-        Some(("header", name)) => header(name).map(Scope::Header),
+        Some(("header", name)) => identity_header(name).map(Scope::Header),
         Some(("fixed", text)) if is_valid(text) => Ok(Scope::Fixed(text.to_owned())),
         _ => Err("expected host, header=NAME, or fixed=TEXT with 1 to 8192 bytes".to_owned()),
     }
 }
 
-fn header(name: &str) -> Result<HeaderName, String> {
-    name.parse()
-        .map_err(|_| "expected a header name after `=`".to_owned())
+/// A header that names the principal or the scope. Its value is a part of the stored key, so a retry must have the same one.
+pub(super) fn identity_header(name: &str) -> Result<HeaderName, String> {
+    let name: HeaderName = name.parse().map_err(|_| "expected a header name".to_owned())?;
+    if name == AUTHORIZATION || name == COOKIE {
+        return Err(
+            "a retry with a refreshed token or cookie would run again, and charge twice; let --principal auth-url=URL \
+             or a trusted proxy check the login, and name a header with a stable id, such as X-Principal"
+                .to_owned(),
+        );
+    }
+    Ok(name)
 }
 
 pub(super) fn url(text: &str) -> Result<Uri, String> {

@@ -1,28 +1,27 @@
-//! The three sources of the principal, and the scope.
+//! The two sources of the principal, and the scope.
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
 use idem_harness::http::Message;
 
 #[test]
-fn a_credential_must_be_there_exactly_once() {
+fn the_header_of_a_proxy_must_be_there_exactly_once() {
     let (backend, store) = (Scripted::start(), store());
-    let (gateway, ada) = (
-        Gateway::start(&store, backend.address, "--scope fixed=acme"),
-        Message::post("/", "k", ""),
-    );
+    let flags = "--principal header=X-User --trusted-proxies 127.0.0.1 --scope fixed=acme";
+    let gateway = Gateway::start(&store, backend.address, flags);
+    let ada = Message::post("/", "k", "").set("x-user", "ada");
     backend.exchange(&gateway, &ada, &response(201, "", "for ada"));
     for anonymous in [
-        ada.clone().without("authorization"),
-        ada.clone().set("authorization", ""),
-        ada.clone().append("authorization", "Bearer ada"),
-        ada.clone().set("connection", "Authorization"),
+        ada.clone().without("x-user"),
+        ada.clone().set("x-user", ""),
+        ada.clone().append("x-user", "ada"),
+        ada.clone().set("connection", "X-User"),
     ] {
         gateway
             .call(&anonymous)
             .assert_problem(401, "no authenticated subject");
     }
-    let bob = ada.clone().set("authorization", "Bearer bob");
+    let bob = ada.clone().set("x-user", "bob");
     assert_eq!(
         backend
             .exchange(&gateway, &bob, &response(201, "", "for bob"))

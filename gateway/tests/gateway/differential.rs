@@ -227,7 +227,6 @@ fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
     let gateways = [
         format!("auth-url=http://{upstream}/whoami"),
         "header=X-User --trusted-proxies 127.0.0.1".to_owned(),
-        "credential=Authorization".to_owned(),
     ]
     .map(|source| {
         Gateway::start(
@@ -239,8 +238,7 @@ fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
     for index in 0..quick_or_long(40, 200) {
         let mut rng = Rng::new(seed).part(index);
         let case = Case::generate(&mut rng, index);
-        let source = rng.index(3);
-        let gateway = format!("https://{}", gateways[source].address);
+        let gateway = format!("https://{}", gateways[rng.index(gateways.len())].address);
         let (direct, seen_directly) = (case.send(&format!("http://{upstream}")), backend.take_seen());
         let (first, seen) = (case.send(&gateway), backend.take_seen());
         let context = format!("IDEM_SEED={seed}, case {index}: {case:?}");
@@ -269,13 +267,6 @@ fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
                 heads.iter().all(Message::is_replay) && backend.take_seen().is_empty(),
                 "{context}"
             );
-            // With `credential=`, a large refusal keeps only its status.
-            let status = first.0.last().unwrap().status();
-            if source == 2 && (400..500).contains(&status) && first.1.len() > 4096 {
-                assert_eq!(heads.last().unwrap().status(), status, "{context}");
-                assert!(body.contains("only its status is stored"), "{context}");
-                continue;
-            }
             assert!(body == first.1, "{context}");
             let stored = |head: &Message| (head.status(), head.header("location"));
             assert!(

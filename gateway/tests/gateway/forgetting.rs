@@ -40,7 +40,7 @@ fn a_request_whose_response_was_lost_does_not_run_again() {
     let (backend, resolver, store) = (Scripted::start(), Scripted::start(), store());
     // The time in the key is a minute old, so the horizon must move only with the flush.
     assert_eq!(store.ask("HORIZON CLEAR"), "OK");
-    let flags = "--keep-unresolved --created-at uuidv7 --hold-ms 3000 --principal header=Authorization --trusted-proxies 127.0.0.1";
+    let flags = "--keep-unresolved --created-at uuidv7 --hold-ms 3000";
     let gateway = Gateway::start(&store, backend.address, flags);
     let now_ms = UNIX_EPOCH.elapsed().unwrap().as_millis();
     for key in ["8e03978e-40d5-43e8-bc93-6894a57f9324", &uuidv7(now_ms + 600_000)] {

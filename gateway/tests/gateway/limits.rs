@@ -105,6 +105,25 @@ fn a_stream_or_a_tunnel_counts_until_it_ends_and_leaves_a_connection_for_a_payme
     }
 }
 
+/// The gateway does not store a 503, so it streams the body.
+#[test]
+fn a_client_that_leaves_an_endless_covered_response_frees_its_connection() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "--max-connections 2");
+    let (request, mut client) = (Message::post("/", "k", ""), gateway.connect());
+    client.write(request.encode()).unwrap();
+    let mut server = backend.accept();
+    server.read().unwrap();
+    server.write(EVENTS.replace("200 OK", "503 X")).unwrap();
+    assert_eq!(client.read_head().unwrap().status(), 503);
+    assert_eq!(client.read_chunk().unwrap(), "a");
+    drop(client);
+    // The later client calls first, so the gateway must have accepted both.
+    for mut client in [gateway.connect(), gateway.connect()].into_iter().rev() {
+        client.call(&request).unwrap().assert_problem(409, "in-progress");
+    }
+}
+
 #[test]
 fn the_options_are_lowered_to_fit_the_open_files() {
     let flags = "--store redis://127.0.0.1:1 --upstream http://127.0.0.1:1";

@@ -31,15 +31,17 @@ fn a_refused_connection_frees_the_key() {
 fn a_connect_that_hangs_frees_the_key() {
     // The server never answers the TLS handshake.
     let (backend, store, site) = (Scripted::start(), store(), idem_harness::site::Site::create());
+    // The short timeout would also apply to an auth-url.
     let gateway = Gateway::with_flags(&format!(
-        "--store redis://{} --upstream https://{} --connect-timeout-ms 200 --upstream-ca-cert-file {}",
+        "--store redis://{} --upstream https://{} --connect-timeout-ms 200 --upstream-ca-cert-file {} \
+         --principal header=X-User --trusted-proxies 127.0.0.1",
         store.address,
         backend.address,
         site.identity.ca.display()
     ));
     for _ in 0..2 {
         gateway
-            .call(&Message::post("/", "k", ""))
+            .call(&Message::post("/", "k", "").set("x-user", "ada"))
             .assert_problem(502, "was not sent");
     }
 }
@@ -101,6 +103,25 @@ fn a_failure_after_the_request_was_sent_leaves_the_key_pending() {
         gateway.call(&request).assert_problem(409, "in-progress");
         backend.assert_idle();
     }
+}
+
+#[test]
+fn a_redirect_or_a_refusal_that_is_too_large_keeps_only_its_status() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "");
+    let location = format!("location: /{}\r\n", "x".repeat(9000));
+    for (status, headers, bytes) in [(302, location.as_str(), 0), (404, "", 65_537)] {
+        let request = Message::post("/", &status.to_string(), "");
+        let (_, first) = backend.exchange(&gateway, &request, &response(status, headers, &"x".repeat(bytes)));
+        first.assert_problem(status, "only its status is stored");
+        let replay = gateway.call(&request);
+        replay.assert_problem(status, "only its status is stored");
+        assert!(replay.is_replay() && replay.header("location").is_none());
+    }
+    let (request, largest) = (Message::post("/", "fits", ""), "x".repeat(65_536));
+    backend.exchange(&gateway, &request, &response(404, "", &largest));
+    let replay = gateway.call(&request);
+    assert!(replay.status() == 404 && replay.is_replay() && replay.body == largest);
 }
 
 #[test]
@@ -224,11 +245,9 @@ fn the_resolve_url_decides_about_an_abandoned_operation() {
     }
     let answer = completed(json!(201), json!({"Location": "/pay/1", "Set-Cookie": "a=1"}));
     let (question, resolved) = resolver.exchange(&gateway, &done, &response(200, "", &answer));
-    let mut fields: Value = serde_json::from_str(&question.body).unwrap();
-    assert_eq!(fields["principal"].take().as_str().unwrap().len(), 64);
     assert_eq!(
-        fields,
-        json!({"operation": operations[0], "key": "done", "principal": null, "method": "PUT", "uri": "/pay?a=1", "forgotten": false})
+        serde_json::from_str::<Value>(&question.body).unwrap(),
+        json!({"operation": operations[0], "key": "done", "principal": "ada", "method": "PUT", "uri": "/pay?a=1", "forgotten": false})
     );
     assert_eq!(question.start, "POST /resolve?v=1 HTTP/1.1");
     assert_eq!(question.header("x-scope").unwrap(), "shop.example");

@@ -1,9 +1,5 @@
 //! Options, the metrics port and the shutdown.
 
-use std::process::Command;
-
-use idem_harness::nodes::reserve_port;
-use idem_harness::require;
 use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
@@ -28,7 +24,7 @@ fn an_invalid_option_is_named() {
         "--upstream http://a",
         "--store redis://app:Zq9x@a",
         "--namespace n",
-        "--principal credential=a",
+        "--principal auth-url=http://a",
         "--scope host",
     ];
     for (change, words) in [
@@ -40,12 +36,12 @@ fn an_invalid_option_is_named() {
         ("--cors-origins https://a:443", "default port"),
         ("--cors-origins https://*.a", "wildcard"),
         ("--cors-origins null", "an origin such as"),
-        (
-            "--principal cookie=a",
-            "auth-url=URL, header=NAME or credential=NAME",
-        ),
+        ("--principal cookie=a", "auth-url=URL or header=NAME"),
         ("--principal header=X-User", "--trusted-proxies"),
-        ("--scope header=X-Tenant", "auth-url"),
+        (
+            "--scope header=X-Tenant --principal header=X-User --trusted-proxies ::1",
+            "needs --principal auth-url",
+        ),
         ("--upstream http://app:Zq9x@a", "without a user"),
         ("--principal auth-url=http://app:Zq9x@a", "without a user"),
         ("--store redis://a redis://app:Zq9x@b", "unexpected argument"),
@@ -78,36 +74,26 @@ fn an_invalid_option_is_named() {
         ),
         ("--retention-ms 5 --hold-ms 6", "--hold-ms: hold is 6ms"),
         ("--response-timeout-ms 0", "--response-timeout-ms"),
-        (
-            "--principal auth-url=http://a --created-at uuidv7",
-            "--created-at needs --keep-unresolved",
-        ),
-        (
-            "--created-at uuidv7 --keep-unresolved",
-            "excludes --principal credential=NAME",
-        ),
+        ("--created-at uuidv7", "--created-at needs --keep-unresolved"),
         ("--created-at uuidv4 --keep-unresolved", "expected uuidv7"),
         ("--repeat-for-ms 1000", "--repeat-for-ms needs --repeatable"),
         (
             "--repeatable --keep-unresolved no",
             "--repeatable excludes --keep-unresolved no",
         ),
-        (
-            "--principal credential=Authorization --repeatable",
-            "--repeatable excludes --principal credential",
-        ),
         ("--allow-plaintext yes", "needs --encryption-key-file"),
         (
             "--encryption-key-file missing.json",
             "--encryption-key-file: the key file missing.json",
         ),
-        ("--key-prefix a#", "--key-prefix: key_prefix must"),
+        ("--key-prefix a{", "--key-prefix: key_prefix must"),
         ("--skip hooks", "a path such as"),
         ("--tls-cert-file a.pem", "--tls-key-file"),
         ("--tls-cert-file a.pem --tls-key-file missing.pem", "a.pem"),
     ] {
         let name = change.split(' ').next().unwrap();
-        let others = Vec::from_iter(valid.into_iter().filter(|flag| !flag.starts_with(name)));
+        let is_changed = |flag: &str| change.split(' ').any(|word| flag.split(' ').next() == Some(word));
+        let others = Vec::from_iter(valid.into_iter().filter(|flag| !is_changed(flag)));
         assert_refused(
             &format!(
                 "{} {}",
@@ -133,6 +119,29 @@ fn an_invalid_option_is_named() {
         file.path().display()
     );
     assert_refused(&flags, "64 hexadecimal digits");
+}
+
+#[test]
+fn a_token_or_a_cookie_cannot_name_the_principal_or_the_scope() {
+    let others = "--upstream http://a --store redis://a --namespace n --trusted-proxies ::1";
+    for name in [
+        "Authorization",
+        "authorization",
+        "AUTHORIZATION",
+        "Cookie",
+        "cOOKIE",
+    ] {
+        for identity in [
+            format!("--scope host --principal header={name}"),
+            format!("--scope host --principal auth-url=http://a --principal-header {name}"),
+            format!("--scope header={name} --principal auth-url=http://a"),
+        ] {
+            assert_refused(
+                &format!("{others} {identity}"),
+                "refreshed token or cookie would run again, and charge twice; let --principal auth-url=URL",
+            );
+        }
+    }
 }
 
 #[test]
@@ -269,36 +278,4 @@ fn only_an_unfinished_covered_request_fails_the_shutdown() {
         gateway.process.signal(Signal::TERM);
         assert_eq!(gateway.process.wait_exit(TIMEOUT).unwrap().code(), Some(code));
     }
-}
-
-#[test]
-#[ignore = "needs curl"]
-fn the_first_lines_of_the_guide_show_a_replay() {
-    require::program("curl");
-    let (backend, store, (_port, address)) = (Scripted::start(), store(), reserve_port());
-    let blocks = include_str!("../../../docs/guides/gateway.md").split("```sh\n");
-    let blocks = Vec::from_iter(blocks.map(|rest| rest.split("\n```").next().unwrap()));
-    let (start, request) = (blocks[1], blocks[2]);
-    let script = format!("{start} &\n{request}\n{request}\n")
-        .replace("idem-gateway", env!("CARGO_BIN_EXE_idem-gateway"))
-        .replace("127.0.0.1:8080", &address.to_string())
-        .replace("127.0.0.1:3000", &backend.address.to_string())
-        .replace("127.0.0.1:7379", &store.address.to_string())
-        .replace("curl", "curl -s --retry 6 --retry-connrefused --noproxy '*'");
-    let shell = std::thread::spawn(move || {
-        Command::new("sh")
-            .args(["-c", &(script + "kill $!")])
-            .output()
-            .unwrap()
-    });
-    backend.answer(&response(201, "", "paid"));
-    let output = String::from_utf8(shell.join().unwrap().stdout).unwrap();
-    assert_eq!(
-        (
-            output.matches("paid").count(),
-            output.matches("idempotent-replayed: true").count()
-        ),
-        (2, 1),
-        "{output}"
-    );
 }

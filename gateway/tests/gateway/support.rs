@@ -2,12 +2,29 @@
 
 use std::net::SocketAddr;
 use std::process::Command;
+use std::sync::LazyLock;
 
 use idem_harness::nodes::{Node, options};
 use idem_harness::process::{Daemon, ready};
 use idem_harness::wait::wait_until;
 
+use crate::backend::{response, serve};
 use idem_harness::http::{Connection, Message};
+
+/// The default `--principal`. Its auth-url is a server of its own, so that a test's backend gets only the test's requests.
+static PRINCIPAL: LazyLock<String> = LazyLock::new(|| format!("auth-url=http://{}/", serve(whoami)));
+
+/// Each token is the name of its user.
+fn whoami(request: &Message) -> Vec<u8> {
+    match request.header("authorization") {
+        Some(token) => {
+            let user = token.trim_start_matches("Bearer ");
+            response(200, &format!("x-principal: {user}\r\n"), "")
+        }
+        None => response(401, "", ""),
+    }
+    .into()
+}
 
 pub(crate) fn store() -> Node {
     Node::primary(options())
@@ -51,7 +68,7 @@ impl Gateway {
             ("--listen", "127.0.0.1:0"),
             ("--metrics-port", "0"),
             ("--namespace", "shop"),
-            ("--principal", "credential=Authorization"),
+            ("--principal", PRINCIPAL.as_str()),
             ("--scope", "host"),
             ("--retry-for-ms", "60000"),
         ] {

@@ -7,8 +7,7 @@ use crate::exit::{Error, Exit, Result};
 use crate::output::{Output, escaped};
 
 const HELP: &str = "\
-Each value must equal the adapter's, or the result is a key without a record. Behind the gateway, the type is `gateway`. With \
---principal credential=NAME it is `credential`, and the principal is the SHA-256 of that header's value, in hexadecimal.
+Each value must equal the adapter's, or the result is a key without a record. Behind the gateway, the type is `gateway`.
 
 Example:
   idemctl inspect 10.0.0.1:6379 \"$(idemctl key 1001 --principal ada --auth-type Bearer --namespace shop --scope default)\"";
