@@ -36,11 +36,8 @@ pub(crate) struct Deployment {
 
 impl Deployment {
     pub(crate) fn start(out: &Path) -> Deployment {
-        // The empty configuration keeps `IDEM_TEST_CONFIG` out.
-        let config = out.join("empty.toml");
-        fs::write(&config, "").expect("the output directory is writable");
         let options = IdemdOptions::for_binary(binaries::idemd())
-            .option("config", config)
+            .without_test_config()
             .option("cluster-enabled", "yes");
         let data = out.join(DATA_FOLDER);
         fs::create_dir(&data).expect("the output directory is writable");

@@ -6,6 +6,8 @@ use std::time::Duration;
 /// `ready addr=… role=… epoch=… lsn=… records=… seconds=… dir=…`
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ready {
+    /// The line as the server printed it.
+    pub line: String,
     /// The listening address.
     pub address: SocketAddr,
     /// The TLS address, if the server has one.
@@ -48,6 +50,7 @@ impl Ready {
             .map_err(|_| format!("`{line}`: seconds is not a number"))?;
         field("dir")?;
         Ok(Ready {
+            line: line.to_owned(),
             address: field("addr")?
                 .parse()
                 .map_err(|_| format!("`{line}`: addr is not an address"))?,

@@ -55,6 +55,7 @@ pub struct IdemdOptions {
     /// Segments have 8 MiB unless the test configures them. Otherwise each start would zero-fill 192 MiB.
     has_small_segments: bool,
     is_spilling: bool,
+    uses_test_config: bool,
     start_timeout: Duration,
 }
 
@@ -80,6 +81,7 @@ impl IdemdOptions {
             login: None,
             has_small_segments: false,
             is_spilling: false,
+            uses_test_config: true,
             start_timeout: START_TIMEOUT,
         }
     }
@@ -149,6 +151,13 @@ impl IdemdOptions {
             .option("wal-segment-bytes", "1mb")
             .option("snapshot-wal-bytes", "512kb")
             .option("wal-keep-bytes", "0")
+    }
+
+    /// Ignores the configuration file that `IDEM_TEST_CONFIG` names.
+    #[must_use]
+    pub fn without_test_config(mut self) -> Self {
+        self.uses_test_config = false;
+        self
     }
 
     /// Sets how long the server may take until its ready line.
@@ -236,6 +245,7 @@ impl IdemdOptions {
             }
         }
         if let Some(file) = std::env::var_os("IDEM_TEST_CONFIG")
+            && self.uses_test_config
             && !self.args.iter().any(|arg| arg == "--config")
         {
             command.arg("--config").arg(file);
@@ -319,6 +329,11 @@ impl Idemd {
     /// The parsed ready line.
     pub fn ready(&self) -> &Ready {
         &self.ready
+    }
+
+    /// The process, with its output after the ready line.
+    pub fn daemon(&self) -> &Daemon {
+        &self.process
     }
 
     /// The process id.
