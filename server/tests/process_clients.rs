@@ -6,23 +6,19 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::support::{Client, Server, TIMEOUT, encode};
+use crate::support::{Client, TIMEOUT, connect, encode, options, start, wait};
+use idem_harness::nodes::Node;
+use idem_harness::process::Probe;
 use rustix::process::Signal;
-
-fn server(extra: &[&str]) -> (tempfile::TempDir, Server) {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), extra);
-    (dir, server)
-}
 
 #[test]
 fn a_client_beyond_maxclients_is_rejected() {
-    let (_dir, server) = server(&["--maxclients", "2"]);
-    let mut first = server.connect();
-    let mut second = server.connect();
+    let server = start(options().option("maxclients", "2"));
+    let mut first = connect(&server);
+    let mut second = connect(&server);
     first.check("PING", "+PONG\r\n");
     second.check("PING", "+PONG\r\n");
-    let mut third = server.connect();
+    let mut third = connect(&server);
     assert_eq!(third.rest(), b"-ERR max number of clients reached\r\n");
     assert_eq!(first.info("rejected_connections"), "1");
     assert_eq!(first.info("connected_clients"), "2");
@@ -31,7 +27,7 @@ fn a_client_beyond_maxclients_is_rejected() {
     // The client cannot see when the server frees the connection slot, so it retries.
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let mut third = server.connect();
+        let mut third = connect(&server);
         third.send(b"PING\r\n");
         if third.line() == "+PONG" {
             break;
@@ -43,7 +39,7 @@ fn a_client_beyond_maxclients_is_rejected() {
 /// Most libraries write a whole command before they read. 20 MiB do not fit into the socket buffers.
 #[test]
 fn a_client_that_writes_a_whole_oversized_command_gets_the_error() {
-    let (_dir, server) = server(&["--requirepass", "secret"]);
+    let server = start(options().option("requirepass", "secret"));
     let (long, longest) = (vec![b'x'; 20 << 20], vec![b'x'; 16 << 20]);
     let cases = [
         (
@@ -56,22 +52,22 @@ fn a_client_that_writes_a_whole_oversized_command_gets_the_error() {
         ),
     ];
     for (command, error) in cases {
-        let mut client = server.connect();
+        let mut client = connect(&server);
         client.check("AUTH secret", "+OK\r\n");
         client.0.write_all(&command).unwrap();
         assert_eq!(client.line(), format!("-ERR Protocol error: {error}"));
         assert_eq!(client.rest(), b"");
-        assert!(server.connect().0.write_all(&command).is_err(), "before login");
+        assert!(connect(&server).0.write_all(&command).is_err(), "before login");
     }
 }
 
 #[test]
 fn a_silent_client_loses_its_slot_after_an_oversized_command() {
-    let (_dir, server) = server(&[]);
-    let mut client = server.connect();
+    let server = start(options());
+    let mut client = connect(&server);
     client.send(b"*1\r\n$99999999\r\n");
     assert!(client.line().contains("proto-max-bulk-len"));
-    let mut other = server.connect();
+    let mut other = connect(&server);
     let deadline = Instant::now() + TIMEOUT;
     while other.info("connected_clients") != "1" {
         assert!(Instant::now() < deadline, "the connection slot was not freed");
@@ -81,13 +77,12 @@ fn a_silent_client_loses_its_slot_after_an_oversized_command() {
 
 #[test]
 fn a_command_over_the_query_limit_closes_the_connection() {
-    let (_dir, server) = server(&[
-        "--proto-max-bulk-len",
-        "64kb",
-        "--client-query-buffer-limit",
-        "256kb",
-    ]);
-    let mut client = server.connect();
+    let server = start(
+        options()
+            .option("proto-max-bulk-len", "64kb")
+            .option("client-query-buffer-limit", "256kb"),
+    );
+    let mut client = connect(&server);
     // Each argument is within its limit, but their sum exceeds the query limit.
     let argument = vec![b'x'; 60 << 10];
     client.send(b"*11\r\n$3\r\nDEL\r\n");
@@ -99,8 +94,8 @@ fn a_command_over_the_query_limit_closes_the_connection() {
         rest,
         "-ERR Protocol error: the command exceeds client-query-buffer-limit (262144 bytes)\r\n"
     );
-    server.logged("client-query-buffer-limit");
-    let mut client = server.connect();
+    server.wait_for_log("client-query-buffer-limit");
+    let mut client = connect(&server);
     client.command(&[b"SET", b"k", &argument]);
     client.expect(b"+OK\r\n");
     assert_eq!(client.info("client_query_buffer_limit_disconnections"), "1");
@@ -110,8 +105,8 @@ fn a_command_over_the_query_limit_closes_the_connection() {
 #[test]
 fn only_a_client_that_reads_nothing_at_the_output_limit_is_dropped() {
     const VALUE_BYTES: usize = 8 << 20;
-    let (_dir, server) = server(&["--client-output-buffer-limit", "9mb"]);
-    let [mut client, mut silent, mut slow, mut below] = [(); 4].map(|()| server.connect());
+    let server = start(options().option("client-output-buffer-limit", "9mb"));
+    let [mut client, mut silent, mut slow, mut below] = [(); 4].map(|()| connect(&server));
     client.command(&[b"SET", b"big", &vec![b'x'; VALUE_BYTES]]);
     client.expect(b"+OK\r\n");
     // A fixed receive buffer keeps the steps of the TCP window small.
@@ -129,7 +124,7 @@ fn only_a_client_that_reads_nothing_at_the_output_limit_is_dropped() {
         std::thread::sleep(Duration::from_millis(250));
     }
     assert!(began.elapsed() >= Duration::from_secs(10));
-    let line = server.logged("client-output-buffer-limit, and the client read nothing for 10 seconds");
+    let line = server.wait_for_log("client-output-buffer-limit, and the client read nothing for 10 seconds");
     assert!(
         line.contains(&silent.0.local_addr().unwrap().to_string()),
         "{line}"
@@ -143,17 +138,14 @@ fn only_a_client_that_reads_nothing_at_the_output_limit_is_dropped() {
 #[test]
 fn a_client_that_reads_while_it_writes_may_exceed_all_limits() {
     const COMMANDS: usize = 300;
-    let (_dir, server) = server(&[
-        "--client-output-buffer-limit",
-        "16kb",
-        "--client-query-buffer-limit",
-        "128kb",
-        "--proto-max-bulk-len",
-        "128kb",
-        "--client-buffers-total",
-        "2mb",
-    ]);
-    let mut reader = server.connect();
+    let server = start(
+        options()
+            .option("client-output-buffer-limit", "16kb")
+            .option("client-query-buffer-limit", "128kb")
+            .option("proto-max-bulk-len", "128kb")
+            .option("client-buffers-total", "2mb"),
+    );
+    let mut reader = connect(&server);
     let mut writer = Client(reader.0.try_clone().unwrap());
     let value = |index: usize| format!("{index:010}").repeat(10_000);
     std::thread::scope(|scope| {
@@ -166,12 +158,13 @@ fn a_client_that_reads_while_it_writes_may_exceed_all_limits() {
 #[test]
 fn a_slow_reader_does_not_delay_other_clients() {
     // On a slow disk, 200 syncs could outlast the ten seconds that the slow reader gets.
-    let (_dir, server) = server(&["--appendfsync", "everysec"]);
-    let mut fast = server.connect();
+    let server = start(options().option("appendfsync", "everysec"));
+    let mut fast = connect(&server);
     fast.command(&[b"SET", b"big", &vec![b'x'; 1 << 20]]);
     fast.expect(b"+OK\r\n");
-    let before = server.resident();
-    let slow = server.connect();
+    let probe = Probe::new(server.server().pid());
+    let before = probe.resident_bytes();
+    let slow = connect(&server);
     slow.0.set_nonblocking(true).unwrap();
     let get = encode(&[b"GET", b"big"]).repeat(1000);
     // Request a gigabyte and read nothing.
@@ -180,7 +173,7 @@ fn a_slow_reader_does_not_delay_other_clients() {
     for key in 0..200 {
         fast.check(&format!("SET k{key} v"), "+OK\r\n");
     }
-    let grown = server.resident().saturating_sub(before);
+    let grown = probe.resident_bytes().saturating_sub(before);
     assert!(grown < 96 << 20, "{grown} bytes for a client that does not read");
     // The replies resume once the client reads.
     slow.0.set_nonblocking(false).unwrap();
@@ -193,29 +186,29 @@ fn a_slow_reader_does_not_delay_other_clients() {
 
 #[test]
 fn client_buffers_total_drops_the_largest_client() {
-    let (_dir, server) = server(&["--client-buffers-total", "4mb"]);
-    let mut clients: Vec<Client> = (0..8).map(|_| server.connect()).collect();
+    let server = start(options().option("client-buffers-total", "4mb"));
+    let mut clients: Vec<Client> = (0..8).map(|_| connect(&server)).collect();
     // Seven incomplete commands of 400 KiB stay below the limit. The eighth, of 3 MiB, exceeds it.
     for (index, client) in clients.iter_mut().enumerate() {
         let bytes = if index == 7 { 3 << 20 } else { 400 << 10 };
         client.send(b"*2\r\n$3\r\nGET\r\n$16000000\r\n");
         let _ = client.0.write_all(&vec![b'x'; bytes]);
     }
-    let line = server.logged("client dropped");
+    let line = server.wait_for_log("client dropped");
     assert!(
         line.contains("client-buffers-total") && line.contains("used the most memory"),
         "{line}"
     );
     assert_eq!(clients[7].rest(), b"");
-    server.connect().check("PING", "+PONG\r\n");
+    connect(&server).check("PING", "+PONG\r\n");
 }
 
 #[test]
 fn an_idle_client_is_closed_and_a_busy_one_is_not() {
-    let (_dir, server) = server(&["--timeout", "1"]);
-    let mut idle = server.connect();
+    let server = start(options().option("timeout", "1"));
+    let mut idle = connect(&server);
     idle.check("PING", "+PONG\r\n");
-    let mut busy = server.connect();
+    let mut busy = connect(&server);
     idle.0.set_nonblocking(true).unwrap();
     let deadline = Instant::now() + TIMEOUT;
     let mut byte = [0];
@@ -228,12 +221,12 @@ fn an_idle_client_is_closed_and_a_busy_one_is_not() {
         assert!(Instant::now() < deadline, "the idle client was not closed");
     }
     busy.check("PING", "+PONG\r\n");
-    server.logged("idle for longer than timeout");
+    server.wait_for_log("idle for longer than timeout");
 }
 
 #[test]
 fn pipelines_keep_their_order_however_they_are_split() {
-    let (_dir, server) = server(&[]);
+    let server = start(options());
     let mut commands = Vec::new();
     let mut expected = Vec::new();
     for index in 0..300 {
@@ -250,7 +243,7 @@ fn pipelines_keep_their_order_however_they_are_split() {
         expected.extend(format!("${}\r\n{index}\r\n", index.len()).as_bytes());
     }
     for piece in [1, 2, 7, 100, 4096, commands.len()] {
-        let mut client = server.connect();
+        let mut client = connect(&server);
         // Sending everything byte by byte would be slow, and a prefix covers the same code.
         let end = if piece == 1 { 2000 } else { commands.len() };
         for part in commands[..end].chunks(piece) {
@@ -263,8 +256,8 @@ fn pipelines_keep_their_order_however_they_are_split() {
 
 #[test]
 fn a_half_closed_client_still_gets_its_replies() {
-    let (_dir, server) = server(&[]);
-    let mut client = server.connect();
+    let server = start(options());
+    let mut client = connect(&server);
     client.send(b"SET k v\r\nGET k\r\nPING");
     client.finish();
     assert_eq!(client.rest(), b"+OK\r\n$1\r\nv\r\n");
@@ -272,7 +265,7 @@ fn a_half_closed_client_still_gets_its_replies() {
 
 #[test]
 fn many_clients_share_syncs() {
-    let (_dir, server) = server(&[]);
+    let server = start(options());
     let address = server.address;
     let threads: Vec<_> = (0..16)
         .map(|thread| {
@@ -291,7 +284,7 @@ fn many_clients_share_syncs() {
     for thread in threads {
         thread.join().unwrap();
     }
-    let mut client = server.connect();
+    let mut client = connect(&server);
     assert_eq!(client.info("idem_completed"), "800");
     assert_eq!(client.info("wal_lsn"), client.info("wal_synced_lsn"));
     let syncs: u64 = client.info("wal_syncs").parse().unwrap();
@@ -301,8 +294,8 @@ fn many_clients_share_syncs() {
 
 #[test]
 fn values_larger_than_a_segment_survive_a_kill() {
-    let (dir, server) = server(&[]);
-    let mut client = server.connect();
+    let mut server = start(options());
+    let mut client = connect(&server);
     for (key, bytes) in [
         ("a", 3 << 20),
         ("b", 100),
@@ -313,9 +306,8 @@ fn values_larger_than_a_segment_survive_a_kill() {
         client.expect(b"+OK\r\n");
         client.check(&format!("STRLEN {key}"), &format!(":{bytes}\r\n"));
     }
-    server.kill();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
+    server.kill_and_start();
+    let mut client = connect(&server);
     client.check("STRLEN a", ":3145728\r\n");
     client.check("STRLEN d", ":9437184\r\n");
     client.check("DBSIZE", ":4\r\n");
@@ -325,9 +317,8 @@ fn values_larger_than_a_segment_survive_a_kill() {
 #[test]
 fn a_pipeline_of_slow_commands_yields_to_other_clients() {
     const COMMANDS: usize = 100;
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
-    let mut clients = [server.connect(), server.connect()];
+    let server = start(options());
+    let mut clients = [connect(&server), connect(&server)];
     let fill = (0..20_000).flat_map(|key| encode(&[b"SET", format!("key:{key}").as_bytes(), b"v"]));
     clients[0].send(&fill.collect::<Vec<u8>>());
     (0..20_000).for_each(|_| assert_eq!(clients[0].line(), "+OK"));
@@ -338,9 +329,9 @@ fn a_pipeline_of_slow_commands_yields_to_other_clients() {
     let increment = encode(&[b"INCR", b"n"]);
     let pipeline = [&increment[..], &encode(&scan).repeat(COMMANDS), &increment].concat();
     // The server finds both pipelines when it continues, so the speed of this thread does not matter.
-    server.signal(Signal::STOP);
+    server.server().signal(Signal::STOP);
     clients.iter_mut().for_each(|client| client.send(&pipeline));
-    server.signal(Signal::CONT);
+    server.resume();
     let mut first_replies = clients.each_mut().map(Client::line);
     first_replies.sort();
     assert_eq!(
@@ -354,13 +345,12 @@ fn a_pipeline_of_slow_commands_yields_to_other_clients() {
 #[test]
 fn a_client_may_write_a_whole_pipeline_before_it_reads() {
     // The requests do not fit into the query buffer, so the server must buffer the replies.
-    let (_dir, server) = server(&[
-        "--client-query-buffer-limit",
-        "2mb",
-        "--proto-max-bulk-len",
-        "1mb",
-    ]);
-    let mut client = server.connect();
+    let server = start(
+        options()
+            .option("client-query-buffer-limit", "2mb")
+            .option("proto-max-bulk-len", "1mb"),
+    );
+    let mut client = connect(&server);
     let value = vec![b'v'; 10_000];
     client.send(&encode(&[b"ECHO", &value]).repeat(6000));
     assert!((0..6000).all(|_| client.bulk().as_bytes() == value));
@@ -395,9 +385,9 @@ fn answered_increments(mut client: Client) -> usize {
 
 #[test]
 fn a_pipeline_gets_its_replies_when_a_request_in_its_middle_closes_the_connection() {
-    let (_dir, server) = server(&[]);
+    let server = start(options());
     for last in ["*x\r\n", "QUIT\r\n"] {
-        let mut client = server.connect();
+        let mut client = connect(&server);
         client.send(&[increments(150), last.into(), increments(400)].concat());
         assert_eq!(answered_increments(client), 150);
     }
@@ -407,26 +397,27 @@ fn a_pipeline_gets_its_replies_when_a_request_in_its_middle_closes_the_connectio
 #[test]
 fn shutdown_in_the_middle_of_a_pipeline_answers_every_executed_command() {
     for (count, limit) in [(5, "64mb"), (150, "64mb"), (150, "1mb")] {
-        let (dir, server) = server(&["--client-output-buffer-limit", limit]);
-        let mut client = server.connect();
+        let mut server = start(options().option("client-output-buffer-limit", limit));
+        let mut client = connect(&server);
         let pipeline = increments(count + 400);
         client.check("INCR n", ":1\r\n");
         let (before, after) = pipeline.split_at(count * 100_000);
         client.send(before);
-        server.signal(Signal::TERM);
-        server.logged("stopping");
+        server.server().sigterm();
+        server.wait_for_log("stopping");
         client.send(after);
         let answered = answered_increments(client);
-        server.wait().check(0, &["the log is clean"]);
-        let server = Server::start(dir.path(), &[]);
-        server.connect().check("DECR n", &format!(":{answered}\r\n"));
+        wait(server.server().daemon()).check(0, &["the log is clean"]);
+        server.options = server.options.clone().without("client-output-buffer-limit");
+        server.start();
+        connect(&server).check("DECR n", &format!(":{answered}\r\n"));
     }
 }
 
 /// Begins a shutdown, and returns a client that has not read the replies of its five increments.
-fn stop_with_unread_replies(server: &Server) -> Client {
-    let mut client = server.connect();
-    let mut idle = server.connect();
+fn stop_with_unread_replies(server: &Node) -> Client {
+    let mut client = connect(server);
+    let mut idle = connect(server);
     idle.check("PING", "+PONG\r\n");
     client.send(&[increments(5), "CLIENT SETNAME done\r\n".into()].concat());
     // The name shows that the whole pipeline has run.
@@ -437,37 +428,37 @@ fn stop_with_unread_replies(server: &Server) -> Client {
             begun.elapsed() < Duration::from_secs(60),
             "the pipeline did not run"
         );
-        let mut observer = server.connect();
+        let mut observer = connect(server);
         observer.send(b"CLIENT LIST\r\nQUIT\r\n");
         list.clear();
         observer.0.read_to_string(&mut list).unwrap();
     }
-    server.signal(Signal::TERM);
+    server.server().sigterm();
     assert_eq!(answered_increments(idle), 0);
     client
 }
 
 #[test]
 fn a_late_command_during_shutdown_does_not_drop_the_replies_in_the_kernel() {
-    let (_dir, server) = server(&[]);
+    let server = start(options());
     let mut client = stop_with_unread_replies(&server);
     client.send(b"PING\r\n");
     assert_eq!(answered_increments(client), 5);
-    server.wait().check(0, &["the log is clean"]);
+    wait(server.server().daemon()).check(0, &["the log is clean"]);
 }
 
 /// After its stall, the server can find all replies transmitted, and close the socket before it has seen the command.
 #[test]
 fn a_late_command_that_the_server_never_reads_does_not_reset_the_connection() {
     const STALL: Duration = Duration::from_millis(100);
-    let (_dir, server) = server(&[]);
+    let server = start(options());
     let mut client = stop_with_unread_replies(&server);
-    server.signal(Signal::STOP);
+    server.server().signal(Signal::STOP);
     std::thread::sleep(STALL);
     client.send(b"PING\r\n");
     let reader = std::thread::spawn(|| answered_increments(client));
     std::thread::sleep(STALL);
-    server.signal(Signal::CONT);
+    server.resume();
     assert_eq!(reader.join().unwrap(), 5);
-    server.wait().check(0, &["the log is clean"]);
+    wait(server.server().daemon()).check(0, &["the log is clean"]);
 }

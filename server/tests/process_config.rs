@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::support::{Client, Server, encode};
+use crate::support::{Client, connect, encode, options, start};
 use idem_server::config::Options;
 use idem_server::config::table::OPTIONS;
 
@@ -19,17 +19,12 @@ fn config_get(client: &mut Client, patterns: &[&str]) -> BTreeMap<String, String
 /// Each reported value must also be valid input for its option.
 #[test]
 fn config_get_reports_every_option() {
-    let dir = tempfile::tempdir().unwrap();
-    let given = [
-        "--appendfsync",
-        "everysec",
-        "--maxclients",
-        "77",
-        "--proto-max-bulk-len",
-        "8mb",
-    ];
-    let server = Server::start(dir.path(), &given);
-    let mut client = server.connect();
+    let given = options()
+        .option("appendfsync", "everysec")
+        .option("maxclients", "77")
+        .option("proto-max-bulk-len", "8mb");
+    let server = start(given);
+    let mut client = connect(&server);
     let all = config_get(&mut client, &["*"]);
     for row in OPTIONS {
         let value = all
@@ -53,7 +48,7 @@ fn config_get_reports_every_option() {
     check("bind", "127.0.0.1");
     check("appendonly", "yes");
     check("save", "");
-    check("dir", &dir.path().display().to_string());
+    check("dir", &server.data.display().to_string());
     let two = config_get(&mut client, &["max?lients", "SAVE"]);
     assert_eq!(
         two.into_iter().collect::<Vec<_>>(),
@@ -66,9 +61,8 @@ fn config_get_reports_every_option() {
 
 #[test]
 fn debug_is_refused_by_default() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
+    let server = start(options());
+    let mut client = connect(&server);
     client.send(b"DEBUG SLEEP 20\r\n");
     let reply = client.line();
     assert!(reply.starts_with("-ERR DEBUG command not allowed."), "{reply}");
@@ -79,16 +73,15 @@ fn debug_is_refused_by_default() {
 #[test]
 fn debug_sleep_blocks_all_clients() {
     const SLEEP: Duration = Duration::from_millis(1000);
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &["--enable-debug-command", "yes"]);
-    let mut sleeper = server.connect();
-    let mut other = server.connect();
+    let server = start(options().option("enable-debug-command", "yes"));
+    let mut sleeper = connect(&server);
+    let mut other = connect(&server);
     other.check("SET k v", "+OK\r\n");
     let began = Instant::now();
     let mut pipeline = encode(&[b"DEBUG", b"SLEEP", b"1"]);
     pipeline.extend(encode(&[b"GET", b"k"]));
     sleeper.send(&pipeline);
-    server.logged("DEBUG SLEEP");
+    server.wait_for_log("DEBUG SLEEP");
     // The server starts to sleep immediately after this log line.
     let asked = Instant::now();
     other.check("PING", "+PONG\r\n");
@@ -101,5 +94,5 @@ fn debug_sleep_blocks_all_clients() {
     sleeper.expect(b"+OK\r\n$1\r\nv\r\n");
     assert!(began.elapsed() >= SLEEP);
     other.check("SET k w", "+OK\r\n");
-    server.terminate().check(0, &[]);
+    server.stop();
 }

@@ -1,13 +1,14 @@
-//! `idemd --dev`.
+//! `idemd --dev`. The flag excludes `--dir`, which a `Node` always sets, so these tests run the program directly.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 
+use idem_harness::process::{Daemon, Ready, ready};
 use rustix::process::Signal;
 use tempfile::tempdir;
 
-use crate::support::{Server, field};
+use crate::support::{Client, IDEMD, options, start, wait};
 
 const ACQUIRED: &str = "*1\r\n$8\r\nacquired\r\n";
 
@@ -15,26 +16,28 @@ const ACQUIRED: &str = "*1\r\n$8\r\nacquired\r\n";
 const BEGIN_OLD: &str = "IDEM old BEGIN print owner 86400000 HOLD 60000 KEEP AGE 3600000";
 
 /// `home` is both the working directory and the place for temporary files.
-fn spawn(home: &Path, flags: &[&str]) -> Server {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_idemd"));
+fn spawn(home: &Path, flags: &[&str]) -> Daemon {
+    let mut command = Command::new(IDEMD);
     command
         .arg("--dev")
         .args(flags)
         .env("TMPDIR", home)
         .current_dir(home);
-    Server::run(command)
+    Daemon::start(&mut command)
 }
 
-fn start(home: &Path) -> Server {
-    spawn(home, &["--port", "0"]).wait_ready()
+fn start_dev(home: &Path) -> (Daemon, Ready) {
+    let server = spawn(home, &["--port", "0"]);
+    let ready = Ready::parse(&server.ready_line()).unwrap();
+    (server, ready)
 }
 
 fn is_empty(dir: &Path) -> bool {
     dir.read_dir().unwrap().next().is_none()
 }
 
-fn deployment(server: &Server) -> String {
-    let mut client = server.connect();
+fn deployment(address: SocketAddr) -> String {
+    let mut client = Client::connect(address);
     client.command(&[b"DEPLOYMENT"]);
     client.bulk()
 }
@@ -42,44 +45,44 @@ fn deployment(server: &Server) -> String {
 #[test]
 fn the_printed_command_works_and_ctrl_c_removes_the_data() {
     let home = tempdir().unwrap();
-    let server = start(home.path());
-    assert!(server.address.ip().is_loopback());
-    assert!(Path::new(field(&server.ready, "dir")).starts_with(home.path()));
+    let (server, ready) = start_dev(home.path());
+    assert!(ready.address.ip().is_loopback());
+    assert!(Path::new(ready::field(&ready.line, "dir").unwrap()).starts_with(home.path()));
 
-    let program = format!("redis-cli -h 127.0.0.1 -p {} ", server.address.port());
+    let program = format!("redis-cli -h 127.0.0.1 -p {} ", ready.address.port());
     let line = server.logged(&program);
     let (_, command) = line.split_once(&program).unwrap();
-    server.connect().check(command, ACQUIRED);
+    Client::connect(ready.address).check(command, ACQUIRED);
 
     server.signal(Signal::INT);
-    let exited = server.wait();
-    exited.check(0, &["temporary", &format!("redis://{}", server.address)]);
-    assert_eq!(exited.stdout.lines().count(), 1, "{exited:?}");
+    let exited = wait(&server);
+    exited.check(0, &["temporary", &format!("redis://{}", ready.address)]);
+    assert_eq!(exited.stdout, "", "stdout has the ready line only");
     assert!(is_empty(home.path()));
 }
 
 #[test]
 fn a_restart_forgets_the_records_but_keeps_the_deployment_id() {
     let home = tempdir().unwrap();
-    let first = start(home.path());
-    first.connect().check(BEGIN_OLD, ACQUIRED);
-    let id = deployment(&first);
-    first.kill();
+    let (first, ready) = start_dev(home.path());
+    Client::connect(ready.address).check(BEGIN_OLD, ACQUIRED);
+    let id = deployment(ready.address);
+    drop(first);
 
-    let second = start(home.path());
-    second.connect().check(BEGIN_OLD, ACQUIRED);
-    assert_eq!(deployment(&second), id);
+    let (_second, ready) = start_dev(home.path());
+    Client::connect(ready.address).check(BEGIN_OLD, ACQUIRED);
+    assert_eq!(deployment(ready.address), id);
 
-    let ordinary = Server::start(&home.path().join("ordinary"), &[]);
-    ordinary.connect().check(BEGIN_OLD, "*1\r\n$7\r\npending\r\n");
-    assert_ne!(deployment(&ordinary), id);
+    let ordinary = start(options());
+    Client::connect(ordinary.address).check(BEGIN_OLD, "*1\r\n$7\r\npending\r\n");
+    assert_ne!(deployment(ordinary.address), id);
 }
 
 #[test]
 fn the_largest_results_fit_the_small_files_and_are_synced() {
     let home = tempdir().unwrap();
-    let server = start(home.path());
-    let mut client = server.connect();
+    let (server, ready) = start_dev(home.path());
+    let mut client = Client::connect(ready.address);
     client.check(
         "CONFIG GET appendfsync",
         "*2\r\n$11\r\nappendfsync\r\n$6\r\nalways\r\n",
@@ -98,7 +101,8 @@ fn the_largest_results_fit_the_small_files_and_are_synced() {
         client.check(&begin, "*2\r\n$9\r\ncompleted\r\n");
         assert!(client.bulk() == result);
     }
-    server.terminate().check(0, &[]);
+    server.signal(Signal::TERM);
+    wait(&server).check(0, &[]);
     assert!(is_empty(home.path()));
 }
 
@@ -107,9 +111,7 @@ fn a_busy_port_names_the_flag_and_leaves_no_directory() {
     let home = tempdir().unwrap();
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = other.local_addr().unwrap().port().to_string();
-    spawn(home.path(), &["--port", &port])
-        .wait()
-        .check(1, &[&port, "--port"]);
+    wait(&spawn(home.path(), &["--port", &port])).check(1, &[&port, "--port"]);
     assert!(is_empty(home.path()));
 }
 
@@ -118,7 +120,7 @@ fn the_default_port_is_7379() {
     let home = tempdir().unwrap();
     // No machine has this address, so the error shows the port, and the test does not occupy it.
     let server = spawn(home.path(), &["--bind", "192.0.2.77", "--protected-mode", "no"]);
-    server.wait().check(1, &["192.0.2.77:7379"]);
+    wait(&server).check(1, &["192.0.2.77:7379"]);
 }
 
 #[test]
@@ -132,12 +134,8 @@ fn flags_for_real_data_and_for_other_nodes_are_refused() {
         ["--cluster-enabled", "yes"],
         ["--witness", "yes"],
     ] {
-        spawn(home.path(), &[flag, value])
-            .wait()
-            .check(2, &["--dev", flag]);
+        wait(&spawn(home.path(), &[flag, value])).check(2, &["--dev", flag]);
     }
-    spawn(home.path(), &["--bind", "0.0.0.0"])
-        .wait()
-        .check(2, &["without a password"]);
+    wait(&spawn(home.path(), &["--bind", "0.0.0.0"])).check(2, &["without a password"]);
     assert!(is_empty(home.path()));
 }

@@ -8,7 +8,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::support::{Client, Server, TIMEOUT, encode};
+use crate::support::{Client, TIMEOUT, connect, encode, options, start};
+use idem_harness::nodes::Node;
+use idem_harness::process::{IdemdOptions, Probe};
 
 /// The descriptor limit in these tests: 72 clients, 32 closing connections, 32 rejected connections, and a reserve of
 /// 64.
@@ -17,6 +19,12 @@ const CLIENTS: usize = 72;
 
 /// Descriptors of the reserve that must stay free during a flood.
 const FILES_LEFT_MIN: usize = 30;
+
+/// Options with a hard limit of `files` open descriptors.
+fn with_files(files: usize) -> IdemdOptions {
+    let script = format!("ulimit -n {files} && exec \"$0\" \"$@\"");
+    options().through(vec!["sh".into(), "-c".into(), script.into()])
+}
 
 /// Until `stop` is set, connects and sends `bytes`. Keeps the last `HELD` connections open.
 fn flood(address: SocketAddr, bytes: &[u8], stop: &AtomicBool, made: &AtomicUsize) {
@@ -36,7 +44,7 @@ fn flood(address: SocketAddr, bytes: &[u8], stop: &AtomicBool, made: &AtomicUsiz
 }
 
 /// Checks that `writer` can fill many segments and take snapshots while two threads flood the server with connections.
-fn check_flooded(server: &Server, writer: &mut Client, bytes: &[u8]) {
+fn check_flooded(server: &Node, writer: &mut Client, bytes: &[u8]) {
     let stop = AtomicBool::new(false);
     let made = AtomicUsize::new(0);
     let address = server.address;
@@ -52,7 +60,7 @@ fn check_flooded(server: &Server, writer: &mut Client, bytes: &[u8]) {
         while (made.load(Ordering::Relaxed) < 5 * FILES || written < 400) && Instant::now() < deadline {
             writer.command(&[b"SET", format!("key{}", written % 20).as_bytes(), &value]);
             let reply = writer.line();
-            open_max = open_max.max(server.descriptors());
+            open_max = open_max.max(Probe::new(server.server().pid()).descriptors());
             if reply != "+OK" || (written % 100 == 0 && !saves(writer)) {
                 stop.store(true, Ordering::Relaxed);
                 panic!("write {written} with {open_max} files open: {reply}");
@@ -79,55 +87,52 @@ fn saves(client: &mut Client) -> bool {
 #[test]
 #[ignore = "slow"]
 fn connections_with_protocol_errors_do_not_use_up_the_descriptors() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start_with_files(dir.path(), FILES, &[]);
-    server.logged(&format!("WARN maxclients is {CLIENTS} instead of 10000"));
-    let mut writer = server.connect();
+    let server = start(with_files(FILES));
+    server.wait_for_log(&format!("WARN maxclients is {CLIENTS} instead of 10000"));
+    let mut writer = connect(&server);
     assert_eq!(writer.info("maxclients"), CLIENTS.to_string());
     // A malformed command leads to a lingering socket. After an oversized one, the client keeps its slot for a while.
     check_flooded(&server, &mut writer, b"*1\r\n+PING\r\n");
     check_flooded(&server, &mut writer, b"*99999999\r\n");
-    server.terminate().check(0, &["the log is clean"]);
+    server.stop();
+    server.wait_for_log("the log is clean");
 }
 
 #[test]
 #[ignore = "slow"]
 fn refused_connections_do_not_use_up_the_descriptors() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start_with_files(dir.path(), FILES, &[]);
-    let mut writer = server.connect();
+    let server = start(with_files(FILES));
+    let mut writer = connect(&server);
     let idle: Vec<Client> = (1..CLIENTS)
         .map(|_| {
-            let mut client = server.connect();
+            let mut client = connect(&server);
             client.check("PING", "+PONG\r\n");
             client
         })
         .collect();
     check_flooded(&server, &mut writer, b"PING\r\n");
     drop(idle);
-    server
-        .terminate()
-        .check(0, &["client refused", "the log is clean"]);
+    server.stop();
+    server.wait_for_log("client refused");
+    server.wait_for_log("the log is clean");
 }
 
 #[test]
 fn a_tiny_descriptor_limit_still_allows_one_client() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start_with_files(dir.path(), 64, &[]);
-    server.logged("WARN maxclients is 1 instead of 10000");
-    let mut client = server.connect();
+    let server = start(with_files(64));
+    server.wait_for_log("WARN maxclients is 1 instead of 10000");
+    let mut client = connect(&server);
     client.check("SET k v", "+OK\r\n");
     // No descriptor is left for rejected connections, so the server closes them without an error reply.
-    assert_eq!(server.connect().rest(), b"");
+    assert_eq!(connect(&server).rest(), b"");
     assert!(saves(&mut client));
 }
 
 /// redis-py's `pipeline()` sends this by default, in one packet.
 #[test]
 fn a_pipeline_in_a_transaction() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
+    let server = start(options());
+    let mut client = connect(&server);
     client.send(b"SET before 1\r\nMULTI\r\nIDEM k BEGIN f o 60000\r\nINCR before\r\nEXEC\r\nPING\r\n");
     for expected in [
         "+OK", "+OK", "+QUEUED", "+QUEUED", "*2", "*1", "$8", "acquired", ":2", "+PONG",
@@ -141,16 +146,15 @@ fn a_pipeline_in_a_transaction() {
         ("+OK".to_owned(), "+QUEUED".to_owned())
     );
     drop(client);
-    let mut other = server.connect();
+    let mut other = connect(&server);
     other.check("GET gone", "$-1\r\n");
     other.check("GET before", "$1\r\n2\r\n");
 }
 
 #[test]
 fn an_http_request_closes_the_connection_without_running_its_body() {
-    let dir = tempfile::tempdir().unwrap();
     let began = Instant::now();
-    let server = Server::start(dir.path(), &[]);
+    let server = start(options());
     let body = "SET stolen yes\r\n";
     let requests: Vec<Vec<u8>> = vec![
         format!("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 16\r\n\r\n{body}").into(),
@@ -161,56 +165,47 @@ fn an_http_request_closes_the_connection_without_running_its_body() {
         format!("PING\r\nHost:\r\n{body}").into(),
     ];
     for request in &requests {
-        let mut client = server.connect();
+        let mut client = connect(&server);
         client.send(request);
         let rest = client.rest();
         assert_eq!(rest, b"", "{:?}", String::from_utf8_lossy(request));
     }
-    let mut client = server.connect();
+    let mut client = connect(&server);
     client.check("EXISTS stolen", ":0\r\n");
     // Only the exact command names `POST` and `Host:` count as HTTP.
     client.check("SET Host: POST", "+OK\r\n");
     client.send(b"POSTS\r\nHost\r\n");
     assert!(client.line().starts_with("-ERR unknown command"));
     assert!(client.line().starts_with("-ERR unknown command"));
-    let ended = server.terminate();
-    ended.check(
-        0,
-        &[
-            "WARN client dropped: received an HTTP request",
-            "address=127.0.0.1:",
-        ],
-    );
+    server.stop();
+    server.wait_for_log("WARN client dropped: received an HTTP request");
+    server.wait_for_log("address=127.0.0.1:");
+    let log = server.logs();
     let counts = count_lines(
-        &ended.stderr,
+        &log,
         "client dropped: received an HTTP request",
         "HTTP request: … ",
     );
     assert_eq!(counts.all, requests.len());
-    assert!(
-        counts.written <= 1 + seconds(began),
-        "{counts:?} in {}",
-        ended.stderr
-    );
+    assert!(counts.written <= 1 + seconds(began), "{counts:?} in {log}");
 }
 
 #[test]
 fn protocol_errors_log_at_most_ten_lines_a_second() {
     const ERRORS: usize = 300;
-    let dir = tempfile::tempdir().unwrap();
     let began = Instant::now();
-    let server = Server::start(dir.path(), &["--maxclients", "1"]);
+    let server = start(options().option("maxclients", "1"));
     for _ in 0..ERRORS {
-        let mut client = server.connect();
+        let mut client = connect(&server);
         client.send(b"*x\r\n");
         client.rest();
     }
-    let ended = server.terminate();
-    ended.check(0, &[]);
+    server.stop();
+    let log = server.logs();
     // With maxclients 1, a connection that arrives before the previous one has closed is logged as refused instead.
-    let errors = count_lines(&ended.stderr, "closing client: Protocol", "closing client: … ");
-    let refusals = count_lines(&ended.stderr, "client refused: maxclients", "client refused: … ");
-    assert_eq!(errors.all + refusals.all, ERRORS, "{}", ended.stderr);
+    let errors = count_lines(&log, "closing client: Protocol", "closing client: … ");
+    let refusals = count_lines(&log, "client refused: maxclients", "client refused: … ");
+    assert_eq!(errors.all + refusals.all, ERRORS, "{log}");
     let lines_max = 10 * (1 + seconds(began));
     assert!(
         errors.written <= lines_max && refusals.written <= lines_max,
@@ -249,9 +244,8 @@ fn seconds(began: Instant) -> usize {
 /// Each transaction reserves more than any spare holds, and then appends only a few bytes.
 #[test]
 fn unused_reservations_do_not_fill_the_disk_with_spares() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
+    let server = start(options());
+    let mut client = connect(&server);
     for round in 1..=6 {
         client.command(&[b"MULTI"]);
         client.command(&[b"SET", b"k", b"v"]);
@@ -261,7 +255,7 @@ fn unused_reservations_do_not_fill_the_disk_with_spares() {
     }
     // Housekeeping runs its tasks in order, so SAVE replies after the removals.
     client.check("SAVE", "+OK\r\n");
-    let files = std::fs::read_dir(dir.path().join("wal")).unwrap().count();
+    let files = std::fs::read_dir(server.data.join("wal")).unwrap().count();
     assert!(
         files <= 5,
         "{files} files; expected one segment, the completion spare and at most three other spares"

@@ -2,57 +2,67 @@
 
 use std::net::TcpListener;
 use std::path::Path;
+use std::process::Command;
 
-use crate::support::{Client, Server, arguments, contents, field, run, text};
+use crate::support::{
+    Client, Exited, IDEMD, check_refused, connect, contents, node, options, start, text, wait,
+};
+use idem_harness::nodes::Node;
+use idem_harness::process::Daemon;
 use rustix::process::Signal;
+
+/// Runs `idemd` with exactly these arguments until it exits.
+fn run(arguments: &[&str]) -> Exited {
+    wait(&Daemon::start(Command::new(IDEMD).args(arguments)))
+}
+
+/// A node for the directory `data`, which has not started yet.
+fn node_in(data: impl AsRef<Path>) -> Node {
+    let mut node = node(options());
+    node.data = data.as_ref().to_owned();
+    node
+}
 
 #[test]
 fn the_ready_line_and_a_clean_stop() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("a b").join("data");
-    let server = Server::start(&dir, &[]);
+    let mut server = node_in(&dir);
+    // The ready line must show the port that the kernel has chosen.
+    server.options = server.options.clone().port(0);
+    server.start();
+    server.address = server.server().address();
+    let ready = server.server().ready();
+    assert!(ready.line.starts_with("ready addr=127.0.0.1:"), "{ready:?}");
     assert!(
-        server.ready.starts_with("ready addr=127.0.0.1:"),
-        "{}",
-        server.ready
+        ready.line.ends_with(&format!(" dir={}", dir.display())),
+        "{ready:?}"
     );
-    assert!(
-        server.ready.ends_with(&format!(" dir={}", dir.display())),
-        "{}",
-        server.ready
+    assert_eq!(
+        (ready.role.as_str(), ready.epoch, ready.lsn, ready.records),
+        ("primary", 1, 73, 0)
     );
-    for (name, value) in [
-        ("role", "primary"),
-        ("epoch", "1"),
-        ("lsn", "73"),
-        ("records", "0"),
-    ] {
-        assert_eq!(field(&server.ready, name), value);
-    }
-    assert!(field(&server.ready, "seconds").parse::<f64>().unwrap() < 20.0);
+    assert!(ready.took.as_secs() < 20);
     use std::os::unix::fs::PermissionsExt;
     assert_eq!(
         std::fs::metadata(&dir).unwrap().permissions().mode() & 0o777,
         0o750
     );
-    let mut client = server.connect();
+    let mut client = connect(&server);
     client.check("IDEM k BEGIN f o 60000", "*1\r\n$8\r\nacquired\r\n");
     client.check("IDEM k COMPLETE f o done", ":1\r\n");
-    let ended = server.terminate();
+    server.server().sigterm();
+    let ended = wait(server.server().daemon());
     ended.check(0, &["the log is clean"]);
-    assert_eq!(
-        ended.stdout.lines().count(),
-        1,
-        "stdout has the ready line only: {}",
-        ended.stdout
-    );
+    assert_eq!(ended.stdout, "", "stdout has the ready line only");
     assert_eq!(client.rest(), b"", "the connection is closed");
 
-    let server = Server::start(&dir, &[]);
-    server.logged(" CLEAN");
-    assert_eq!(field(&server.ready, "epoch"), "2");
-    assert_eq!(field(&server.ready, "records"), "3");
-    let mut client = server.connect();
+    server.start();
+    server.address = server.server().address();
+    server.wait_for_log(" CLEAN");
+    assert_eq!(server.server().ready().epoch, 2);
+    assert_eq!(server.server().ready().records, 3);
+    let mut client = connect(&server);
     client.check(
         "IDEM k BEGIN f p 60000",
         "*2\r\n$9\r\ncompleted\r\n$4\r\ndone\r\n",
@@ -62,19 +72,17 @@ fn the_ready_line_and_a_clean_stop() {
 
 #[test]
 fn writes_acknowledged_during_shutdown_are_recovered() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
+    let mut server = start(options());
+    let mut client = connect(&server);
     client.check("PING", "+PONG\r\n");
     for key in 0..100 {
         client.command(&[b"SET", format!("key{key}").as_bytes(), b"value"]);
     }
-    let ended = server.terminate();
-    ended.check(0, &[]);
+    server.stop();
     // Commands that the server did not read get no reply.
     let answered = client.rest().len() / b"+OK\r\n".len();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
+    server.start();
+    let mut client = connect(&server);
     for key in 0..answered {
         client.check(&format!("GET key{key}"), "$5\r\nvalue\r\n");
     }
@@ -82,37 +90,36 @@ fn writes_acknowledged_during_shutdown_are_recovered() {
 
 #[test]
 fn sigint_stops_cleanly_even_with_a_second_signal() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
+    let server = start(options());
     // A client that never reads must not block the shutdown.
-    let mut slow = server.connect();
+    let mut slow = connect(&server);
     slow.command(&[b"SET", b"big", &vec![b'x'; 4 << 20]]);
     slow.expect(b"+OK\r\n");
     for _ in 0..16 {
         slow.command(&[b"GET", b"big"]);
     }
-    server.connect().check("PING", "+PONG\r\n");
-    server.signal(Signal::INT);
-    server.logged("stopping");
-    server.signal(Signal::INT);
-    server.wait().check(0, &["second signal", "the log is clean"]);
+    connect(&server).check("PING", "+PONG\r\n");
+    server.server().signal(Signal::INT);
+    server.wait_for_log("stopping");
+    server.server().signal(Signal::INT);
+    wait(server.server().daemon()).check(0, &["second signal", "the log is clean"]);
 }
 
 #[test]
 fn a_second_server_on_the_same_directory_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
+    let server = start(options());
     // A running server stores its committed floor at any time.
     server.pause();
-    let before = contents(dir.path());
-    let name = text(dir.path());
-    run(&arguments(&name, &[])).check(4, &[&name, "in use by another process"]);
+    let before = contents(&server.data);
+    let name = text(&server.data);
+    let mut second = node_in(&server.data);
+    check_refused(&mut second, 4, &[&name, "in use by another process"]);
     // The lock error takes precedence over the port conflict.
-    let port = server.address.port().to_string();
-    run(&["--dir", &name, "--port", &port]).check(4, &[&name]);
-    assert_eq!(contents(dir.path()), before);
-    server.signal(Signal::CONT);
-    server.connect().check("PING", "+PONG\r\n");
+    second.options = second.options.clone().port(server.address.port());
+    check_refused(&mut second, 4, &[&name]);
+    assert_eq!(contents(&server.data), before);
+    server.resume();
+    connect(&server).check("PING", "+PONG\r\n");
 }
 
 #[test]
@@ -131,19 +138,24 @@ fn a_path_that_cannot_be_a_directory_is_refused() {
     let parent = tempfile::tempdir().unwrap();
     let file = parent.path().join("file");
     std::fs::write(&file, "keep me").unwrap();
-    run(&arguments(&text(&file), &[])).check(2, &["dir: ", "not a directory"]);
-    run(&arguments(&text(&file.join("below")), &[])).check(2, &["dir: ", "not a directory"]);
+    check_refused(&mut node_in(&file), 2, &["dir: ", "not a directory"]);
+    check_refused(&mut node_in(file.join("below")), 2, &["dir: ", "not a directory"]);
     assert_eq!(std::fs::read(&file).unwrap(), b"keep me");
     // Even root cannot create a directory in /proc, so this simulates a missing write permission.
-    run(&arguments("/proc/idemd-test", &[])).check(1, &["cannot create the data directory /proc/idemd-test"]);
+    check_refused(
+        &mut node_in("/proc/idemd-test"),
+        1,
+        &["cannot create the data directory /proc/idemd-test"],
+    );
 }
 
 #[test]
 fn a_directory_that_may_be_a_backup_is_refused() {
-    let dir = tempfile::tempdir().unwrap();
+    let mut server = node(options());
+    std::fs::create_dir(&server.data).unwrap();
     // A symlink to itself fails each lookup, also for root.
-    std::os::unix::fs::symlink("backup.txt", dir.path().join("backup.txt")).unwrap();
-    run(&arguments(&text(dir.path()), &[])).check(1, &["cannot access"]);
+    std::os::unix::fs::symlink("backup.txt", server.data.join("backup.txt")).unwrap();
+    check_refused(&mut server, 1, &["cannot access"]);
 }
 
 #[test]
@@ -154,9 +166,7 @@ fn an_unwritable_directory_is_refused() {
         .unwrap()
         .map(|entry| entry.unwrap().file_name())
         .collect();
-    let ended = run(&arguments(dir, &[]));
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(ended.stderr.contains(dir), "{ended:?}");
+    check_refused(&mut node_in(dir), 1, &[dir]);
     let after: Vec<_> = std::fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap().file_name())
@@ -193,9 +203,8 @@ fn invalid_options_are_refused() {
 
 #[test]
 fn protected_mode_can_be_switched_off() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &["--bind", "0.0.0.0", "--protected-mode", "no"]);
-    server.logged("WARN listening on 0.0.0.0");
+    let server = start(options().option("bind", "0.0.0.0").option("protected-mode", "no"));
+    server.wait_for_log("WARN listening on 0.0.0.0");
     Client::connect(([127, 0, 0, 1], server.address.port()).into()).check("PING", "+PONG\r\n");
 }
 
@@ -230,31 +239,30 @@ fn help_version_and_generated_files() {
 
 #[test]
 fn flags_override_the_config_file() {
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("idemd.toml");
+    let parent = tempfile::tempdir().unwrap();
+    let file = parent.path().join("idemd.toml");
     let text = format!(
         "dir = \"{}\"\nport = 1\ndatabases = 3\n",
-        dir.path().join("data").display()
+        parent.path().join("data").display()
     );
     std::fs::write(&file, text).unwrap();
     let path = file.display().to_string();
-    let server = Server::start(&dir.path().join("other"), &["--config", &path]);
-    let mut client = server.connect();
+    let server = start(options().option("config", &path));
+    let mut client = connect(&server);
     client.check("SELECT 2", "+OK\r\n");
     client.check("SELECT 3", "-ERR DB index is out of range\r\n");
     assert_eq!(client.info("config_file"), path);
-    assert!(!dir.path().join("data").exists(), "the flag wins");
+    assert!(!parent.path().join("data").exists(), "the flag wins");
 }
 
 /// An operator restores files under a running server. The server must not acknowledge writes that a restart cannot
 /// find.
 #[test]
 fn the_server_exits_when_its_log_is_replaced() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
+    let mut server = start(options());
+    let mut client = connect(&server);
     client.check("SET before 1", "+OK\r\n");
-    let (wal, aside) = (dir.path().join("wal"), dir.path().join("aside"));
+    let (wal, aside) = (server.data.join("wal"), server.data.join("aside"));
     std::fs::rename(&wal, &aside).unwrap();
     std::fs::create_dir(&wal).unwrap();
     for entry in std::fs::read_dir(&aside).unwrap() {
@@ -263,85 +271,78 @@ fn the_server_exits_when_its_log_is_replaced() {
     }
     client.send(b"SET after 1\r\n");
     assert_eq!(client.rest(), b"", "the write is not acknowledged");
-    server.wait().check(
+    wait(server.server().daemon()).check(
         1,
         &[
             "FATAL",
             "removed, replaced or truncated while the server was writing it",
         ],
     );
-    let server = Server::start(dir.path(), &[]);
-    server.connect().check("GET before", "$1\r\n1\r\n");
+    server.start();
+    connect(&server).check("GET before", "$1\r\n1\r\n");
 }
 
 /// The segment is already synced and has its proof frame, so only the next rotation can notice that it is missing.
 #[test]
 fn the_server_exits_at_rotation_when_the_previous_segment_is_missing() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
+    let mut server = start(options());
+    let mut client = connect(&server);
     let set = |client: &mut Client, bytes: usize| client.command(&[b"SET", b"k", &vec![b'v'; bytes]]);
     set(&mut client, 600_000);
     client.expect(b"+OK\r\n");
-    let segment = dir.path().join("wal/00000000000000000000.wal");
-    let aside = dir.path().join("aside.wal");
+    let segment = server.data.join("wal/00000000000000000000.wal");
+    let aside = server.data.join("aside.wal");
     std::fs::rename(&segment, &aside).unwrap();
     set(&mut client, 700_000);
     assert_eq!(client.rest(), b"", "the write is not acknowledged");
-    server
-        .wait()
-        .check(1, &["FATAL", "removed, replaced or truncated"]);
+    wait(server.server().daemon()).check(1, &["FATAL", "removed, replaced or truncated"]);
     std::fs::rename(&aside, &segment).unwrap();
-    let server = Server::start(dir.path(), &[]);
-    server.connect().check("STRLEN k", ":600000\r\n");
+    server.start();
+    connect(&server).check("STRLEN k", ":600000\r\n");
 }
 
 #[test]
 fn the_server_exits_when_its_log_is_truncated() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
+    let server = start(options());
+    let mut client = connect(&server);
     client.check("SET before 1", "+OK\r\n");
     let segment = std::fs::OpenOptions::new()
         .write(true)
-        .open(dir.path().join("wal/00000000000000000000.wal"))
+        .open(server.data.join("wal/00000000000000000000.wal"))
         .unwrap();
     segment.set_len(8192).unwrap();
     client.send(b"SET after 1\r\n");
     assert_eq!(client.rest(), b"", "the write is not acknowledged");
-    server
-        .wait()
-        .check(1, &["FATAL", "removed, replaced or truncated"]);
+    wait(server.server().daemon()).check(1, &["FATAL", "removed, replaced or truncated"]);
 }
 
 /// The commands span many reads and time slices.
 #[test]
 fn commands_received_before_shutdown_are_answered() {
     const COMMANDS: usize = 5000;
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
+    let server = start(options());
+    let mut client = connect(&server);
     client.check("PING", "+PONG\r\n");
-    server.signal(Signal::STOP);
+    server.server().signal(Signal::STOP);
     // On loopback, sent bytes arrive immediately, up to the socket buffer size of at least 64 KiB.
     client.send(&b"SET k v\r\n".repeat(COMMANDS));
-    server.signal(Signal::TERM);
-    server.signal(Signal::CONT);
+    server.server().sigterm();
+    server.resume();
     assert_eq!(client.rest().len(), COMMANDS * b"+OK\r\n".len());
-    server.terminate().check(0, &["the log is clean"]);
+    server.stop();
+    server.wait_for_log("the log is clean");
 }
 
 #[test]
 fn sighup_is_logged_and_ends_nothing() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
-    let mut client = server.connect();
-    server.signal(Signal::HUP);
-    server.logged("received SIGHUP");
+    let server = start(options());
+    let mut client = connect(&server);
+    server.server().signal(Signal::HUP);
+    server.wait_for_log("received SIGHUP");
     client.check("SET k v", "+OK\r\n");
-    let ended = server.terminate();
-    ended.check(0, &["the log is clean"]);
-    assert_eq!(ended.stderr.matches("SIGHUP").count(), 1);
+    server.stop();
+    server.wait_for_log("the log is clean");
+    assert_eq!(server.logs().matches("SIGHUP").count(), 1);
 }
 
 /// No input makes the server panic, so the test runs itself as a child process with the server's hook.
@@ -359,7 +360,7 @@ fn a_panic_in_a_thread_or_task_ends_the_process() {
         return;
     }
     for place in ["thread", "task"] {
-        let child = std::process::Command::new(std::env::current_exe().unwrap())
+        let child = Command::new(std::env::current_exe().unwrap())
             .args(["--nocapture", "a_panic_in_a_thread_or_task_ends_the_process"])
             .env(PLACE, place)
             .output()

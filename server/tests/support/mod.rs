@@ -1,4 +1,4 @@
-//! The real `idemd` as a child process, and a client that compares raw bytes.
+//! The options and checks for a [`Node`] of the real `idemd`, and a client that compares raw bytes.
 //!
 //! The helpers wait for events (the ready line, a log line, the exit), never for a fixed time.
 
@@ -7,17 +7,43 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::Command;
 
+use idem_harness::nodes::Node;
 pub use idem_harness::process::client::encode_command as encode;
-use idem_harness::process::{Daemon, Probe, ready};
+use idem_harness::process::{Daemon, IdemdOptions};
+use idem_harness::testdir::TestDir;
 pub use idem_harness::wait::TIMEOUT;
-use rustix::process::Signal;
+
+pub const IDEMD: &str = env!("CARGO_BIN_EXE_idemd");
+
+/// The server's defaults, with small segments. The tests count snapshots and damage certain files, so they ignore
+/// `IDEM_TEST_CONFIG`.
+pub fn options() -> IdemdOptions {
+    IdemdOptions::for_binary(Path::new(IDEMD))
+        .without_test_config()
+        .option("wal-segment-bytes", "1mb")
+}
+
+/// A node that has not started yet. Its directory is on a disk, because a sync in memory is too fast for group commit.
+pub fn node(options: IdemdOptions) -> Node {
+    let mut node = Node::new("server", options);
+    node.dir = TestDir::new("server", 1);
+    node.data = node.dir.data();
+    node
+}
+
+/// A [`node`] that is ready.
+pub fn start(options: IdemdOptions) -> Node {
+    let mut node = node(options);
+    node.start();
+    node
+}
 
 /// The exit code and output of a finished process.
 #[derive(Debug)]
 pub struct Exited {
     pub code: Option<i32>,
+    /// The lines that the test has not read. A [`Node`] has read the ready line.
     pub stdout: String,
     pub stderr: String,
 }
@@ -32,18 +58,27 @@ impl Exited {
     }
 }
 
-/// Runs `idemd` until it exits.
-pub fn run(arguments: &[&str]) -> Exited {
-    Server::spawn(arguments).wait()
+/// Waits for the exit.
+pub fn wait(process: &Daemon) -> Exited {
+    let Some(status) = process.wait_exit(TIMEOUT) else {
+        panic!("the server did not exit: {}", process.stderr())
+    };
+    let unread = std::iter::from_fn(|| process.next_line(TIMEOUT).ok());
+    Exited {
+        code: status.code(),
+        stdout: unread.map(|line| line + "\n").collect(),
+        stderr: process.stderr(),
+    }
 }
 
-/// Arguments that start a server in `dir` on a free port.
-pub fn arguments<'a>(dir: &'a str, extra: &[&'a str]) -> Vec<&'a str> {
-    [
-        &["--port", "0", "--dir", dir, "--wal-segment-bytes", "1mb"],
-        extra,
-    ]
-    .concat()
+/// Asserts that a start fails with the exit code, and that stderr contains all `words`. Returns stderr.
+pub fn check_refused(node: &mut Node, code: i32, words: &[&str]) -> String {
+    let failure = node.try_start().expect_err("the start is refused");
+    assert_eq!(failure.code(), code, "{failure:?}");
+    for word in words {
+        assert!(failure.stderr.contains(word), "no {word:?} in {failure:?}");
+    }
+    failure.stderr
 }
 
 pub fn text(path: &Path) -> String {
@@ -70,105 +105,8 @@ pub fn contents(dir: &Path) -> Vec<(String, usize, u64)> {
     all
 }
 
-/// A running server; killed when dropped.
-pub struct Server {
-    process: Daemon,
-    pub ready: String,
-    pub address: SocketAddr,
-}
-
-impl Server {
-    /// Starts on a free port and waits for the ready line.
-    pub fn start(dir: &Path, extra: &[&str]) -> Server {
-        Server::spawn(&arguments(&text(dir), extra)).wait_ready()
-    }
-
-    /// Like [`Server::start`], with a hard limit of `files` open descriptors.
-    pub fn start_with_files(dir: &Path, files: usize, extra: &[&str]) -> Server {
-        let script = format!("ulimit -n {files} && exec \"$0\" \"$@\"");
-        let mut command = Command::new("sh");
-        command.args(["-c", &script, env!("CARGO_BIN_EXE_idemd"), "--port", "0", "--dir"]);
-        command.arg(dir).args(["--wal-segment-bytes", "1mb"]).args(extra);
-        Server::run(command).wait_ready()
-    }
-
-    pub fn wait_ready(mut self) -> Server {
-        self.ready = self.process.ready_line();
-        self.address = field(&self.ready, "addr").parse().unwrap();
-        self
-    }
-
-    /// Starts the process without waiting for the ready line.
-    pub fn spawn(arguments: &[&str]) -> Server {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_idemd"));
-        command.args(arguments);
-        Server::run(command)
-    }
-
-    pub fn run(mut command: Command) -> Server {
-        Server {
-            process: Daemon::start(&mut command),
-            ready: String::new(),
-            address: SocketAddr::from(([127, 0, 0, 1], 0)),
-        }
-    }
-
-    /// Waits for a log line that contains `word`.
-    pub fn logged(&self, word: &str) -> String {
-        self.process.logged(word)
-    }
-
-    /// Sends SIGSTOP and waits for its effect.
-    pub fn pause(&self) {
-        self.process.pause();
-    }
-
-    pub fn signal(&self, signal: Signal) {
-        self.process.signal(signal);
-    }
-
-    /// Sends SIGTERM and waits for the exit.
-    pub fn terminate(self) -> Exited {
-        self.signal(Signal::TERM);
-        self.wait()
-    }
-
-    /// Sends SIGKILL and waits for the exit.
-    pub fn kill(self) {
-        drop(self.process);
-    }
-
-    pub fn wait(&self) -> Exited {
-        let Some(status) = self.process.wait_exit(TIMEOUT) else {
-            panic!("the server did not exit: {}", self.process.stderr())
-        };
-        let read = Some(self.ready.clone()).filter(|line| !line.is_empty());
-        let unread = std::iter::from_fn(|| self.process.next_line(TIMEOUT).ok());
-        Exited {
-            code: status.code(),
-            stdout: read.into_iter().chain(unread).map(|line| line + "\n").collect(),
-            stderr: self.process.stderr(),
-        }
-    }
-
-    pub fn connect(&self) -> Client {
-        Client::connect(self.address)
-    }
-
-    /// The number of open descriptors.
-    pub fn descriptors(&self) -> usize {
-        Probe::new(self.process.pid()).descriptors()
-    }
-
-    /// Resident bytes.
-    pub fn resident(&self) -> u64 {
-        Probe::new(self.process.pid()).resident_bytes()
-    }
-}
-
-/// The value of `name=` in the ready line.
-pub fn field<'a>(ready: &'a str, name: &str) -> &'a str {
-    ready::field(ready, name).unwrap_or_else(|| panic!("no {name} in {ready:?}"))
+pub fn connect(node: &Node) -> Client {
+    Client::connect(node.address)
 }
 
 /// A connection that sends and expects bytes.
