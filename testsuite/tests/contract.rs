@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use idem_testsuite::cluster::{Cluster, is_long};
-use idem_testsuite::contract::{Report, ServerTarget, Target, files, run};
+use idem_testsuite::contract::{Report, Target, files, run};
 use idem_testsuite::node_target::NodeTarget;
+use idem_testsuite::nodes::Node;
 use idem_testsuite::process::{Client, IdemdOptions, Policy};
-use idem_testsuite::testdir::TestDir;
 
 fn check(target: &mut impl Target) {
     let Report { cases, failures, .. } = run(target, &files());
@@ -25,9 +25,8 @@ fn an_in_process_node_keeps_the_contract() {
 }
 
 fn server_keeps_the_contract(options: IdemdOptions) {
-    let dir = TestDir::new("contract", 1);
     let options = options.option("wal-segment-bytes", "16mb");
-    check(&mut ServerTarget::start(&dir.data(), options));
+    check(&mut Node::primary(options));
 }
 
 #[test]

@@ -2,8 +2,9 @@
 //!
 //! A case that does not apply to Redis is marked in its file, with the reason.
 
-use idem_testsuite::contract::{RedisTarget, Report, Scope, ServerTarget, Target, command_files, run};
+use idem_testsuite::contract::{RedisTarget, Report, Scope, Target, command_files, run};
 use idem_testsuite::node_target::NodeTarget;
+use idem_testsuite::nodes::Node;
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::testdir::TestDir;
 
@@ -28,12 +29,11 @@ fn an_in_process_node_answers_as_redis_does() {
 
 #[test]
 fn the_server_answers_as_redis_does() {
-    let dir = TestDir::new("redis-cases", 1);
     // These cases do not test durability, and run much faster without syncs.
     let options = IdemdOptions::default()
         .option("appendfsync", "everysec")
         .option("wal-segment-bytes", "16mb");
-    check(&mut ServerTarget::start(&dir.data(), options));
+    check(&mut Node::primary(options));
 }
 
 #[test]

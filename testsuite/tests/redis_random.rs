@@ -11,8 +11,9 @@
 //! * the order of unordered lists, and hashes above the small-hash limits of Redis.
 
 use idem_protocol::resp::value::Value;
-use idem_testsuite::contract::{Connection, RedisTarget, ServerTarget, Target};
+use idem_testsuite::contract::{Connection, RedisTarget, Target};
 use idem_testsuite::node_target::NodeTarget;
+use idem_testsuite::nodes::Node;
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::rng::{Rng, seed};
 use idem_testsuite::testdir::TestDir;
@@ -221,13 +222,13 @@ fn statistics(connection: &mut impl Connection) -> Vec<String> {
 #[test]
 #[ignore = "needs Redis"]
 fn random_commands_are_counted_as_redis_counts_them() {
-    let dirs = ["redis-counts", "idemd-counts"].map(|name| TestDir::new(name, 1));
-    let mut redis = RedisTarget::start(&dirs[0].data());
+    let dir = TestDir::new("redis-counts", 1);
+    let mut redis = RedisTarget::start(&dir.data());
     let options = IdemdOptions::default()
         .option("appendfsync", "everysec")
         .option("wal-segment-bytes", "1mb");
-    let mut server = ServerTarget::start(&dirs[1].data(), options);
-    let (mut ours, mut theirs) = (server.connect(), redis.connect());
+    let server = Node::primary(options);
+    let (mut ours, mut theirs) = (server.client(), redis.connect());
     let seed = seed(20_261_225);
     let mut rng = Rng::new(seed);
     // SCAN looks up keys in some versions.

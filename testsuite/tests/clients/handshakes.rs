@@ -13,7 +13,7 @@ use idem_protocol::resp::value::Value;
 use idem_testsuite::process::Client;
 use idem_testsuite::process::client::encode_command;
 
-use super::support::{Server, redis};
+use super::support::{idemd, redis};
 
 /// The Redis versions that give the expected reply.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -237,8 +237,8 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
 
 #[test]
 fn handshakes() {
-    let server = Server::start("handshakes");
-    let problems = run_handshakes(server.address(), |_| true);
+    let server = idemd("handshakes");
+    let problems = run_handshakes(server.address, |_| true);
     assert!(problems.is_empty(), "\n{}", problems.join("\n"));
 }
 
@@ -256,9 +256,9 @@ fn handshakes_against_redis_itself() {
 
 #[test]
 fn idle_connections_stay_open() {
-    let server = Server::start("idle");
+    let server = idemd("idle");
     let mut idle: Vec<Client> = (0..300)
-        .map(|_| Client::connect(server.address()).unwrap())
+        .map(|_| Client::connect(server.address).unwrap())
         .collect();
     for (index, client) in idle.iter_mut().enumerate() {
         if index % 2 == 0 {
@@ -269,7 +269,7 @@ fn idle_connections_stay_open() {
         }
     }
     // The idle connections must survive traffic on another connection.
-    let mut busy = server.idemd().client();
+    let mut busy = server.client();
     for _ in 0..1_000 {
         assert_eq!(busy.ask("INCR n").as_error(), None);
     }

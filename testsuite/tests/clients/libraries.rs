@@ -3,7 +3,7 @@
 use idem_testsuite::clients::{Library, Protocol, ServerKind};
 use idem_testsuite::env::is_long;
 
-use super::support::{Server, redis};
+use super::support::{idemd, redis};
 
 /// The steps that Redis supports. `reconnect` is excluded because this `redis-server` runs without persistence.
 const REDIS_STEPS: [&str; 5] = ["connect", "pipeline", "multi", "watch", "pubsub"];
@@ -19,14 +19,14 @@ const ALL_STEPS: [&str; 7] = [
 const PROTOCOLS: [Protocol; 2] = [Protocol::Default, Protocol::Resp2];
 
 fn check(test: &str, library: Library) {
-    let mut server = Server::start(test);
+    let mut server = idemd(test);
     for protocol in PROTOCOLS {
-        let address = server.address();
+        let address = server.address;
         library
             .run(protocol, ServerKind::Idemd, address, &ALL_STEPS, || {
-                server.restart()
+                server.kill_and_start()
             })
-            .unwrap_or_else(|error| panic!("{error}\nserver log:\n{}", server.idemd().stderr()));
+            .unwrap_or_else(|error| panic!("{error}"));
     }
 }
 
@@ -40,19 +40,13 @@ fn redis_py() {
 #[ignore = "needs testsuite/clients/install"]
 fn redis_py_long_pipelines() {
     let test = "redis_py_long_pipelines";
-    let server = Server::start(test);
+    let server = idemd(test);
     let steps = &["long_writes", "long_replays"][..if is_long() { 2 } else { 1 }];
     Library::RedisPy
-        .run(
-            Protocol::Default,
-            ServerKind::Idemd,
-            server.address(),
-            steps,
-            || {},
-        )
-        .unwrap_or_else(|error| panic!("{error}\nserver log:\n{}", server.idemd().stderr()));
+        .run(Protocol::Default, ServerKind::Idemd, server.address, steps, || {})
+        .unwrap_or_else(|error| panic!("{error}"));
     // The library's retries could hide a dropped connection.
-    assert!(!server.idemd().stderr().contains("client dropped"));
+    assert!(!server.logs().contains("client dropped"));
 }
 
 #[test]

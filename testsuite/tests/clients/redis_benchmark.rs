@@ -8,7 +8,7 @@ use idem_testsuite::env::quick_or_long;
 use idem_testsuite::process::program::{self, Output};
 use idem_testsuite::require;
 
-use super::support::{Server, redis};
+use super::support::{idemd, redis};
 
 const PROGRAM: &str = "redis-benchmark";
 /// The built-in tests that idemd supports. Without `-t`, the program also uses lists, sets and sorted sets, and stops
@@ -20,8 +20,8 @@ const NAMES: [&str; 6] = ["PING_INLINE", "PING_MBULK", "SET", "GET", "INCR", "HS
 #[ignore = "needs Redis"]
 fn redis_benchmark() {
     require::program(PROGRAM);
-    let server = Server::start("redis-benchmark");
-    check_redis_features(server.address());
+    let server = idemd("redis-benchmark");
+    check_redis_features(server.address);
     // `__rand_int__` spreads the calls over many keys. Without it, all calls use one key.
     for args in [
         "-n 5000 -r 100000 -P 16 IDEM job:__rand_int__ BEGIN fp owner 60000",
@@ -29,9 +29,9 @@ fn redis_benchmark() {
         "-n 5000 -r 1000 ONCE once:__rand_int__ 60000",
         "-n 5000 -r 10 LIMIT limit:__rand_int__ 100 60000",
     ] {
-        run(server.address(), args);
+        run(server.address, args);
     }
-    assert_eq!(server.idemd().client().ask("GET nothing").as_error(), None);
+    assert_eq!(server.client().ask("GET nothing").as_error(), None);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use idem_testsuite::process::kill::{Process, read_lines};
 use idem_testsuite::process::program::{self, Output};
 use idem_testsuite::require;
 
-use super::support::{Server, redis};
+use super::support::{idemd, redis};
 
 const PROGRAM: &str = "redis-cli";
 
@@ -17,9 +17,9 @@ const PROGRAM: &str = "redis-cli";
 #[ignore = "needs Redis"]
 fn redis_cli() {
     require::program(PROGRAM);
-    let server = Server::start("redis-cli");
-    check_redis_features(server.address());
-    idem(server.address());
+    let server = idemd("redis-cli");
+    check_redis_features(server.address);
+    idem(server.address);
 }
 
 #[test]

@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Instant;
 
+use idem_testsuite::nodes::Node;
 use idem_testsuite::wait::TIMEOUT;
 use redis::{Client, Commands, Connection, ErrorKind, PushInfo, PushKind, RedisResult, Value, cmd, pipe};
 
-use super::support::{Server, redis};
+use super::support::{idemd, redis};
 
 struct Endpoint {
     client: Client,
@@ -35,9 +36,9 @@ impl Endpoint {
 
 #[test]
 fn redis_rs() {
-    let mut server = Server::start("redis-rs");
+    let mut server = idemd("redis-rs");
     for resp3 in [false, true] {
-        let endpoint = Endpoint::new(server.address(), resp3, true);
+        let endpoint = Endpoint::new(server.address, resp3, true);
         check_redis_features(&endpoint);
         idem(&endpoint);
         reconnect(&endpoint, &mut server);
@@ -251,10 +252,10 @@ fn idem(endpoint: &Endpoint) {
     assert_eq!(found, (1, true, vec!["completed".into(), "\0".into()]));
 }
 
-fn reconnect(endpoint: &Endpoint, server: &mut Server) {
+fn reconnect(endpoint: &Endpoint, server: &mut Node) {
     let mut con = endpoint.connect();
     con.set::<_, _, ()>("kept", b"\xff").unwrap();
-    server.restart();
+    server.kill_and_start();
     // The blocking client does not reconnect. It reports the dropped connection.
     let error = con.get::<_, Vec<u8>>("kept").unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Io, "{error}");

@@ -20,7 +20,6 @@ pub use case::{Case, CaseFile, CaseStep, Scope, parse};
 pub use pattern::Pattern;
 pub use redis::RedisTarget;
 pub use run::{Connection, Report, Target, run};
-pub use server::ServerTarget;
 
 use std::path::{Path, PathBuf};
 
