@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use idem_harness::nodes::Node;
 use idem_harness::process::kill::Process;
 use idem_harness::process::namespace::SmallDisk;
-use idem_harness::process::{Client, Idemd, IdemdOptions, Policy, Redis};
+use idem_harness::process::{Client, IdemdOptions, Policy, Redis};
 use idem_harness::require::is_installed;
 use idem_protocol::resp::value::Value;
 use rustix::process::Signal;
@@ -88,7 +89,7 @@ pub(crate) struct Server {
 
 #[derive(Debug)]
 enum Running {
-    Idemd(Box<Idemd>),
+    Idemd(Box<Node>),
     Redis(Process),
 }
 
@@ -153,12 +154,17 @@ impl Server {
 
     /// Starts or restarts an idemd on the caller's core.
     pub(super) fn start_with(dir: &Path, options: &IdemdOptions) -> Result<Server, Failure> {
-        let begun = Instant::now();
-        let (running, address) = spawn_idemd(dir, options)?;
+        Server::start_node(node_in(dir, options.clone()))
+    }
+
+    /// Like [`Server::start_with`], for a node whose options name its own ports.
+    pub(super) fn start_node(node: Node) -> Result<Server, Failure> {
+        let (dir, begun) = (node.data.clone(), Instant::now());
+        let (running, address) = spawn_idemd(node)?;
         Ok(Server {
             running,
             address,
-            dir: dir.to_owned(),
+            dir,
             dialect: Dialect::Idem,
             startup_time: begun.elapsed(),
         })
@@ -167,7 +173,7 @@ impl Server {
     /// Sends a signal.
     pub(crate) fn signal(&self, signal: Signal) {
         match &self.running {
-            Running::Idemd(server) => server.signal(signal),
+            Running::Idemd(node) => node.server().signal(signal),
             Running::Redis(process) => process.signal(signal),
         }
     }
@@ -207,7 +213,7 @@ impl Server {
 
     pub(super) fn pid(&self) -> u32 {
         match &self.running {
-            Running::Idemd(server) => server.pid(),
+            Running::Idemd(node) => node.server().pid(),
             Running::Redis(process) => process.pid(),
         }
     }
@@ -295,6 +301,13 @@ pub(super) fn idemd_options(testbed: &Testbed, policy: Policy) -> IdemdOptions {
         .option("snapshot-wal-bytes", "1000gb")
 }
 
+/// A node with its data in `dir`, which outlives the node.
+pub(super) fn node_in(dir: &Path, options: IdemdOptions) -> Node {
+    let mut node = Node::new("bench", options);
+    node.data = dir.to_owned();
+    node
+}
+
 fn start_idemd(
     testbed: &Testbed,
     policy: Policy,
@@ -312,16 +325,16 @@ fn start_idemd(
         // A preallocated segment of the default size would hold a whole run.
         options = options.through(prefix).option("wal-segment-bytes", "1mb");
     }
-    spawn_idemd(dir, &options)
+    spawn_idemd(node_in(dir, options))
 }
 
-fn spawn_idemd(dir: &Path, options: &IdemdOptions) -> Result<(Running, SocketAddr), Failure> {
-    let server = Idemd::try_start(dir, options).map_err(|failure| {
+fn spawn_idemd(mut node: Node) -> Result<(Running, SocketAddr), Failure> {
+    node.try_start().map_err(|failure| {
         let (status, stderr) = (failure.code(), failure.stderr);
         Failure::new(format!("idemd failed to start (exit {status}): {stderr}"))
     })?;
-    let address = server.address();
-    Ok((Running::Idemd(Box::new(server)), address))
+    let address = node.address;
+    Ok((Running::Idemd(Box::new(node)), address))
 }
 
 fn start_redis(

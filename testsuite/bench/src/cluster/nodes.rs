@@ -1,25 +1,19 @@
 //! Three cluster nodes with the benchmark's executable, directory and cores.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use idem_harness::nodes::reserve_port;
+use idem_harness::cluster::Cluster;
 use idem_harness::process::{IdemdOptions, Policy};
-use socket2::Socket;
 
 use crate::failure::Failure;
 use crate::options::Options;
-use crate::pin::{self, Cores};
-use crate::server::{Server, Testbed, idemd_options, info_text};
+use crate::pin;
+use crate::server::{Server, Testbed, idemd_options, info_text, node_in};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) struct Nodes {
     pub(super) servers: Vec<Server>,
-    commands: Vec<(PathBuf, IdemdOptions)>,
-    cores: Option<Cores>,
-    ports: [(Socket, SocketAddr); 6],
 }
 
 impl Nodes {
@@ -29,36 +23,18 @@ impl Nodes {
         node: IdemdOptions,
         extra: &[(&str, &str)],
     ) -> Result<Nodes, Failure> {
-        let ports = [(); 6].map(|()| reserve_port());
-        let addresses = [0, 1, 2].map(|node| format!("{}@{}", ports[node].1, ports[3 + node].1.port()));
-        let mut shared = node.option("cluster-nodes", addresses.join(","));
+        let mut shared = node;
         for (name, value) in extra {
             shared = shared.option(name, value);
         }
-        let mut nodes = Nodes {
-            servers: Vec::new(),
-            commands: Vec::new(),
-            cores: testbed.cores,
-            ports,
-        };
-        for (node, address) in addresses.iter().enumerate() {
-            let command = shared
-                .clone()
-                .port(nodes.ports[node].1.port())
-                .option("announce", address);
-            nodes
-                .commands
-                .push((testbed.root.join(format!("node-{node}")), command));
-            nodes.servers.push(nodes.spawn(node)?);
+        let nodes =
+            [0, 1, 2].map(|index| node_in(&testbed.root.join(format!("node-{index}")), shared.clone()));
+        let mut servers = Vec::new();
+        for (index, node) in Cluster::of(nodes).nodes.into_iter().enumerate() {
+            let cores = testbed.cores.filter(|_| index == 0);
+            servers.push(pin::on_server_core(cores, || Server::start_node(node))?);
         }
-        Ok(nodes)
-    }
-
-    fn spawn(&self, node: usize) -> Result<Server, Failure> {
-        let (dir, options) = &self.commands[node];
-        pin::on_server_core(self.cores.filter(|_| node == 0), || {
-            Server::start_with(dir, options)
-        })
+        Ok(Nodes { servers })
     }
 
     /// Waits until all nodes are members and know the same register. Returns the primary.

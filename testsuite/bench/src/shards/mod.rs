@@ -4,19 +4,20 @@ pub(crate) mod moves;
 
 use std::process::{Command, Stdio};
 
-use idem_harness::nodes::reserve_port;
 use idem_harness::process::IdemdOptions;
 
 use super::failure::Failure;
-use super::server::{Server, Testbed};
+use super::server::{Server, Testbed, node_in};
 
 /// Starts a shard of one node on the caller's core.
 fn start(testbed: &Testbed, name: &str, options: IdemdOptions) -> Result<Server, Failure> {
-    let (_reserved, peer) = reserve_port();
-    let options = options
+    let mut node = node_in(&testbed.root.join(format!("idemd-shard-{name}")), options);
+    node.options = node
+        .options
+        .clone()
         .option("cluster-enabled", "yes")
-        .option("peer-port", peer.port().to_string());
-    Server::start_with(&testbed.root.join(format!("idemd-shard-{name}")), &options)
+        .option("peer-port", node.peer_port.to_string());
+    Server::start_node(node)
 }
 
 /// Runs `idemctl shards ARGUMENTS`.
