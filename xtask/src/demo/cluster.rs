@@ -1,45 +1,58 @@
 //! The second half of the demo: a cluster loses its primary, a worker dies, and an operator resolves its operation.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use idem_harness::nodes::Node;
 use idem_protocol::resp::value::Value;
 
 use super::client::{TIMEOUT, address, bulks, expect};
 use super::output::{say, title};
 use super::payment;
-use super::server::Server;
+use super::server::{self, connect};
 use crate::failure::Failure;
 
 const DAY_MS: &str = "86400000";
 const RECEIPT: &str = r#"{"charge":"ch_77","paid":true}"#;
 const FOUND_RECEIPT: &str = r#"{"charge":"ch_78","paid":true}"#;
-const START_ATTEMPTS: usize = 3;
 
 struct Cluster<'a> {
-    idemd: &'a Path,
     idemctl: &'a Path,
     root: &'a Path,
-    /// Each node's entry in `cluster-nodes`.
-    entries: Vec<String>,
 }
 
 pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> Result<(), Failure> {
+    // Small segments save disk space. Long timeouts keep a busy machine from causing a second failover.
+    let options = server::options(idemd)
+        .option("wal-segment-bytes", "4mb")
+        .option("member-timeout-ms", "9000")
+        .option("failover-timeout-ms", "10000")
+        .option("member-lag-ms", "0");
+    let mut nodes = [(); 3].map(|()| Node::new("demo", options.clone()));
+    let entries = nodes.each_ref().map(Node::cluster_address).join(",");
+    for node in &mut nodes {
+        node.data = format!("node-{}", node.address.port()).into();
+        node.options = node.options.clone().option("cluster-nodes", &entries);
+    }
+    let shown = scenes(&Cluster { idemctl, root }, &mut nodes, &entries, worker);
+    shown.and(server::save_logs(&nodes))
+}
+
+/// `entries` is the value of `cluster-nodes`.
+fn scenes(cluster: &Cluster<'_>, nodes: &mut [Node; 3], entries: &str, worker: &Path) -> Result<(), Failure> {
     title("5. Three nodes fail over by themselves, and lose no acknowledged write")?;
-    let (cluster, mut nodes) = Cluster::start(idemd, idemctl, root)?;
-    let any = nodes.iter().map(Server::address).collect::<Vec<_>>().join(",");
+    nodes.iter_mut().try_for_each(server::start)?;
+    let any = nodes.each_ref().map(|node| node.address.to_string()).join(",");
     say(&format!(
-        "$ idemd --cluster-nodes {} …    # three times\n$ ADDR={any}",
-        cluster.entries.join(",")
+        "$ idemd --cluster-nodes {entries} …    # three times\n$ ADDR={any}"
     ))?;
     let idemctl = |arguments: &str, code| cluster.show(&any, arguments, code);
     idemctl("status $ADDR --wait", 0)?;
 
     say("")?;
-    let index = cluster.primary(&any, &nodes)?;
-    let (old, begin) = (nodes.remove(index), |key, owner| {
+    let old = cluster.primary(&any, nodes)?;
+    let begin = |key, owner| {
         [
             "IDEM",
             key,
@@ -50,8 +63,8 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> 
             "HOLD",
             "1000",
         ]
-    });
-    let (mut client, old_address) = (old.connect()?, old.address().to_owned());
+    };
+    let mut client = connect(&nodes[old])?;
     expect(
         &mut client,
         &begin("order:2001", "attempt-5be2"),
@@ -69,22 +82,22 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> 
         ],
         &Value::Int(1),
     )?;
-    say(&format!("$ kill -9 {}", old.id()))?;
-    old.kill()?;
-    let mut client = nodes[cluster.primary(&any, &nodes)?].connect()?;
+    say(&format!("$ kill -9 {}", nodes[old].server().pid()))?;
+    nodes[old].server().sigkill();
+    let mut client = connect(&nodes[cluster.primary(&any, nodes)?])?;
     expect(
         &mut client,
         &begin("order:2001", "attempt-07c9"),
         &bulks(&["completed", RECEIPT]),
     )?;
     say("\nThe dead node is started again, and catches up.")?;
-    nodes.push(cluster.start_node(&old_address)?);
+    server::start(&mut nodes[old])?;
     if cluster.run(&any, "status $ADDR --wait")?.0 != Some(0) {
         return Err(Failure::new("the cluster has not become healthy again"));
     }
 
     title("6. A worker charges the card and dies before COMPLETE, so an operator stores the receipt")?;
-    let mut dying = nodes[cluster.primary(&any, &nodes)?].connect()?;
+    let mut dying = connect(&nodes[cluster.primary(&any, nodes)?])?;
     expect(
         &mut dying,
         &begin("order:2002", "attempt-d3ad"),
@@ -99,10 +112,11 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> 
 
     say("\nThe provider confirms the charge:")?;
     say(&format!("$ echo -n '{FOUND_RECEIPT}' > receipt.json"))?;
-    std::fs::write(root.join("receipt.json"), FOUND_RECEIPT).map_err(Failure::io("writing receipt.json"))?;
+    std::fs::write(cluster.root.join("receipt.json"), FOUND_RECEIPT)
+        .map_err(Failure::io("writing receipt.json"))?;
     idemctl("resolve $ADDR order:2002 --completed receipt.json", 0)?;
     say("\nA retry gets that receipt, so the card is charged once:")?;
-    let mut client = nodes[cluster.primary(&any, &nodes)?].connect()?;
+    let mut client = connect(&nodes[cluster.primary(&any, nodes)?])?;
     expect(
         &mut client,
         &begin("order:2002", "attempt-1e55"),
@@ -111,64 +125,7 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> 
     payment::show(worker, &address(&client))
 }
 
-impl<'a> Cluster<'a> {
-    /// Another program can take a port before its node has bound it, so a failed start gets new ports.
-    fn start(
-        idemd: &'a Path,
-        idemctl: &'a Path,
-        root: &'a Path,
-    ) -> Result<(Cluster<'a>, Vec<Server>), Failure> {
-        let mut attempts = 0;
-        loop {
-            let ports = free_ports().map_err(Failure::io("looking for free ports"))?;
-            let entries = ports
-                .chunks(2)
-                .map(|pair| format!("127.0.0.1:{}@{}", pair[0], pair[1]))
-                .collect();
-            let cluster = Cluster {
-                idemd,
-                idemctl,
-                root,
-                entries,
-            };
-            let nodes = ports
-                .iter()
-                .step_by(2)
-                .map(|port| cluster.start_node(&format!("127.0.0.1:{port}")));
-            attempts += 1;
-            match nodes.collect() {
-                Ok(nodes) => return Ok((cluster, nodes)),
-                Err(failure) if attempts == START_ATTEMPTS => return Err(failure),
-                Err(_) => {}
-            }
-        }
-    }
-
-    fn start_node(&self, address: &str) -> Result<Server, Failure> {
-        let port = address.rsplit(':').next().unwrap_or_default();
-        let (dir, nodes) = (format!("node-{port}"), self.entries.join(","));
-        // Small segments save disk space. Long timeouts keep a busy machine from causing a second failover.
-        let flags = [
-            "--wal-segment-bytes",
-            "4mb",
-            "--member-timeout-ms",
-            "9000",
-            "--failover-timeout-ms",
-            "10000",
-            "--member-lag-ms",
-            "0",
-        ];
-        Server::start(
-            self.idemd,
-            self.root,
-            &[
-                &["--dir", &dir, "--port", port, "--cluster-nodes", &nodes],
-                &flags[..],
-            ]
-            .concat(),
-        )
-    }
-
+impl Cluster<'_> {
     /// Returns the exit code, stdout and stderr.
     fn run(&self, address: &str, arguments: &str) -> Result<(Option<i32>, String, String), Failure> {
         let output = Command::new(self.idemctl)
@@ -219,21 +176,12 @@ impl<'a> Cluster<'a> {
         Err(Failure::new(format!("timed out waiting for {what}")))
     }
 
-    /// The index of the primary in `nodes`.
-    fn primary(&self, address: &str, nodes: &[Server]) -> Result<usize, Failure> {
+    /// The index of the primary in `nodes`. The other nodes may still name a primary that has just died.
+    fn primary(&self, address: &str, nodes: &[Node]) -> Result<usize, Failure> {
         self.wait_for(address, "a primary", |status| {
-            nodes.iter().position(|node| status["primary"] == node.address())
+            nodes
+                .iter()
+                .position(|node| node.is_running() && status["primary"] == node.address.to_string().as_str())
         })
     }
-}
-
-/// A client port and a peer port for each node.
-fn free_ports() -> std::io::Result<Vec<u16>> {
-    let listeners = (0..6)
-        .map(|_| TcpListener::bind("127.0.0.1:0"))
-        .collect::<Result<Vec<_>, _>>()?;
-    listeners
-        .iter()
-        .map(|listener| Ok(listener.local_addr()?.port()))
-        .collect()
 }

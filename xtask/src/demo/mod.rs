@@ -27,6 +27,8 @@ pub(crate) fn run() -> Result<(), Failure> {
     let worker = idemd.with_file_name("examples/payment");
     let directory =
         TempDir::with_prefix("idemd-demo-").map_err(Failure::io("creating a temporary directory"))?;
+    // The servers get the relative paths that the demo prints.
+    std::env::set_current_dir(directory.path()).map_err(Failure::io("entering the temporary directory"))?;
     let begun = Instant::now();
     say(&format!(
         "The commands below run in {}.",

@@ -1,14 +1,16 @@
 //! The promise on a primary and its replica: a completion is one record in both logs, and is never recovered in halves.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use idem_harness::nodes::Node;
 use idem_harness::process::tear;
 use idem_protocol::resp::value::Value;
 
 use super::client::{TIMEOUT, bulks, call, expect, format_command};
 use super::output::{say, title};
-use super::server::Server;
+use super::server::{self, connect};
 use super::walctl::Walctl;
 use crate::failure::Failure;
 
@@ -18,23 +20,28 @@ const DAY_MS: &str = "86400000";
 const TORN_BYTES: u64 = 80;
 
 struct Pair<'a> {
-    idemd: &'a Path,
     walctl: Walctl<'a>,
 }
 
 pub(super) fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failure> {
     let pair = Pair {
-        idemd,
         walctl: Walctl { binary: walctl, root },
     };
+    let mut nodes = ["primary", "replica"].map(|name| {
+        let mut node = Node::new(name, server::options(idemd).option("sync-replicas", "1"));
+        node.data = name.into();
+        node
+    });
+    let shown = scenes(&pair, &mut nodes);
+    shown.and(server::save_logs(&nodes))
+}
+
+fn scenes(pair: &Pair<'_>, [primary, replica]: &mut [Node; 2]) -> Result<(), Failure> {
     title("1. A primary and a replica run one operation once")?;
-    let primary = pair.start("--dir primary --port 0 --sync-replicas 1")?;
-    let address = primary.address().to_owned();
-    let replica = pair.start(&format!(
-        "--dir replica --port 0 --sync-replicas 1 --replicaof {address}"
-    ))?;
-    wait_for_replica(&primary)?;
-    one_operation(&primary)?;
+    start(primary, 0, None)?;
+    start(replica, 0, Some(primary.address))?;
+    wait_for_replica(primary)?;
+    one_operation(primary)?;
 
     title("2. Each transition is one record with opcode 53, and both logs have the same bytes")?;
     pair.compare_logs()?;
@@ -43,12 +50,34 @@ pub(super) fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failu
     pair.tear_completion(primary)?;
 
     title("4. The restart drops the torn record whole, and the worker repeats its COMPLETE")?;
-    let port = address.rsplit(':').next().unwrap_or_default();
-    let primary = pair.start(&format!("--dir primary --port {port} --sync-replicas 1"))?;
-    wait_for_replica(&primary)?;
-    pair.repeat_completion(&primary)?;
-    primary.stop()?;
-    replica.stop()
+    let port = primary.address.port();
+    start(primary, port, None)?;
+    wait_for_replica(primary)?;
+    pair.repeat_completion(primary)?;
+    stop(primary)?;
+    stop(replica)
+}
+
+/// Prints the command and the ready line. With port 0, the server chooses the node's address.
+fn start(node: &mut Node, port: u16, primary: Option<SocketAddr>) -> Result<(), Failure> {
+    let mut flags = format!("--dir {} --port {port} --sync-replicas 1", node.data.display());
+    node.options = node.options.clone().port(port);
+    if let Some(primary) = primary {
+        flags += &format!(" --replicaof {primary}");
+        node.options = node.options.clone().option("replicaof", primary.to_string());
+    }
+    say(&format!("$ idemd {flags}"))?;
+    server::start(node)?;
+    node.address = node.server().address();
+    say(&node.server().ready().line)
+}
+
+/// Sends SIGTERM and requires exit code 0.
+fn stop(node: &Node) -> Result<(), Failure> {
+    node.server().sigterm();
+    let status = node.server().daemon().wait_exit(TIMEOUT);
+    let status = status.ok_or_else(|| Failure::new("timed out waiting for idemd to exit"))?;
+    require(status.success(), &format!("idemd did not stop cleanly: {status}"))
 }
 
 fn begin<'a>(key: &'a str, owner: &'a str) -> [&'a str; 6] {
@@ -59,8 +88,8 @@ fn complete<'a>(key: &'a str, owner: &'a str, result: &'a str) -> [&'a str; 6] {
     ["IDEM", key, "COMPLETE", FINGERPRINT, owner, result]
 }
 
-fn one_operation(primary: &Server) -> Result<(), Failure> {
-    let client = &mut primary.connect()?;
+fn one_operation(primary: &Node) -> Result<(), Failure> {
+    let client = &mut connect(primary)?;
     say("\nA worker begins an operation. Only the worker that gets `acquired` may run it:")?;
     expect(client, &begin("order:1001", "7c4a8d09"), &bulks(&["acquired"]))?;
     say("\nA duplicate arrives while that worker is busy:")?;
@@ -79,13 +108,6 @@ fn one_operation(primary: &Server) -> Result<(), Failure> {
 }
 
 impl Pair<'_> {
-    fn start(&self, flags: &str) -> Result<Server, Failure> {
-        say(&format!("$ idemd {flags}"))?;
-        let server = Server::start(self.idemd, self.walctl.root, &Vec::from_iter(flags.split(' ')))?;
-        say(server.ready_line())?;
-        Ok(server)
-    }
-
     fn compare_logs(&self) -> Result<(), Failure> {
         say("The completion has the result and the deadline (`until`) under one checksum.")?;
         let on_primary = self.walctl.show("dump primary --opcode 53", 0)?;
@@ -97,8 +119,8 @@ impl Pair<'_> {
         self.walctl.show("diff primary replica", 0).map(drop)
     }
 
-    fn tear_completion(&self, primary: Server) -> Result<(), Failure> {
-        let mut client = primary.connect()?;
+    fn tear_completion(&self, primary: &Node) -> Result<(), Failure> {
+        let mut client = connect(primary)?;
         expect(
             &mut client,
             &begin("order:1002", "5be207c9"),
@@ -109,28 +131,28 @@ impl Pair<'_> {
             Ok(self.walctl.json("dump primary --frames")?["frame"] == "proof")
         })?;
         let offset = tear::next_frame_offset(&self.walctl.json("verify primary")?);
-        tear::wait_for_spares(&self.walctl.root.join("primary"));
-        let (pid, limit) = (primary.id(), offset + TORN_BYTES);
+        tear::wait_for_spares(&primary.data);
+        let (pid, limit) = (primary.server().pid(), offset + TORN_BYTES);
         say(&format!(
             "\nA limit on the size of files stops the next write after {TORN_BYTES} bytes, as a power loss could:\n\
              $ prlimit --pid {pid} --fsize={limit}"
         ))?;
         tear::limit_writes(pid, Some(limit)).map_err(Failure::io("limiting the primary's writes"))?;
         let command = complete("order:1002", "5be207c9", "receipt 43");
-        say(&format!("{}> {}", primary.address(), format_command(&command)))?;
+        say(&format!("{}> {}", primary.address, format_command(&command)))?;
         client
             .send(&command.map(str::as_bytes))
             .map_err(|error| Failure::new(format!("talking to idemd: {error}")))?;
         wait_until("the failure of the write", || {
-            Ok(primary.log().contains(tear::WRITE_FAILED))
+            Ok(primary.logs().contains(tear::WRITE_FAILED))
         })?;
-        primary.kill()?;
+        primary.server().sigkill();
         require(client.receive().is_err(), "a torn completion should get no reply")?;
         say(&format!("(no reply)\n$ kill -9 {pid}\n"))?;
         self.walctl.show("verify primary", 2).map(drop)
     }
 
-    fn repeat_completion(&self, primary: &Server) -> Result<(), Failure> {
+    fn repeat_completion(&self, primary: &Node) -> Result<(), Failure> {
         let deadline =
             || Ok::<_, Failure>(self.walctl.json("dump primary --key order:1002")?["deadline_ms"].as_u64());
         let of_begin = deadline()?;
@@ -141,7 +163,7 @@ impl Pair<'_> {
             "the operation should be pending",
         )?;
         say("")?;
-        let client = &mut primary.connect()?;
+        let client = &mut connect(primary)?;
         expect(
             client,
             &complete("order:1002", "5be207c9", "receipt 43"),
@@ -159,8 +181,8 @@ impl Pair<'_> {
 }
 
 /// With `sync-replicas 1`, a primary refuses data commands until its replica has caught up.
-fn wait_for_replica(primary: &Server) -> Result<(), Failure> {
-    let mut client = primary.connect()?;
+fn wait_for_replica(primary: &Node) -> Result<(), Failure> {
+    let mut client = connect(primary)?;
     wait_until("the replica", || {
         Ok(call(&mut client, &["EXISTS", "order:1001"])?.as_error().is_none())
     })
