@@ -32,7 +32,6 @@ pub mod rng;
 pub mod shards;
 pub mod site;
 mod stall;
-pub mod test_server;
 pub mod testdir;
 pub mod wait;
 pub mod walctl;

@@ -1,7 +1,4 @@
 //! Tests of the layer as a tower service, in axum routers, over sockets, and with a real server.
-//!
-//! Tests start their own server. With `IDEM_TEST_ADDR=host:port`, they use that server with a unique namespace and
-//! remove their keys afterwards. Tests that kill the server always start their own.
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 

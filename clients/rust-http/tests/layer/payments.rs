@@ -8,13 +8,12 @@ use bytes::Bytes;
 use http::Request;
 use http_body_util::Full;
 use hyper_util::rt::TokioIo;
+use idem_harness::nodes::Node;
 use idem_harness::process::{Daemon, binaries};
-use idem_harness::test_server::TestServer;
-use idem_http::{Principal, storage_key};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::server::namespace;
+use crate::server::{namespace, options};
 use crate::support::{TestResponse, collect, with_timeout};
 
 pub(crate) const PAYMENT: &str = r#"{"amount":5}"#;
@@ -131,31 +130,12 @@ impl Payments {
         })
         .await
     }
-
-    /// Registers these keys for cleanup.
-    fn track_keys(&self, server: &TestServer, keys: &[&str]) {
-        let principal = Principal::new("Bearer", "demonstration", "ada");
-        for key in keys {
-            let key = storage_key(
-                idem_http::STORAGE_PREFIX,
-                &self.namespace,
-                &principal,
-                "acme",
-                key,
-            );
-            server.other_keys.lock().unwrap().insert(key.into());
-        }
-    }
 }
 
 #[tokio::test]
 async fn marked_routes_run_once() {
-    let server = TestServer::find("marked_routes_run_once");
-    let payments = Payments::start(&server.address().to_string(), &[]);
-    let keys = [
-        "create", "put", "delete", "slow", "status", "empty", "big", "panic", "big2", "status2",
-    ];
-    payments.track_keys(&server, &keys);
+    let server = Node::primary(options());
+    let payments = Payments::start(&server.address.to_string(), &[]);
     let body = r#"{"amount":5}"#;
 
     let first = payments.keyed("POST", "/payments", "create", body).await;
@@ -215,8 +195,8 @@ async fn marked_routes_run_once() {
 
 #[tokio::test]
 async fn requests_are_validated_in_order() {
-    let server = TestServer::find("requests_are_validated_in_order");
-    let payments = Payments::start(&server.address().to_string(), &["--max-request", "10"]);
+    let server = Node::primary(options());
+    let payments = Payments::start(&server.address.to_string(), &["--max-request", "10"]);
     let method = payments.call("GET", "/payments", &[], "").await;
     assert_eq!((method.status, method.header("allow")), (405, Some("POST")));
     let key = ("idempotency-key", "k");
@@ -241,7 +221,7 @@ async fn requests_are_validated_in_order() {
 
 #[tokio::test]
 async fn flags_configure_the_layer() {
-    let server = TestServer::find("flags_configure_the_layer");
+    let server = Node::primary(options());
     let flags = [
         "--profile",
         "ietf",
@@ -250,8 +230,7 @@ async fn flags_configure_the_layer() {
         "--retention-ms",
         "60000",
     ];
-    let payments = Payments::start(&server.address().to_string(), &flags);
-    payments.track_keys(&server, &["a", "b"]);
+    let payments = Payments::start(&server.address.to_string(), &flags);
     assert_eq!(payments.keyed("POST", "/big?bytes=10", "a", "").await.status, 200);
     assert_eq!(
         payments.keyed("POST", "/big?bytes=10", "a", "other").await.status,
@@ -278,11 +257,10 @@ async fn flags_configure_the_layer() {
 /// The signal arrives during two handlers. One client waits for its response, and the other has disconnected.
 #[tokio::test]
 async fn shutdown_finishes_attempts_in_flight() {
-    let server = TestServer::find("shutdown_finishes_attempts_in_flight");
-    let address = server.address().to_string();
+    let server = Node::primary(options());
+    let address = server.address.to_string();
     for signal in ["TERM", "INT"] {
         let mut payments = Payments::start(&address, &[]);
-        payments.track_keys(&server, &["left", "waiting"]);
         let left = payments.start_request("/slow?ms=700", "left", "").await;
         let mut waiting = payments.start_request("/slow?ms=300", "waiting", "").await;
         payments.wait_for_runs("POST /slow", 2).await;
@@ -304,17 +282,17 @@ async fn shutdown_finishes_attempts_in_flight() {
 
 #[tokio::test]
 async fn starts_while_the_store_is_down() {
-    let mut server = TestServer::start("starts_while_the_store_is_down");
-    server.node().kill();
-    let payments = Payments::start(&server.address().to_string(), &[]);
+    let mut server = Node::primary(options());
+    server.kill();
+    let payments = Payments::start(&server.address.to_string(), &[]);
     let body = r#"{"amount":5}"#;
     assert_eq!(payments.keyed("POST", "/payments", "k", body).await.status, 503);
     assert_eq!(payments.runs("POST /payments").await, 0);
-    server.restart();
+    server.start();
     assert_eq!(payments.keyed("POST", "/payments", "k", body).await.status, 201);
-    server.node().kill();
+    server.kill();
     assert_eq!(payments.keyed("POST", "/payments", "k", body).await.status, 503);
-    server.restart();
+    server.start();
     assert!(payments.keyed("POST", "/payments", "k", body).await.is_replay());
     assert_eq!(payments.runs("POST /payments").await, 1);
 }

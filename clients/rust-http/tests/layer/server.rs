@@ -1,6 +1,5 @@
 //! The layer with a real idemd, including crashes of the server.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,13 +8,17 @@ use http::Response;
 use http_body_util::Full;
 use idem_client::{Begin, BeginOptions, Error, OwnerToken, RedisStore, Store};
 use idem_harness::nodes::{Node, text};
-use idem_harness::test_server::{TestServer, options};
+use idem_harness::process::IdemdOptions;
 use idem_http::ConfigError;
 
-use crate::support::{builder, builder_in, marked, numbered, numbered_service, post, send, with_timeout};
+use crate::support::{builder, marked, numbered, numbered_service, post, send, with_timeout};
 
-fn store_on(server: &TestServer) -> RedisStore {
-    RedisStore::open(format!("redis://{}/", server.address())).unwrap()
+pub(crate) fn options() -> IdemdOptions {
+    IdemdOptions::default().small_files()
+}
+
+fn store_on(server: &Node) -> RedisStore {
+    RedisStore::open(format!("redis://{}/", server.address)).unwrap()
 }
 
 /// The number of pending records on the node.
@@ -34,25 +37,22 @@ pub(crate) fn namespace() -> String {
     format!("idem-http-test-{}", String::from_utf8_lossy(token.as_bytes()))
 }
 
-/// A store that records the keys and names of its commands.
+/// A store that records the names of its commands.
 #[derive(Clone)]
 struct RecordingStore {
     store: RedisStore,
-    keys: Arc<Mutex<BTreeSet<Vec<u8>>>>,
     commands: Arc<Mutex<Vec<&'static str>>>,
 }
 
 impl RecordingStore {
-    fn on(server: &TestServer) -> RecordingStore {
+    fn on(server: &Node) -> RecordingStore {
         RecordingStore {
             store: store_on(server),
-            keys: Arc::clone(&server.other_keys),
             commands: Arc::default(),
         }
     }
 
-    fn track(&self, command: &'static str, key: &[u8]) {
-        self.keys.lock().unwrap().insert(key.to_vec());
+    fn track(&self, command: &'static str) {
         self.commands.lock().unwrap().push(command);
     }
 
@@ -71,7 +71,7 @@ impl Store for RecordingStore {
         options: BeginOptions,
     ) -> Result<Begin, Error> {
         assert!(options.hold.is_some(), "the layer always sends HOLD");
-        self.track("BEGIN", key);
+        self.track("BEGIN");
         self.store.begin(key, fingerprint, owner, ttl, options).await
     }
 
@@ -82,7 +82,7 @@ impl Store for RecordingStore {
         owner: &[u8],
         result: &[u8],
     ) -> Result<bool, Error> {
-        self.track("COMPLETE", key);
+        self.track("COMPLETE");
         self.store.complete(key, fingerprint, owner, result).await
     }
 
@@ -91,16 +91,16 @@ impl Store for RecordingStore {
     }
 
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-        self.track("ABORT", key);
+        self.track("ABORT");
         self.store.abort(key, fingerprint, owner).await
     }
 }
 
 #[tokio::test]
 async fn runs_replays_and_conflicts() {
-    let server = TestServer::find("runs_replays_and_conflicts");
+    let server = Node::primary(options());
     let store = RecordingStore::on(&server);
-    let (service, runs) = numbered_service(builder_in(store.clone(), namespace()));
+    let (service, runs) = numbered_service(builder(store.clone()));
     let first = send(&service, post("/payments", "k", "{}")).await;
     assert_eq!((first.status, first.is_replay()), (201, false));
     let again = send(&service, post("/payments", "k", "{}")).await;
@@ -119,18 +119,15 @@ async fn runs_replays_and_conflicts() {
 
 #[tokio::test]
 async fn a_large_binary_body_round_trips() {
-    let server = TestServer::find("a_large_binary_body_round_trips");
+    let server = Node::primary(options());
     let store = RecordingStore::on(&server);
     let bytes: Vec<u8> = (0..=255).cycle().take(1 << 20).collect();
     let body = Bytes::from(bytes);
     let handler_body = body.clone();
-    let service = marked(
-        builder_in(store.clone(), namespace()).max_response_bytes(1 << 20),
-        move |_| {
-            let handler_body = handler_body.clone();
-            async move { Response::new(Full::new(handler_body)) }
-        },
-    );
+    let service = marked(builder(store.clone()).max_response_bytes(1 << 20), move |_| {
+        let handler_body = handler_body.clone();
+        async move { Response::new(Full::new(handler_body)) }
+    });
     for replay in [false, true] {
         let response = send(&service, post("/", "k", "")).await;
         assert_eq!((response.is_replay(), response.body == body), (replay, true));
@@ -139,9 +136,9 @@ async fn a_large_binary_body_round_trips() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_duplicates_run_once() {
-    let server = TestServer::find("concurrent_duplicates_run_once");
+    let server = Node::primary(options());
     let store = RecordingStore::on(&server);
-    let (service, runs) = numbered_service(builder_in(store.clone(), namespace()));
+    let (service, runs) = numbered_service(builder(store.clone()));
     let mut requests = tokio::task::JoinSet::new();
     for _ in 0..200 {
         let service = service.clone();
@@ -163,7 +160,7 @@ async fn concurrent_duplicates_run_once() {
 
 #[tokio::test]
 async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
-    let server = TestServer::start("crash_before_complete");
+    let server = Node::primary(options());
     let store = RecordingStore::on(&server);
     let server = Arc::new(Mutex::new(server));
     let runs = crate::support::Runs::default();
@@ -173,7 +170,7 @@ async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
         move |_| {
             let response = numbered(&counter);
             if counter.count() == 1 {
-                killing.lock().unwrap().node().kill();
+                killing.lock().unwrap().kill();
             }
             async move { response }
         },
@@ -186,7 +183,7 @@ async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
     assert_eq!(send(&service, post("/", "k", "")).await.status, 503);
     assert_eq!(send(&service, post("/", "other", "")).await.status, 503);
     assert_eq!(runs.count(), 1);
-    server.lock().unwrap().restart();
+    server.lock().unwrap().start();
     let retry = send(&service, post("/", "k", "")).await;
     assert_eq!((retry.is_replay(), &retry.body[..]), (true, &b"run 1"[..]));
     assert_eq!(send(&service, post("/", "other", "")).await.body, "run 2");
@@ -195,10 +192,10 @@ async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
 
 #[tokio::test]
 async fn a_response_survives_a_crash() {
-    let mut server = TestServer::start("a_response_survives_a_crash");
+    let mut server = Node::primary(options());
     let (service, runs) = numbered_service(builder(store_on(&server)));
     assert_eq!(send(&service, post("/", "k", "")).await.status, 201);
-    server.restart();
+    server.kill_and_start();
     let again = send(&service, post("/", "k", "")).await;
     assert_eq!((again.is_replay(), runs.count()), (true, 1), "{again:?}");
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use idem_client::{AsyncIdempotencyCommands, Begin, Error, ErrorKind, Inspection, Limit, LimitMode, State};
+use idem_harness::nodes::Node;
 
-use crate::support::{ACQUIRED, Server};
+use crate::support::{ACQUIRED, connect, options, redis_client, store_on};
 
 const TTL: Duration = Duration::from_secs(60);
 const WINDOW: Duration = Duration::from_secs(60);
@@ -12,8 +13,8 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// Not valid UTF-8: results must be binary-safe.
 const RESULT: &[u8] = b"\x00\xff\r\n";
 
-async fn check_all_commands(connection: &mut impl AsyncIdempotencyCommands, server: &Server, name: &str) {
-    let key = server.key(name);
+async fn check_all_commands(connection: &mut impl AsyncIdempotencyCommands, name: &str) {
+    let key = name.to_owned();
     assert_eq!(connection.idempotency_inspect(&key).await.unwrap(), None);
     assert_eq!(
         connection
@@ -64,7 +65,7 @@ async fn check_all_commands(connection: &mut impl AsyncIdempotencyCommands, serv
             .unwrap(),
         Begin::Completed(RESULT.to_vec())
     );
-    let key = server.key(&format!("{name}:aborted"));
+    let key = format!("{name}:aborted");
     assert_eq!(
         connection
             .idempotency_begin(&key, "f", "a", TTL, None)
@@ -74,11 +75,11 @@ async fn check_all_commands(connection: &mut impl AsyncIdempotencyCommands, serv
     );
     assert!(connection.idempotency_abort(&key, "f", "a").await.unwrap());
 
-    let key = server.key(&format!("{name}:once"));
+    let key = format!("{name}:once");
     assert!(connection.once(&key, TTL).await.unwrap());
     assert!(!connection.once(&key, TTL).await.unwrap());
     for (mode, suffix) in MODES {
-        let key = server.key(&format!("{name}:{suffix}"));
+        let key = format!("{name}:{suffix}");
         for left in [1, 0] {
             assert_eq!(
                 connection.limit(&key, 2, WINDOW, mode).await.unwrap(),
@@ -122,28 +123,28 @@ fn check_refused(reply: Limit, mode: LimitMode) {
 
 #[tokio::test]
 async fn on_asynchronous_connections() {
-    let server = Server::find("on_asynchronous_connections");
+    let server = Node::primary(options());
     for resp3 in [false, true] {
-        let client = server.client(resp3);
+        let client = redis_client(&server, resp3);
         let mut connection = client.get_multiplexed_async_connection().await.unwrap();
-        check_all_commands(&mut connection, &server, if resp3 { "three" } else { "two" }).await;
+        check_all_commands(&mut connection, if resp3 { "three" } else { "two" }).await;
     }
-    check_all_commands(&mut server.store(), &server, "store").await;
+    check_all_commands(&mut store_on(&server), "store").await;
 }
 
 #[tokio::test]
 async fn a_failed_pipeline_may_have_run() {
-    let server = Server::find("failed_pipeline");
-    let key = server.key("string");
-    let mut connection = server.connection().await;
+    let server = Node::primary(options());
+    let key = "string";
+    let mut connection = connect(&server).await;
     let mut pipeline = redis::pipe();
-    pipeline.cmd("SET").arg(&key).arg("text").ignore();
-    pipeline.cmd("IDEM").arg((&key, "BEGIN", "f", "a", 60_000));
+    pipeline.cmd("SET").arg(key).arg("text").ignore();
+    pipeline.cmd("IDEM").arg((key, "BEGIN", "f", "a", 60_000));
     let error: Error = pipeline.exec_async(&mut connection).await.unwrap_err().into();
     assert_eq!((error.kind(), error.may_have_run()), (ErrorKind::WrongType, true));
     // The same error from a single command proves that it did not run.
     let error = connection
-        .idempotency_begin(&key, "f", "a", TTL, None)
+        .idempotency_begin(key, "f", "a", TTL, None)
         .await
         .unwrap_err();
     assert_eq!(

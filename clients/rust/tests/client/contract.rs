@@ -10,9 +10,10 @@ use idem_client::{
     Begin, BeginOptions, Error, ErrorKind, Inspection, MemoryStore, OwnerToken, RedisStore, State, Store,
 };
 use idem_harness::contract::{Case, CaseStep, files};
+use idem_harness::nodes::Node;
 use idem_protocol::resp::value::Value;
 
-use crate::support::{Server, patient};
+use crate::support::{options, patient, store_on};
 
 const FILES: [&str; 13] = [
     "abort.case",
@@ -55,9 +56,10 @@ async fn memory_store_passes_the_contract_cases() {
 
 #[tokio::test]
 async fn redis_store_passes_the_contract_cases() {
-    let server = Server::find("redis_store_passes_the_contract_cases");
-    server.clear_horizon();
-    run_cases(&server.store(), server.prefix()).await;
+    let server = Node::primary(options());
+    // Otherwise each operation that was created before the server's first start is forgotten.
+    assert_eq!(server.ask("HORIZON CLEAR"), "OK");
+    run_cases(&store_on(&server), "").await;
 }
 
 pub(crate) async fn run_cases(store: &impl InspectableStore, prefix: &str) {
@@ -299,8 +301,8 @@ async fn send(
 #[tokio::test]
 async fn concurrent_begins_acquire_once() {
     check_concurrent(MemoryStore::new(), b"k".to_vec()).await;
-    let server = Server::find("concurrent_begins_acquire_once");
-    check_concurrent(patient(server.store()), server.key("k").into_bytes()).await;
+    let server = Node::primary(options());
+    check_concurrent(patient(store_on(&server)), b"k".to_vec()).await;
 }
 
 pub(crate) async fn check_concurrent(store: impl Store, key: Vec<u8>) {

@@ -5,9 +5,10 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use idem_client::{AsyncIdempotencyCommands, BeginOptions, ErrorKind, State, Store};
+use idem_harness::nodes::Node;
 
 use crate::failures::{TTL, store_at};
-use crate::support::{ACQUIRED, Server};
+use crate::support::{ACQUIRED, options, store_on};
 
 /// A proxy that closes its first connection instead of forwarding `acquired`.
 fn proxy_dropping_reply(server: SocketAddr) -> SocketAddr {
@@ -38,9 +39,9 @@ fn forward(mut client: TcpStream, server: SocketAddr, drops_acquired: bool) {
 
 #[tokio::test]
 async fn a_command_with_a_lost_reply_may_have_run() {
-    let server = Server::find("lost_reply");
-    let address = server.address();
-    let key = server.key("k");
+    let server = Node::primary(options());
+    let address = server.address;
+    let key = "k";
     let error = store_at(proxy_dropping_reply(address))
         .begin(key.as_bytes(), b"f", b"o", TTL, BeginOptions::default())
         .await
@@ -50,7 +51,7 @@ async fn a_command_with_a_lost_reply_may_have_run() {
         (ErrorKind::Connection, true),
         "{error}"
     );
-    let found = server.store().inspect(key.as_bytes()).await.unwrap().unwrap();
+    let found = store_on(&server).inspect(key.as_bytes()).await.unwrap().unwrap();
     assert_eq!(
         (found.state, found.owner.as_slice()),
         (State::Pending, b"o".as_slice())
@@ -60,7 +61,7 @@ async fn a_command_with_a_lost_reply_may_have_run() {
     let client = redis::Client::open(format!("redis://{}/", proxy_dropping_reply(address))).unwrap();
     let mut connection = client.get_multiplexed_async_connection().await.unwrap();
     let error = connection
-        .idempotency_begin(server.key("async"), "f", "o", TTL, None)
+        .idempotency_begin("async", "f", "o", TTL, None)
         .await
         .unwrap_err();
     assert_eq!(
@@ -92,11 +93,11 @@ fn proxy_closing_after(bytes: usize, server: SocketAddr) -> SocketAddr {
 /// During the handshake, the error must also report that no command was sent.
 #[tokio::test]
 async fn a_disconnect_at_any_byte_is_a_transient_error() {
-    let server = Server::find("disconnect_at_any_byte");
-    let address = server.address();
+    let server = Node::primary(options());
+    let address = server.address;
     let (mut unsent, mut lost, mut bytes) = (0, 0, 0);
     loop {
-        let key = server.key(&format!("cut {bytes}"));
+        let key = format!("cut {bytes}");
         let store = store_at(proxy_closing_after(bytes, address));
         let error = match store
             .begin(key.as_bytes(), b"f", b"o", TTL, BeginOptions::default())
@@ -110,7 +111,7 @@ async fn a_disconnect_at_any_byte_is_a_transient_error() {
             (ErrorKind::Connection, true),
             "{bytes}: {error}"
         );
-        let has_run = server.store().inspect(key.as_bytes()).await.unwrap().is_some();
+        let has_run = store_on(&server).inspect(key.as_bytes()).await.unwrap().is_some();
         assert!(error.may_have_run() || !has_run, "{bytes}: {error}");
         *if error.may_have_run() {
             &mut lost

@@ -3,13 +3,14 @@
 use std::process::{Command, Output, Stdio};
 use std::time::UNIX_EPOCH;
 
+use idem_harness::nodes::Node;
 use idem_harness::process::binaries::example;
 use idem_harness::process::kill::{Process, read_lines};
 use idem_harness::testdir::TestDir;
 use idem_harness::wait::TIMEOUT;
 use sha2::{Digest, Sha256};
 
-use crate::support::Server;
+use crate::support::{options, redis_client};
 
 fn run(command: &mut Command) -> (Option<i32>, String) {
     let output: Output = command.stdin(Stdio::null()).output().unwrap();
@@ -22,10 +23,10 @@ fn run(command: &mut Command) -> (Option<i32>, String) {
 
 #[test]
 fn run_once() {
-    let server = Server::start("run_once");
-    let url = format!("redis://{}/", server.address());
+    let server = Node::primary(options());
+    let url = format!("redis://{}/", server.address);
     // In whole seconds, the creation time can precede the server's start.
-    server.clear_horizon();
+    assert_eq!(server.ask("HORIZON CLEAR"), "OK");
     let now = UNIX_EPOCH.elapsed().unwrap().as_secs().to_string();
     let start_at = |order: &str, amount: &str, created_at: &str| {
         run(Command::new(example("run_once")).args([&url, order, amount, created_at]))
@@ -52,9 +53,9 @@ fn run_once() {
 /// Checks the action for each outcome. A crash between COMPLETE and the acknowledgement leads to a replay.
 #[test]
 fn queue_consumer() {
-    let server = Server::start("queue_consumer");
+    let server = Node::primary(options());
     let queue = TestDir::new("queue", 1);
-    let url = format!("redis://{}/", server.address());
+    let url = format!("redis://{}/", server.address);
     let start = |more: &[&str]| {
         run(Command::new(example("queue_consumer"))
             .arg(&url)
@@ -93,7 +94,7 @@ fn queue_consumer() {
     );
 
     // Another consumer holds the key. The example retries until that consumer releases it.
-    let mut connection = server.client(false).get_connection().unwrap();
+    let mut connection = redis_client(&server, false).get_connection().unwrap();
     let held = redis::cmd("IDEM")
         .arg("example:queue:m5")
         .arg("BEGIN")

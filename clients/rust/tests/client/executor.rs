@@ -8,11 +8,12 @@ use std::time::Duration;
 use idem_client::{
     Codec, CodecError, ErrorKind, ExecuteError, IdempotentExecutor, MemoryStore, Outcome, OwnerToken, Store,
 };
+use idem_harness::nodes::Node;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::recording::RecordingStore;
-use crate::support::Server;
+use crate::support::{options, store_on};
 
 pub(crate) const DAY: Duration = Duration::from_secs(86_400);
 
@@ -214,13 +215,13 @@ async fn a_custom_codec_is_used() {
 
 #[tokio::test]
 async fn concurrent_calls_run_the_work_once() {
-    check_concurrent(MemoryStore::new(), "two-hundred").await;
-    let server = Server::find("concurrent_calls_run_the_work_once");
-    check_concurrent(server.store(), &server.key("two-hundred")).await;
+    check_concurrent(MemoryStore::new()).await;
+    let server = Node::primary(options());
+    check_concurrent(store_on(&server)).await;
 }
 
-async fn check_concurrent(store: impl Store, prefix: &str) {
-    let once = IdempotentExecutor::builder(store, prefix).build().unwrap();
+async fn check_concurrent(store: impl Store) {
+    let once = IdempotentExecutor::builder(store, "two-hundred").build().unwrap();
     let runs = Arc::new(AtomicUsize::new(0));
     let tasks: Vec<_> = (0..200)
         .map(|_| {

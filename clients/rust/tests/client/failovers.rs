@@ -12,13 +12,12 @@ use idem_client::{
     Begin, BeginOptions, Error, ErrorKind, IdempotentExecutor, Outcome, RedisStore, State, Store,
 };
 use idem_harness::cluster::{Cluster, Timeouts, Traffic};
-use idem_harness::nodes::{options, reserve_port};
+use idem_harness::nodes::{Node, options, reserve_port};
 use idem_harness::wait::{TIMEOUT, wait_until};
-use rustix::process::Signal;
 use tokio::task::JoinHandle;
 
 use crate::contract::{check_concurrent, run_cases};
-use crate::support::{ACQUIRED, Server, patient};
+use crate::support::{self, ACQUIRED, patient, start_loading};
 
 fn store_for(nodes: &[SocketAddr]) -> RedisStore {
     patient(RedisStore::open_cluster("idem", nodes.iter().map(|node| format!("redis://{node}/1"))).unwrap())
@@ -48,10 +47,10 @@ async fn outcome(call: JoinHandle<Result<Begin, Error>>) -> Result<Begin, (Error
 /// The INFO of a loading node has no cluster fields. A permanent error would make the settler drop its results.
 #[tokio::test]
 async fn a_loading_node_causes_a_transient_error() {
-    let server = Server::start("loading_node");
-    server.stop(Signal::KILL);
-    let _loading = server.start_loading();
-    let store = store_for(&[server.address()]);
+    let server = Node::primary(support::options());
+    server.kill();
+    let _loading = start_loading(&server);
+    let store = store_for(&[server.address]);
     let store = store.with_connect_timeout(Duration::from_millis(500)).unwrap();
     let error = begin(&store, "k").await.unwrap().unwrap_err();
     assert!(error.is_transient() && !error.may_have_run(), "{error}");
@@ -209,8 +208,8 @@ async fn wrong_nodes_are_errors_before_any_command() {
         .with_connect_timeout(Duration::from_millis(100))
         .unwrap();
     assert_eq!(outcome(begin(&down, "k")).await, Err((ErrorKind::Timeout, false)));
-    let server = Server::start("wrong_nodes_are_errors_before_any_command");
-    let single = store_for(&[server.address()]);
+    let server = Node::primary(support::options());
+    let single = store_for(&[server.address]);
     assert_eq!(
         outcome(begin(&single, "k")).await,
         Err((ErrorKind::InvalidArgument, false))

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use idem_client::{AsyncIdempotencyCommands, Begin, BeginOptions, ErrorKind, RedisStore, Store};
 use idem_harness::contract::RedisTarget;
-use idem_harness::nodes::reserve_port;
+use idem_harness::nodes::Node;
 use idem_harness::testdir::TestDir;
 use idem_harness::wait::{TIMEOUT, assert_within};
 
-use crate::support::{ACQUIRED, Server, options, start_idemd};
+use crate::support::{ACQUIRED, connect, options, redis_client, store_on};
 
 pub(crate) const TTL: Duration = Duration::from_secs(60);
 
@@ -20,8 +20,8 @@ pub(crate) fn store_at(address: impl std::fmt::Display) -> RedisStore {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn calls_fail_fast_until_the_server_starts() {
-    let (_port, address) = reserve_port();
-    let store = store_at(address);
+    let mut server = Node::new("late_start", options());
+    let store = store_on(&server);
     let refused_call = async || {
         let started = Instant::now();
         let error = store
@@ -42,7 +42,7 @@ async fn calls_fail_fast_until_the_server_starts() {
             tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(refused_call()))
         });
     }
-    let (_idemd, _dir) = start_idemd("late_start", options().port(address.port()));
+    server.start();
     assert_eq!(
         store
             .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
@@ -63,8 +63,8 @@ async fn the_first_call_after_a_restart_works_current_thread() {
 }
 
 async fn killed_while_idle() {
-    let mut server = Server::start("killed_while_idle");
-    let store = server.store();
+    let mut server = Node::primary(options());
+    let store = store_on(&server);
     assert_eq!(
         store
             .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
@@ -73,7 +73,7 @@ async fn killed_while_idle() {
         ACQUIRED
     );
     for _ in 0..3 {
-        server.restart();
+        server.kill_and_start();
         assert_eq!(
             store
                 .begin(b"k", b"f", b"p", TTL, BeginOptions::default())
@@ -87,11 +87,11 @@ async fn killed_while_idle() {
 /// Some programs create a new runtime for each job.
 #[test]
 fn a_store_outlives_the_runtime() {
-    let server = Server::find("a_store_outlives_the_runtime");
-    let (store, key) = (server.store(), server.key("k"));
+    let server = Node::primary(options());
+    let store = store_on(&server);
     for (owner, expected) in [(b"a", ACQUIRED), (b"b", Begin::Pending), (b"c", Begin::Pending)] {
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let begun = runtime.block_on(store.begin(key.as_bytes(), b"f", owner, TTL, BeginOptions::default()));
+        let begun = runtime.block_on(store.begin(b"k", b"f", owner, TTL, BeginOptions::default()));
         assert_eq!(begun.unwrap(), expected);
     }
 }
@@ -99,8 +99,8 @@ fn a_store_outlives_the_runtime() {
 /// An idle or dropped runtime must not affect calls in another runtime.
 #[test]
 fn each_runtime_has_its_own_connection() {
-    let server = Server::find("a_store_in_several_runtimes");
-    let (store, key) = (server.store(), server.key("k"));
+    let server = Node::primary(options());
+    let store = store_on(&server);
     let current = || {
         tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -109,7 +109,7 @@ fn each_runtime_has_its_own_connection() {
     };
     let begin = |runtime: &tokio::runtime::Runtime, owner: &[u8]| {
         runtime.block_on(async {
-            let begun = store.begin(key.as_bytes(), b"f", owner, TTL, BeginOptions::default());
+            let begun = store.begin(b"k", b"f", owner, TTL, BeginOptions::default());
             tokio::time::timeout(TIMEOUT, begun).await.unwrap().unwrap()
         })
     };
@@ -121,7 +121,7 @@ fn each_runtime_has_its_own_connection() {
     // Start a call and abandon it.
     let begun = current();
     begun.block_on(async {
-        let store = server.store();
+        let store = store_on(&server);
         let mut call = std::pin::pin!(store.begin(b"never", b"f", b"o", TTL, BeginOptions::default()));
         let polled = std::future::poll_fn(|context| Poll::Ready(call.as_mut().poll(context)));
         assert!(polled.await.is_pending());
@@ -134,8 +134,8 @@ fn each_runtime_has_its_own_connection() {
 
 #[tokio::test]
 async fn an_unknown_database_is_an_invalid_argument() {
-    let server = Server::find("unknown_database");
-    let store = RedisStore::open(format!("redis://{}/12345", server.address())).unwrap();
+    let server = Node::primary(options());
+    let store = RedisStore::open(format!("redis://{}/12345", server.address)).unwrap();
     let error = store
         .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
         .await
@@ -149,19 +149,18 @@ async fn an_unknown_database_is_an_invalid_argument() {
 
 #[tokio::test]
 async fn a_command_may_have_run_after_a_timeout_or_crash() {
-    let mut server = Server::start("timeout_or_crash");
-    let store = server
-        .store()
+    let mut server = Node::primary(options());
+    let store = store_on(&server)
         .with_response_timeout(Duration::from_millis(200))
         .unwrap();
-    let long_timeout = server.store();
+    let long_timeout = store_on(&server);
     let begin =
         |store: RedisStore| async move { store.begin(b"k", b"f", b"o", TTL, BeginOptions::default()).await };
     assert_eq!(begin(long_timeout.clone()).await.unwrap(), ACQUIRED);
     // A busy machine can miss the short timeout.
     while store.inspect(b"k").await.is_err() {}
 
-    server.node().pause();
+    server.pause();
     let error = store
         .begin(b"slow", b"f", b"o", TTL, BeginOptions::default())
         .await
@@ -178,7 +177,7 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
             .await
     });
     tokio::time::sleep(Duration::from_millis(50)).await;
-    server.restart();
+    server.kill_and_start();
     let error = waiting.await.unwrap().unwrap_err();
     assert_eq!(
         (error.kind(), error.may_have_run()),
@@ -197,39 +196,39 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
 
 #[tokio::test]
 async fn real_error_replies_are_classified() {
-    let server = Server::find("real_error_replies_are_classified");
-    let mut connection = server.connection().await;
+    let server = Node::primary(options());
+    let mut connection = connect(&server).await;
     let check = |result: Result<Begin, idem_client::Error>, kind: ErrorKind| {
         let error = result.unwrap_err();
         assert_eq!((error.kind(), error.may_have_run()), (kind, false), "{error}");
     };
-    let key = server.key("hash");
+    let key = "hash";
     redis::cmd("HSET")
-        .arg(&key)
+        .arg(key)
         .arg("f")
         .arg("v")
         .exec_async(&mut connection)
         .await
         .unwrap();
     check(
-        connection.idempotency_begin(&key, "f", "o", TTL, None).await,
+        connection.idempotency_begin(key, "f", "o", TTL, None).await,
         ErrorKind::WrongType,
     );
-    let key = server.key("without-deadline");
+    let key = "without-deadline";
     assert_eq!(
         connection
-            .idempotency_begin(&key, "f", "o", TTL, None)
+            .idempotency_begin(key, "f", "o", TTL, None)
             .await
             .unwrap(),
         ACQUIRED
     );
     redis::cmd("PERSIST")
-        .arg(&key)
+        .arg(key)
         .exec_async(&mut connection)
         .await
         .unwrap();
     check(
-        connection.idempotency_begin(&key, "f", "o", TTL, None).await,
+        connection.idempotency_begin(key, "f", "o", TTL, None).await,
         ErrorKind::Server,
     );
     // An action that this server does not support.
@@ -249,25 +248,25 @@ async fn real_error_replies_are_classified() {
 
 #[tokio::test]
 async fn a_failed_transaction_may_have_run() {
-    let server = Server::find("failed_transaction");
-    let key = server.key("k");
-    let mut connection = server.connection().await;
+    let server = Node::primary(options());
+    let key = "k";
+    let mut connection = connect(&server).await;
     let mut pipeline = redis::pipe();
     pipeline
         .atomic()
         .cmd("IDEM")
-        .arg((&key, "BEGIN", "f", "o", 60_000));
+        .arg((key, "BEGIN", "f", "o", 60_000));
     // The server rejects WATCH inside MULTI, but EXEC still runs.
     pipeline.cmd("WATCH").arg("x");
     let error = idem_client::Error::from(pipeline.exec_async(&mut connection).await.unwrap_err());
     assert!(
-        connection.idempotency_inspect(&key).await.unwrap().is_some(),
+        connection.idempotency_inspect(key).await.unwrap().is_some(),
         "BEGIN ran"
     );
     assert!(error.may_have_run(), "{error}");
 
     let mut pipeline = redis::pipe();
-    pipeline.atomic().cmd("IDEM").arg((&key, "ABORT", "f", "o"));
+    pipeline.atomic().cmd("IDEM").arg((key, "ABORT", "f", "o"));
     pipeline.cmd("IDEM").arg("secret").arg("RENEW");
     let error = idem_client::Error::from(pipeline.exec_async(&mut connection).await.unwrap_err());
     assert_eq!(
@@ -280,13 +279,13 @@ async fn a_failed_transaction_may_have_run() {
 
 #[tokio::test]
 async fn oom_is_a_transient_no_space_error() {
-    let (idemd, _dir) = start_idemd("full", options());
-    let mut connection = redis::Client::open(format!("redis://{}/", idemd.address())).unwrap();
+    let server = Node::primary(options());
+    let mut connection = redis_client(&server, false);
     redis::cmd("CONFIG")
         .arg(("SET", "maxmemory", 1))
         .exec(&mut connection)
         .unwrap();
-    let (store, mut keys) = (store_at(idemd.address()), 0..1_000);
+    let (store, mut keys) = (store_on(&server), 0..1_000);
     let error = loop {
         let key = keys
             .next()

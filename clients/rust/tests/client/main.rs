@@ -1,7 +1,4 @@
 //! Tests of the client with a real server and with `MemoryStore`.
-//!
-//! Tests start their own server. With `IDEM_TEST_ADDR=host:port`, they use that server with a unique key prefix and
-//! remove their keys afterwards. Tests that kill the server always start their own.
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 

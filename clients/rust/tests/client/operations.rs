@@ -6,12 +6,13 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use idem_client::{IdempotentExecutor, MemoryStore, Outcome, StepError, Store, WorkError};
+use idem_harness::nodes::Node;
 use tokio::sync::{Barrier, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::executor::{OutOfStock, never_run, succeed};
 use crate::recording::{Fault, RecordingStore};
-use crate::support::{Server, patient};
+use crate::support::{options, patient, store_on};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -47,8 +48,8 @@ async fn steps_run_side_by_side() {
 #[tokio::test]
 async fn a_thousand_steps_run_side_by_side() {
     const STEPS: usize = 1000;
-    let server = Server::find("a_thousand_steps_run_side_by_side");
-    let builder = IdempotentExecutor::builder(patient(server.store()), server.key("p:"));
+    let server = Node::primary(options());
+    let builder = IdempotentExecutor::builder(patient(store_on(&server)), "p:");
     let (once, all) = (
         builder.resumable(true).hold(30 * SECOND).build().unwrap(),
         Barrier::new(STEPS),

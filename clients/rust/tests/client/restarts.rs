@@ -5,46 +5,44 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{ExecuteError, IdempotentExecutor, NotCompleted, RedisStore, State};
-use idem_harness::process::Client;
+use idem_harness::nodes::Node;
 use idem_harness::progress::{Progress, StopOnDrop};
 use idem_harness::wait::TIMEOUT;
-use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::executor::{OutOfStock, executor, never_run, succeed};
-use crate::support::Server;
+use crate::support::{options, start_loading, store_on};
 
 const CLIENTS: usize = 40;
 const PAUSE: Duration = Duration::from_millis(50);
 
 #[tokio::test]
 async fn a_retry_runs_immediately_after_a_frozen_server_resumes() {
-    let server = Server::start("frozen_during_begin");
+    let server = Node::primary(options());
     let once = executor(
-        &server
-            .store()
+        &store_on(&server)
             .with_response_timeout(Duration::from_secs(2))
             .unwrap(),
     );
     once.run_once("warm", None, None, succeed).await.unwrap();
-    server.node().pause();
+    server.pause();
     let lost = once.execute_once("k", None, None, never_run).await;
     assert!(matches!(lost, Err(ExecuteError::Store(error)) if error.may_have_run()));
-    server.idemd().signal(Signal::CONT);
+    server.resume();
     assert_eq!(once.run_once("k", None, None, succeed).await.unwrap(), 42);
 }
 
 #[tokio::test]
 async fn complete_and_abort_are_repeated_while_the_server_loads() {
-    let mut server = Server::start("loading");
-    let builder = IdempotentExecutor::builder(server.store(), "test:");
+    let mut server = Node::primary(options());
+    let builder = IdempotentExecutor::builder(store_on(&server), "test:");
     let once = builder.abort_on_error(true).settle_for(PAUSE).build().unwrap();
     for (key, result) in [("complete", Ok(42)), ("abort", Err(OutOfStock))] {
         let (is_completed, mut loading) = (result.is_ok(), None);
         let work = || {
-            server.stop(Signal::TERM);
-            loading = Some(server.start_loading());
+            server.stop();
+            loading = Some(start_loading(&server));
             std::future::ready(result)
         };
         once.run_once(key, None, None, work).await.unwrap_err();
@@ -52,14 +50,14 @@ async fn complete_and_abort_are_repeated_while_the_server_loads() {
         assert!(
             matches!(refused, Err(ExecuteError::Store(error)) if error.is_transient() && !error.may_have_run())
         );
-        let mut probe = Client::connect(server.address()).unwrap();
+        let mut probe = server.client();
         while probe.info("total_error_replies") < 4 {
             assert!(timeout(PAUSE, once.idle()).await.is_err(), "the repeats ended");
         }
         drop(loading);
-        server.restart();
+        server.start();
         timeout(TIMEOUT, once.idle()).await.unwrap();
-        let (other, work) = (executor(&server.store()), async || Ok::<_, OutOfStock>(7));
+        let (other, work) = (executor(&store_on(&server)), async || Ok::<_, OutOfStock>(7));
         let value = other.run_once(key, None, None, work).await.unwrap();
         assert_eq!(value, if is_completed { 42 } else { 7 });
     }
@@ -68,7 +66,7 @@ async fn complete_and_abort_are_repeated_while_the_server_loads() {
 /// Two restarts of each kind. With `IDEM_LONG=1`: ten, with the default timeouts and freezes of 7 s.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn forty_clients_leave_no_key_pending_across_restarts() {
-    let mut server = Server::start("forty_clients");
+    let mut server = Node::primary(options());
     let is_long = idem_harness::env::is_long();
     let (restarts, response_ms, freeze_ms) = if is_long {
         (10, 6_000, 7_000)
@@ -76,23 +74,22 @@ async fn forty_clients_leave_no_key_pending_across_restarts() {
         (2, 500, 700)
     };
     let load = Load::start(|| {
-        server
-            .store()
+        store_on(&server)
             .with_response_timeout(Duration::from_millis(response_ms))
             .unwrap()
     });
-    for signal in [Signal::TERM, Signal::KILL, Signal::STOP].repeat(restarts) {
-        load.wait_for_progress();
-        if signal == Signal::STOP {
-            server.node().pause();
-            sleep(Duration::from_millis(freeze_ms)).await;
-            server.idemd().signal(Signal::CONT);
-        } else {
-            server.stop(signal);
-            server.restart();
+    for _ in 0..restarts {
+        for end in [Node::stop, Node::kill] {
+            load.wait_for_progress();
+            end(&server);
+            server.start();
         }
+        load.wait_for_progress();
+        server.pause();
+        sleep(Duration::from_millis(freeze_ms)).await;
+        server.resume();
     }
-    load.check(&server.store()).await;
+    load.check(&store_on(&server)).await;
 }
 
 /// Clients that run one operation after another. They need a worker thread, because the test's thread blocks.

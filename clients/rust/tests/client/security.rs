@@ -9,11 +9,10 @@ use idem_client::{ErrorKind, IdempotentExecutor, RedisStore};
 use idem_harness::nodes::{Node, options};
 use idem_harness::site::Site;
 use idem_harness::wait::TIMEOUT;
-use rustix::process::Signal;
 
 use crate::identity::assert_fails_at_once;
 use crate::retries::vectors;
-use crate::support::Server;
+use crate::support::{self, store_on};
 
 fn over_tls(site: &Site, address: SocketAddr) -> ConnectionInfo {
     let read = |path| std::fs::read(path).unwrap();
@@ -137,8 +136,8 @@ async fn no_error_contains_a_password() {
 
 #[tokio::test]
 async fn errors_about_connections_name_the_address() {
-    let server = Server::start("addresses");
-    let address = server.address().to_string();
+    let server = Node::primary(support::options());
+    let address = server.address.to_string();
     let check = async |store: &RedisStore, kind| {
         let error = store.inspect(b"k").await.unwrap_err();
         assert!(
@@ -160,12 +159,11 @@ async fn errors_about_connections_name_the_address() {
         )
         .await;
     }
-    let store = server
-        .store()
+    let store = store_on(&server)
         .with_response_timeout(Duration::from_millis(500))
         .unwrap();
     while store.inspect(b"k").await.is_err() {}
-    server.node().pause();
+    server.pause();
     check(&store, ErrorKind::Timeout).await;
     let cluster = RedisStore::open_cluster("idem", [&plain]).unwrap();
     check(
@@ -173,6 +171,6 @@ async fn errors_about_connections_name_the_address() {
         ErrorKind::Timeout,
     )
     .await;
-    server.stop(Signal::KILL);
+    server.kill();
     check(&store, ErrorKind::Connection).await;
 }
