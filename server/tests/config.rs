@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use idem_engine::Durability;
+use idem_engine::EvictionPolicy;
 use idem_server::config::{self, Flags, LogFormat, Options, file};
 
 /// Loads the options from the contents of a file and from flags.
@@ -54,9 +54,6 @@ fn flags() {
         o.protected_mode = false;
     });
     check(None, &["--dir", "/a b"], |o| o.dir = PathBuf::from("/a b"));
-    check(None, &["--appendfsync", "everysec"], |o| {
-        o.appendfsync = Durability::Everysec
-    });
     check(None, &["--databases", "256"], |o| o.databases = 256);
     check(None, &["--proto-max-bulk-len", "1kb"], |o| {
         o.proto_max_bulk_len = 1024
@@ -117,12 +114,12 @@ fn file_and_flags() {
     check(Some(""), &[], |_| {});
     check(Some("# nothing\n"), &[], |_| {});
     check(
-        Some("port = 7000\ndir = \"x\"\nappendfsync = \"everysec\"\n"),
+        Some("port = 7000\ndir = \"x\"\nmaxmemory-policy = \"volatile-ttl\"\n"),
         &[],
         |o| {
             o.port = Some(7000);
             o.dir = PathBuf::from("x");
-            o.appendfsync = Durability::Everysec;
+            o.maxmemory_policy = EvictionPolicy::VolatileTtl;
         },
     );
     check(Some("port = 7000\n"), &["--port", "7001"], |o| {
@@ -164,8 +161,8 @@ fn refused_flags() {
     check_refused(None, &["--dir", ""], &["--dir"]);
     check_refused(
         None,
-        &["--appendfsync", "ALWAYS"],
-        &["--appendfsync", "always, everysec"],
+        &["--maxmemory-policy", "NOEVICTION"],
+        &["--maxmemory-policy", "noeviction, volatile-ttl"],
     );
     check_refused(None, &["--databases", "0"], &["--databases", "1 to 256"]);
     check_refused(None, &["--databases", "257"], &["--databases", "1 to 256"]);
@@ -304,7 +301,6 @@ fn cluster_options() {
         ("a:1,b:1,c:1 --cluster-name é", "ASCII characters"),
         ("a:1,b:1,c:1 --requirepass p", "needs cluster-secret-file"),
         ("b:1,c:1,d:1", "lacks this node's address a:1"),
-        ("a:1,b:1,c:1 --appendfsync everysec", "appendfsync must be always"),
         ("a:1,b:1,c:1 --replicaof b:1", "replicaof is not allowed"),
         (
             "a:1,b:1,c:1 --member-timeout-ms 2000",

@@ -20,7 +20,6 @@ fn config_get(client: &mut Client, patterns: &[&str]) -> BTreeMap<String, String
 #[test]
 fn config_get_reports_every_option() {
     let given = options()
-        .option("appendfsync", "everysec")
         .option("maxclients", "77")
         .option("proto-max-bulk-len", "8mb");
     let server = start(given);
@@ -35,13 +34,13 @@ fn config_get_reports_every_option() {
     }
     assert_eq!(
         all.len(),
-        OPTIONS.len() + 2,
-        "all options, plus appendonly and save"
+        OPTIONS.len() + 3,
+        "all options, plus appendfsync, appendonly and save"
     );
     let check = |name: &str, expected: &str| {
         assert_eq!(all.get(name).map(String::as_str), Some(expected), "{name}");
     };
-    check("appendfsync", "everysec");
+    check("appendfsync", "always");
     check("maxclients", "77");
     check("proto-max-bulk-len", "8388608");
     check("wal-segment-bytes", "1048576");

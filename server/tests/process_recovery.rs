@@ -6,20 +6,18 @@ use rustix::process::Signal;
 
 #[test]
 fn acknowledged_writes_survive_a_kill() {
-    for policy in ["always", "everysec"] {
-        let mut server = start(options().option("appendfsync", policy));
-        let mut client = connect(&server);
-        for key in 0..50 {
-            client.check(&format!("IDEM {key} BEGIN f o 60000"), "*1\r\n$8\r\nacquired\r\n");
-        }
-        server.kill_and_start();
-        assert_eq!(server.server().ready().records, 51, "{policy}");
-        let mut client = connect(&server);
-        for key in 0..50 {
-            client.check(&format!("IDEM {key} BEGIN f o 60000"), "*1\r\n$7\r\npending\r\n");
-        }
-        assert_eq!(client.info("wal_epoch"), "2");
+    let mut server = start(options());
+    let mut client = connect(&server);
+    for key in 0..50 {
+        client.check(&format!("IDEM {key} BEGIN f o 60000"), "*1\r\n$8\r\nacquired\r\n");
     }
+    server.kill_and_start();
+    assert_eq!(server.server().ready().records, 51);
+    let mut client = connect(&server);
+    for key in 0..50 {
+        client.check(&format!("IDEM {key} BEGIN f o 60000"), "*1\r\n$7\r\npending\r\n");
+    }
+    assert_eq!(client.info("wal_epoch"), "2");
 }
 
 #[test]

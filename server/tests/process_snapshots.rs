@@ -16,29 +16,27 @@ fn snapshots(dir: &Path) -> Vec<String> {
 
 #[test]
 fn save_waits_and_bgsave_does_not() {
-    for policy in ["always", "everysec"] {
-        let mut server = start(options().option("appendfsync", policy));
-        let mut client = connect(&server);
-        client.check("SET k v", "+OK\r\n");
-        client.check("HSET h f v", ":1\r\n");
-        client.check("IDEM i BEGIN f o 600000", "*1\r\n$8\r\nacquired\r\n");
-        // Commands after SAVE wait for it and keep their order.
-        client.send(b"SAVE\r\nGET k\r\n");
-        client.expect(b"+OK\r\n$1\r\nv\r\n");
-        assert_eq!(snapshots(&server.data).len(), 1, "{policy}");
-        assert_eq!(client.info("rdb_saves"), "1");
-        assert_eq!(client.info("rdb_last_bgsave_status"), "ok");
-        assert_ne!(client.info("wal_last_snapshot_lsn"), "0");
-        client.check("SET after v", "+OK\r\n");
-        client.check("BGSAVE", "+Background saving started\r\n");
-        server.wait_for_log("snapshot published");
-        server.kill_and_start();
-        let mut client = connect(&server);
-        client.check("GET k", "$1\r\nv\r\n");
-        client.check("GET after", "$1\r\nv\r\n");
-        client.check("HGET h f", "$1\r\nv\r\n");
-        client.check("IDEM i BEGIN f o 600000", "*1\r\n$7\r\npending\r\n");
-    }
+    let mut server = start(options());
+    let mut client = connect(&server);
+    client.check("SET k v", "+OK\r\n");
+    client.check("HSET h f v", ":1\r\n");
+    client.check("IDEM i BEGIN f o 600000", "*1\r\n$8\r\nacquired\r\n");
+    // Commands after SAVE wait for it and keep their order.
+    client.send(b"SAVE\r\nGET k\r\n");
+    client.expect(b"+OK\r\n$1\r\nv\r\n");
+    assert_eq!(snapshots(&server.data).len(), 1);
+    assert_eq!(client.info("rdb_saves"), "1");
+    assert_eq!(client.info("rdb_last_bgsave_status"), "ok");
+    assert_ne!(client.info("wal_last_snapshot_lsn"), "0");
+    client.check("SET after v", "+OK\r\n");
+    client.check("BGSAVE", "+Background saving started\r\n");
+    server.wait_for_log("snapshot published");
+    server.kill_and_start();
+    let mut client = connect(&server);
+    client.check("GET k", "$1\r\nv\r\n");
+    client.check("GET after", "$1\r\nv\r\n");
+    client.check("HGET h f", "$1\r\nv\r\n");
+    client.check("IDEM i BEGIN f o 600000", "*1\r\n$7\r\npending\r\n");
 }
 
 #[test]

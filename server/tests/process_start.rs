@@ -213,7 +213,7 @@ fn help_version_and_generated_files() {
     let help = run(&["--help"]);
     assert_eq!((help.code, help.stderr.as_str()), (Some(0), ""));
     assert!(
-        help.stdout.contains("--appendfsync") && help.stdout.contains("[default: always]"),
+        help.stdout.contains("--maxmemory-policy") && help.stdout.contains("[default: noeviction]"),
         "{}",
         help.stdout
     );
@@ -230,10 +230,10 @@ fn help_version_and_generated_files() {
     );
     assert!(help.stdout.contains("--generate"), "{}", help.stdout);
     let completions = run(&["--generate", "completions-bash"]).stdout;
-    for words in ["--appendfsync", "always everysec", "volatile-random", "text json"] {
+    for words in ["--maxmemory-policy", "noeviction volatile-ttl", "text json"] {
         assert!(completions.contains(words), "{words}");
     }
-    assert!(run(&["--generate", "man"]).stdout.contains("appendfsync"));
+    assert!(run(&["--generate", "man"]).stdout.contains("maxmemory"));
     run(&["--generate", "poetry"]).check(2, &["poetry"]);
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::ledger::Ledger;
-use crate::process::{Idemd, IdemdOptions, Policy, Strace};
+use crate::process::{Idemd, IdemdOptions, Strace};
 use crate::testdir::TestDir;
 
 /// A directory, the options of its server, and a ledger of acknowledged writes.
@@ -19,8 +19,8 @@ pub struct Fixture {
 
 impl Fixture {
     /// Creates the directory. No server runs yet.
-    pub fn new(name: &str, policy: Policy) -> Fixture {
-        let options = IdemdOptions::default().policy(policy).small_files();
+    pub fn new(name: &str) -> Fixture {
+        let options = IdemdOptions::default().small_files();
         Fixture {
             dir: TestDir::new(name, 1),
             options,

@@ -11,8 +11,8 @@
 //! At the end, a client reads every key, and the [model](crate::model) judges all calls. A run that has torn no write fails.
 //! With small segments and frequent snapshots, kills also hit rotations, snapshots and retention.
 //!
-//! SIGKILL loses no data that the kernel has, so every `appendfsync` policy must pass. On a [`LossyDisk`] the power is
-//! cut first, and only `always` can pass. That cut would also discard a torn write, so such a run tears none.
+//! SIGKILL loses no data that the kernel has, so it cannot show a missing sync. On a [`LossyDisk`] the power is
+//! cut first. That cut would also discard a torn write, so such a run tears none.
 
 use std::collections::BTreeMap;
 use std::fmt;

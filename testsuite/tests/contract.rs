@@ -1,4 +1,4 @@
-//! Runs the contract cases against an in-process node, the real server under every sync policy, and a cluster.
+//! Runs the contract cases against an in-process node, the real server, and a cluster.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use idem_testsuite::cluster::{Cluster, is_long};
 use idem_testsuite::contract::{Report, Target, files, run};
 use idem_testsuite::node_target::NodeTarget;
 use idem_testsuite::nodes::Node;
-use idem_testsuite::process::{Client, IdemdOptions, Policy};
+use idem_testsuite::process::{Client, IdemdOptions};
 
 fn check(target: &mut impl Target) {
     let Report { cases, failures, .. } = run(target, &files());
@@ -30,20 +30,14 @@ fn server_keeps_the_contract(options: IdemdOptions) {
 }
 
 #[test]
-fn the_server_keeps_the_contract_with_always_and_results_on_disk() {
-    server_keeps_the_contract(IdemdOptions::default().policy(Policy::Always).spilling());
+fn the_server_keeps_the_contract_with_results_on_disk() {
+    server_keeps_the_contract(IdemdOptions::default().spilling());
 }
 
 #[test]
 #[ignore = "slow"]
-fn the_server_keeps_the_contract_with_everysec() {
-    server_keeps_the_contract(IdemdOptions::default().policy(Policy::Everysec));
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_server_keeps_the_contract_with_no_and_results_on_disk() {
-    server_keeps_the_contract(IdemdOptions::default().policy(Policy::Everysec).spilling());
+fn the_server_keeps_the_contract_with_results_in_memory() {
+    server_keeps_the_contract(IdemdOptions::default());
 }
 
 /// The primary of a cluster. After each restart of a case, another node answers.

@@ -10,7 +10,7 @@ use idem_protocol::resp::value::Value;
 use idem_testsuite::files;
 use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::kill::read_lines;
-use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
+use idem_testsuite::process::{Client, Idemd, IdemdOptions, binaries};
 use idem_testsuite::testdir::TestDir;
 use rustix::process::Signal;
 use serde_json::Value as Json;
@@ -102,7 +102,7 @@ fn work(client: &mut Client, numbers: std::ops::Range<u32>) {
 #[test]
 fn each_record_is_printed_once_through_rotations_a_kill_and_restarts() {
     let dir = TestDir::new("follow", 1);
-    let options = IdemdOptions::default().policy(Policy::Always).small_files();
+    let options = IdemdOptions::default().small_files();
     let mut server = Idemd::start(&dir.data(), &options);
     let mut follow = Follow::start(&dir.data(), &[]);
     follow.expect_epoch(1);
@@ -143,7 +143,7 @@ fn each_record_is_printed_once_through_rotations_a_kill_and_restarts() {
 #[test]
 fn to_time_ends_the_dump_on_an_idle_server() {
     let dir = TestDir::new("follow-until", 1);
-    let options = IdemdOptions::default().policy(Policy::Always);
+    let options = IdemdOptions::default();
     let server = Idemd::start(&dir.data(), &options);
     // First with an empty log, then with records.
     for keys in [0..0, 0..5] {

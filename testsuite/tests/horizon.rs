@@ -4,7 +4,6 @@
 
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::Policy;
 use idem_testsuite::shards::{Shards, key_in};
 use idem_testsuite::walctl;
 
@@ -102,20 +101,12 @@ fn the_promotion_of_a_replica_sets_the_horizon() {
 }
 
 #[test]
-fn an_unclean_stop_sets_the_horizon_only_after_a_run_with_everysec() {
-    let mut node = Node::primary(options().policy(Policy::Everysec));
+fn a_restart_or_a_kill_sets_no_horizon() {
+    let mut node = Node::primary(options());
     node.ask("HORIZON CLEAR");
     node.stop();
     node.start();
     assert_eq!(node.ask("HORIZON"), "nil");
-    node.kill_and_start();
-    assert_recent_horizon(&node, "unclean_stop", "k");
-
-    let mut node = Node::primary(options());
-    node.ask("HORIZON CLEAR; CONFIG SET appendfsync everysec");
-    node.kill_and_start();
-    assert_recent_horizon(&node, "unclean_stop", "k");
-    node.ask("HORIZON CLEAR");
     node.kill_and_start();
     assert_eq!(node.ask("HORIZON"), "nil", "the last run has synced every write");
 }

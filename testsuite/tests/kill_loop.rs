@@ -1,17 +1,18 @@
-//! Kills the server repeatedly under load, with each sync policy.
+//! Kills the server repeatedly under load.
 //!
-//! `IDEM_KILL_CYCLES` sets the number of cycles (the release gate runs 100 per policy). `IDEM_SEED` sets the seed.
+//! `IDEM_KILL_CYCLES` sets the number of cycles (the release gate runs 100). `IDEM_SEED` sets the seed.
 
 use idem_testsuite::kill_loop::{Testbed, cycles, run};
-use idem_testsuite::process::{IdemdOptions, Policy};
+use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::testdir::TestDir;
 
-fn check(policy: Policy, seed: u64) {
-    let dir = TestDir::new(&format!("kill-{}", policy.word()), seed);
-    let options = IdemdOptions::default().policy(policy).small_files();
+#[test]
+fn a_kill_loses_no_observed_write() {
+    let dir = TestDir::new("kill", 11);
+    let options = IdemdOptions::default().small_files();
     let outcome = run(&Testbed::new(&dir.data(), options), dir.seed(), cycles(10));
     let summary = outcome.unwrap_or_else(|violation| panic!("{violation}"));
-    println!("{}: {summary}", policy.word());
+    println!("{summary}");
     assert!(
         summary
             .ledger
@@ -19,14 +20,4 @@ fn check(policy: Policy, seed: u64) {
             .iter()
             .any(|call| call.word(0) == Some("abandoned"))
     );
-}
-
-#[test]
-fn a_kill_loses_no_observed_write_with_always() {
-    check(Policy::Always, 11);
-}
-
-#[test]
-fn a_kill_loses_no_observed_write_with_everysec() {
-    check(Policy::Everysec, 12);
 }

@@ -120,8 +120,7 @@ fn a_busy_log_is_verified_fetched_and_restored() {
     let options = IdemdOptions::default()
         .option("wal-segment-bytes", "1mb")
         .option("snapshot-wal-bytes", "3mb")
-        .option("wal-keep-bytes", "16mb")
-        .option("appendfsync", "everysec");
+        .option("wal-keep-bytes", "16mb");
     let server = Idemd::start(&dir, &options);
     fetch(&server, &store);
     let mut follow = walctl(&["fetch", &server.address().to_string(), "--into", text(&store)]);

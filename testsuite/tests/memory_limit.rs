@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use idem_protocol::resp::value::Value;
 use idem_testsuite::env::quick_or_long;
 use idem_testsuite::process::client::encode_command;
-use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy};
+use idem_testsuite::process::{Client, Idemd, IdemdOptions};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::walctl;
 
@@ -23,7 +23,6 @@ fn keys() -> u64 {
 
 fn options(policy: &str) -> IdemdOptions {
     IdemdOptions::default()
-        .policy(Policy::Everysec)
         .option("maxmemory", "64mb")
         .option("maxmemory-policy", policy)
 }
@@ -149,7 +148,6 @@ fn plain_keys_are_evicted_at_the_limit() {
     assert!([0, 2].contains(&verdict.code), "{}", verdict.last());
     // The recovered data is four times this limit. Eviction starts only with the first write.
     let smaller = IdemdOptions::default()
-        .policy(Policy::Everysec)
         .option("maxmemory", "16mb")
         .option("maxmemory-policy", "volatile-ttl");
     let server = Idemd::start(&dir.data(), &smaller);

@@ -10,7 +10,7 @@ use idem_testsuite::files;
 use idem_testsuite::ledger::{Ledger, Recorder};
 use idem_testsuite::model::{Action, Attempt, Begin, Call, Clocks, Keys, Outcome, Payload, violations};
 use idem_testsuite::nodes::{Node, options, text};
-use idem_testsuite::process::{Idemd, IdemdOptions, Policy};
+use idem_testsuite::process::{Idemd, IdemdOptions};
 use idem_testsuite::rng::Rng;
 use idem_testsuite::testdir::TestDir;
 
@@ -29,11 +29,7 @@ fn record(node: &Node, count: usize) -> Ledger {
 }
 
 fn start() -> Node {
-    Node::primary(
-        options()
-            .policy(Policy::Everysec)
-            .option("key-prefixes", "limited:=10"),
-    )
+    Node::primary(options().option("key-prefixes", "limited:=10"))
 }
 
 #[test]
@@ -342,16 +338,18 @@ fn a_result_has_one_deadline_that_counts_from_the_right_command() {
     check(&inspected, (60, 60, Action::Inspect), &[right], &[moved]);
 }
 
-/// After a kill, the test zeroes the acknowledged tail of the log, as if it had never reached the disk. That also zeroes the
-/// marks which prove its sync, so the server starts, and only the history can reveal the loss.
+/// After a kill, the test zeroes the acknowledged tail of the log, as if it had never reached the disk. It also removes the
+/// evidence of its sync, with an earlier control file, so the server starts, and only the history can reveal the loss.
 #[test]
 fn the_model_detects_a_lost_tail() {
     let dir = TestDir::new("lost-tail", 1);
-    let options = IdemdOptions::default().policy(Policy::Everysec);
+    let options = IdemdOptions::default();
     let server = Idemd::start(&dir.data(), &options);
+    let control = fs::read(dir.data().join("control")).unwrap();
     let mut ledger = Ledger::default();
     ledger.steps(&mut server.client(), 100, 20).unwrap();
     server.sigkill();
+    fs::write(dir.data().join("control"), control).unwrap();
 
     let newest = files::segments(&dir.data()).pop().unwrap();
     let mut bytes = fs::read(&newest).unwrap();

@@ -29,10 +29,7 @@ fn an_in_process_node_answers_as_redis_does() {
 
 #[test]
 fn the_server_answers_as_redis_does() {
-    // These cases do not test durability, and run much faster without syncs.
-    let options = IdemdOptions::default()
-        .option("appendfsync", "everysec")
-        .option("wal-segment-bytes", "16mb");
+    let options = IdemdOptions::default().option("wal-segment-bytes", "16mb");
     check(&mut Node::primary(options));
 }
 

@@ -224,9 +224,7 @@ fn statistics(connection: &mut impl Connection) -> Vec<String> {
 fn random_commands_are_counted_as_redis_counts_them() {
     let dir = TestDir::new("redis-counts", 1);
     let mut redis = RedisTarget::start(&dir.data());
-    let options = IdemdOptions::default()
-        .option("appendfsync", "everysec")
-        .option("wal-segment-bytes", "1mb");
+    let options = IdemdOptions::default().option("wal-segment-bytes", "1mb");
     let server = Node::primary(options);
     let (mut ours, mut theirs) = (server.client(), redis.connect());
     let seed = seed(20_261_225);

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::namespace::SmallDisk;
-use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
+use idem_testsuite::process::{Client, Idemd, IdemdOptions, binaries};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::walctl;
 
@@ -100,48 +100,46 @@ fn now_ms() -> u64 {
 
 #[test]
 fn the_current_time_on_an_idle_server_means_the_end_of_the_log() {
-    for policy in [Policy::Always, Policy::Everysec] {
-        let dir = TestDir::new("idle", 1);
-        let server = Idemd::start(&dir.data(), &IdemdOptions::default().policy(policy));
-        let mut client = server.client();
-        client.ask("IDEM order:1 BEGIN fp worker 50");
-        set(&mut client, "kept", "1");
-        // The expiry writes a Clock record, which no proof frame follows.
-        while get(&mut client, "order:1") != Value::Null {}
-        let (lsn, now) = (info(&mut client, "wal_lsn"), now_ms());
-        let into = dir.path().join("restored");
-        let output = Command::new(binaries::walctl())
-            .arg("restore")
-            .arg(dir.data())
-            .arg("--into")
-            .arg(&into)
-            .args(["--to-time", &now.to_string(), "--yes", "--json"])
-            .output()
-            .expect("walctl starts");
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{}: {stderr}", policy.word());
-        let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one object");
-        assert!(report["lsn"].as_u64() <= lsn.parse().ok(), "{report}");
-        server.sigkill();
-        let restored = Idemd::start(&into, &IdemdOptions::default());
-        let mut client = restored.client();
-        assert_eq!(get(&mut client, "kept"), bulk("1"));
-        assert_eq!(get(&mut client, "order:1"), Value::Null);
-        restored.stop();
+    let dir = TestDir::new("idle", 1);
+    let server = Idemd::start(&dir.data(), &IdemdOptions::default());
+    let mut client = server.client();
+    client.ask("IDEM order:1 BEGIN fp worker 50");
+    set(&mut client, "kept", "1");
+    // The expiry writes a Clock record, which no proof frame follows.
+    while get(&mut client, "order:1") != Value::Null {}
+    let (lsn, now) = (info(&mut client, "wal_lsn"), now_ms());
+    let into = dir.path().join("restored");
+    let output = Command::new(binaries::walctl())
+        .arg("restore")
+        .arg(dir.data())
+        .arg("--into")
+        .arg(&into)
+        .args(["--to-time", &now.to_string(), "--yes", "--json"])
+        .output()
+        .expect("walctl starts");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one object");
+    assert!(report["lsn"].as_u64() <= lsn.parse().ok(), "{report}");
+    server.sigkill();
+    let restored = Idemd::start(&into, &IdemdOptions::default());
+    let mut client = restored.client();
+    assert_eq!(get(&mut client, "kept"), bulk("1"));
+    assert_eq!(get(&mut client, "order:1"), Value::Null);
+    restored.stop();
 
-        // A time in the future is refused.
-        let tomorrow = (now + 86_400_000).to_string();
-        let output = Command::new(binaries::walctl())
-            .args(["replay", "--json", "--to-time", &tomorrow])
-            .arg(dir.data())
-            .output()
-            .expect("walctl starts");
-        assert_eq!(output.status.code(), Some(1));
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        let (_, end) = stderr.split_once("the log ends at lsn ").expect(&stderr);
-        let end = end.split(' ').next().and_then(|end| end.parse::<u64>().ok());
-        assert!(end >= lsn.parse().ok(), "{stderr}");
-    }
+    // A time in the future is refused.
+    let tomorrow = (now + 86_400_000).to_string();
+    let output = Command::new(binaries::walctl())
+        .args(["replay", "--json", "--to-time", &tomorrow])
+        .arg(dir.data())
+        .output()
+        .expect("walctl starts");
+    assert_eq!(output.status.code(), Some(1));
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let (_, end) = stderr.split_once("the log ends at lsn ").expect(&stderr);
+    let end = end.split(' ').next().and_then(|end| end.parse::<u64>().ok());
+    assert!(end >= lsn.parse().ok(), "{stderr}");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::resp::value::Value;
 use idem_testsuite::files;
 use idem_testsuite::ledger::Ledger;
-use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy};
+use idem_testsuite::process::{Client, Idemd, IdemdOptions};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::{assert_within, wait_until};
 use idem_testsuite::walctl;
@@ -17,29 +17,27 @@ fn bulk(bytes: &[u8]) -> Value {
 /// Alternates clean stops and kills. Every start begins a new epoch.
 #[test]
 fn restarts_keep_results_and_deadlines() {
-    for policy in Policy::ALL {
-        let dir = TestDir::new("restarts", 1);
-        let options = IdemdOptions::default().policy(policy);
-        let mut ledger = Ledger::default();
-        for round in 0..4 {
-            let server = Idemd::start(&dir.data(), &options);
-            assert_eq!(server.ready().epoch, round + 1, "each start begins an epoch");
-            assert_eq!(server.ready().role, "primary");
-            let mut client = server.client();
-            ledger.check(&mut client);
-            ledger.steps(&mut client, 100, 10).expect("the writes succeed");
-            if round % 2 == 0 {
-                server.stop();
-                let verdict = walctl::verify(&dir.data());
-                assert_eq!((verdict.code, verdict.letter()), (0, "A"), "{}", verdict.last());
-            } else {
-                server.sigkill();
-                let verdict = walctl::verify(&dir.data());
-                assert!([0, 2].contains(&verdict.code), "{}", verdict.last());
-            }
+    let dir = TestDir::new("restarts", 1);
+    let options = IdemdOptions::default();
+    let mut ledger = Ledger::default();
+    for round in 0..4 {
+        let server = Idemd::start(&dir.data(), &options);
+        assert_eq!(server.ready().epoch, round + 1, "each start begins an epoch");
+        assert_eq!(server.ready().role, "primary");
+        let mut client = server.client();
+        ledger.check(&mut client);
+        ledger.steps(&mut client, 100, 10).expect("the writes succeed");
+        if round % 2 == 0 {
+            server.stop();
+            let verdict = walctl::verify(&dir.data());
+            assert_eq!((verdict.code, verdict.letter()), (0, "A"), "{}", verdict.last());
+        } else {
+            server.sigkill();
+            let verdict = walctl::verify(&dir.data());
+            assert!([0, 2].contains(&verdict.code), "{}", verdict.last());
         }
-        assert_eq!(ledger.acknowledged(), 80);
     }
+    assert_eq!(ledger.acknowledged(), 80);
 }
 
 /// Retries SAVE while another snapshot is running.
@@ -175,8 +173,9 @@ fn exactly_one_of_200_concurrent_clients_acquires_a_key() {
 /// first cannot complete it.
 #[test]
 fn complete_and_begin_race_at_the_deadline() {
-    let dir = TestDir::new("deadline", 1);
-    let server = Idemd::start(&dir.data(), &IdemdOptions::default().policy(Policy::Everysec));
+    // A sync of a real disk can outlast the deadlines.
+    let dir = TestDir::in_memory("deadline", 1, 1 << 30);
+    let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     // On a busy machine, the requests of a round can take longer than a short deadline. COMPLETE then never wins.
     let has_raced = [3, 12, 48, 192]
         .into_iter()

@@ -13,7 +13,7 @@ use idem_protocol::resp::value::Value;
 use idem_testsuite::faults::Fixture;
 use idem_testsuite::invariants::reply_after_sync;
 use idem_testsuite::ledger::StepError;
-use idem_testsuite::process::{ClientError, Idemd, Policy, Strace};
+use idem_testsuite::process::{ClientError, Idemd, Strace};
 use idem_testsuite::trace;
 use idem_testsuite::wait::{TIMEOUT, assert_within, wait_until};
 
@@ -22,22 +22,16 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Results of this size fill a segment of 1 MiB in a few steps.
 const LARGE: usize = 200_000;
 
-/// Fails sync number `when`. The server must exit with code 1, log the file name, and not retry the sync. With
-/// `always`, it must not send a reply that depends on that sync.
-fn failing_sync(name: &str, policy: Policy, call: &str, when: u32, result_bytes: usize) {
+/// Fails sync number `when`. The server must exit with code 1, log the file name, and not retry the sync. It
+/// must not send a reply that depends on that sync.
+fn failing_sync(name: &str, call: &str, when: u32, result_bytes: usize) {
     assert_within("the exit", EXIT_TIMEOUT, || {
-        fail_one_sync(Fixture::new(name, policy), policy, call, when, result_bytes)
+        fail_one_sync(Fixture::new(name), call, when, result_bytes)
     });
 }
 
 /// Returns the time from the last command to the exit.
-fn fail_one_sync(
-    mut fixture: Fixture,
-    policy: Policy,
-    call: &str,
-    when: u32,
-    result_bytes: usize,
-) -> Duration {
+fn fail_one_sync(mut fixture: Fixture, call: &str, when: u32, result_bytes: usize) -> Duration {
     let server = fixture.start();
     let mut client = server.client();
     fixture
@@ -45,7 +39,6 @@ fn fail_one_sync(
         .steps(&mut client, 10, 3)
         .expect("the writes succeed");
     let strace = fixture.attach(&server, &format!("{call}:error=EIO:when={when}"));
-    // With everysec half a second passes before a sync.
     let end = Instant::now() + Duration::from_secs(20);
     let begin = loop {
         assert!(Instant::now() < end, "{call} number {when} was never called");
@@ -96,9 +89,7 @@ fn fail_one_sync(
         None,
         "a failed sync is never retried"
     );
-    if policy == Policy::Always {
-        assert_eq!(reply_after_sync::check(&calls), Vec::<String>::new());
-    }
+    assert_eq!(reply_after_sync::check(&calls), Vec::<String>::new());
     fixture.check_after_restart();
     took
 }
@@ -107,15 +98,7 @@ fn fail_one_sync(
 #[ignore = "needs strace"]
 fn after_a_failed_fdatasync_nothing_is_acknowledged() {
     for when in 1..=4 {
-        failing_sync("eio-always", Policy::Always, "fdatasync", when, 10);
-    }
-}
-
-#[test]
-#[ignore = "needs strace"]
-fn after_a_failed_fdatasync_nothing_is_acknowledged_with_everysec() {
-    for when in 1..=2 {
-        failing_sync("eio-everysec", Policy::Everysec, "fdatasync", when, 10);
+        failing_sync("eio", "fdatasync", when, 10);
     }
 }
 
@@ -123,13 +106,13 @@ fn after_a_failed_fdatasync_nothing_is_acknowledged_with_everysec() {
 #[ignore = "needs strace"]
 fn after_a_failed_fsync_of_a_file_or_directory_nothing_is_acknowledged() {
     for when in 1..=3 {
-        failing_sync("eio-fsync", Policy::Always, "fsync", when, LARGE);
+        failing_sync("eio-fsync", "fsync", when, LARGE);
     }
 }
 
 /// Fails each sync of a start in turn. Every such start exits with code 1, and the first successful start has all data.
 fn failing_start(call: &str) {
-    let mut fixture = Fixture::new("eio-start", Policy::Always);
+    let mut fixture = Fixture::new("eio-start");
     let server = fixture.start();
     fixture
         .ledger
@@ -175,16 +158,17 @@ fn a_failed_fsync_fails_the_start() {
 #[test]
 #[ignore = "needs strace"]
 fn a_failed_sync_at_shutdown_exits_with_1_without_the_clean_mark() {
-    let mut fixture = Fixture::new("eio-stop", Policy::Everysec);
+    let mut fixture = Fixture::new("eio-stop");
     let server = fixture.start();
     fixture
         .ledger
         .steps(&mut server.client(), 10, 3)
         .expect("the writes succeed");
     let mut client = server.client();
-    let strace = fixture.attach(&server, "fdatasync:error=EIO");
-    // This write leaves work for the last sync. If the periodic sync fails first, the exit code is the same.
-    let _ = client.call(&[b"SET", b"unsynced", b"v"]);
+    let strace = fixture.attach_wal_thread(&server, "fdatasync:error=EIO:when=2+");
+    // The first sync is that of this write, and the second that of the shutdown's proof frame. If the server writes a proof
+    // frame earlier because it is idle, the outcome is the same.
+    let _ = client.call(&[b"SET", b"last", b"v"]);
     server.sigterm();
     assert_eq!(
         server.wait_exit(Duration::from_secs(10)).code(),
@@ -201,7 +185,7 @@ fn a_failed_sync_at_shutdown_exits_with_1_without_the_clean_mark() {
 #[ignore = "needs strace"]
 fn a_kill_at_the_sync_loses_nothing_acknowledged() {
     for (when, result_bytes) in [(1, 10), (2, 10), (3, LARGE), (8, LARGE)] {
-        let mut fixture = Fixture::new("kill-sync", Policy::Always);
+        let mut fixture = Fixture::new("kill-sync");
         let server = fixture.start();
         let mut client = server.client();
         fixture
@@ -263,7 +247,7 @@ const REVEALING_QUERIES: &[(&str, &str, &str, &str)] = &[
 #[ignore = "needs strace"]
 fn only_replies_that_reveal_a_write_wait_for_its_sync() {
     const DELAY: Duration = Duration::from_millis(200);
-    let fixture = Fixture::new("slow-sync", Policy::Always);
+    let fixture = Fixture::new("slow-sync");
     let server = fixture.start();
     let (mut writer, mut reader) = (server.client(), server.client());
     // Returns false if the other replies took as long as the sync. A busy machine can cause that.
@@ -324,7 +308,7 @@ fn show(value: &Value) -> String {
 #[test]
 #[ignore = "needs strace"]
 fn every_reply_follows_the_sync_of_its_write() {
-    let mut fixture = Fixture::new("order", Policy::Always);
+    let mut fixture = Fixture::new("order");
     let server = fixture.start();
     let mut client = server.client();
     let strace = fixture.attach(&server, "fdatasync:delay_enter=2000");
@@ -336,30 +320,5 @@ fn every_reply_follows_the_sync_of_its_write() {
     let calls = trace::read(&strace.finish());
     assert!(reply_after_sync::replies(&calls) >= 40, "the replies were traced");
     assert_eq!(reply_after_sync::check(&calls), Vec::<String>::new());
-    fixture.check_after_restart();
-}
-
-/// With `everysec`, replies wait while the oldest unsynced record is older than a second.
-#[test]
-#[ignore = "needs strace"]
-fn everysec_delays_replies_while_the_disk_is_too_slow() {
-    let mut fixture = Fixture::new("slow-everysec", Policy::Everysec);
-    let server = fixture.start();
-    let mut client = server.client();
-    fixture
-        .ledger
-        .steps(&mut client, 10, 2)
-        .expect("the writes succeed");
-    let strace = fixture.attach(&server, "fdatasync:delay_enter=2500000");
-    wait_until("a reply waits for the disk", || {
-        let begin = Instant::now();
-        fixture
-            .ledger
-            .step(&mut client, 10)
-            .expect("replies are late, not refused");
-        begin.elapsed() >= Duration::from_millis(500)
-    });
-    server.sigkill();
-    strace.finish();
     fixture.check_after_restart();
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::faults::Fixture;
-use idem_testsuite::process::{ClientError, Idemd, Policy, Strace};
+use idem_testsuite::process::{ClientError, Idemd, Strace};
 use idem_testsuite::trace;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
@@ -18,7 +18,7 @@ const LARGE: usize = 200_000;
 #[test]
 #[ignore = "needs strace"]
 fn a_write_that_fails_with_enospc_is_retried() {
-    let mut fixture = Fixture::new("enospc-once", Policy::Always);
+    let mut fixture = Fixture::new("enospc-once");
     let server = fixture.start();
     let mut client = server.client();
     fixture
@@ -51,7 +51,7 @@ fn a_write_that_fails_with_enospc_is_retried() {
 #[test]
 #[ignore = "needs strace"]
 fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
-    let mut fixture = Fixture::new("enospc-while", Policy::Always);
+    let mut fixture = Fixture::new("enospc-while");
     let server = fixture.start();
     let (mut client, mut other) = (server.client(), server.client());
     fixture
@@ -107,7 +107,7 @@ fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
 #[test]
 #[ignore = "needs strace"]
 fn a_short_write_is_continued() {
-    let mut fixture = Fixture::new("short-write", Policy::Always);
+    let mut fixture = Fixture::new("short-write");
     let server = fixture.start();
     let mut client = server.client();
     fixture
@@ -135,7 +135,7 @@ fn a_short_write_is_continued() {
 #[test]
 #[ignore = "needs strace"]
 fn the_server_works_without_fallocate() {
-    let mut fixture = Fixture::new("fallocate", Policy::Always);
+    let mut fixture = Fixture::new("fallocate");
     let launch = Strace::launch(&fixture.log(), &["fallocate:error=EOPNOTSUPP"]);
     let server = Idemd::start(&fixture.dir.data(), &fixture.options.clone().through(launch));
     fixture

@@ -5,23 +5,18 @@
 //! number of kills, and `IDEM_SEED` the seed. Tests on the simulated disk truncate a transaction at every byte.
 
 use idem_testsuite::kill_loop::{Testbed, cycles};
+use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::loopfs::LossyDisk;
-use idem_testsuite::process::{IdemdOptions, Policy};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::transactions::{Completion, ThreeKeys, Workload, run};
 
-fn options(policy: Policy) -> IdemdOptions {
-    IdemdOptions::default().policy(policy).small_files()
+fn options() -> IdemdOptions {
+    IdemdOptions::default().small_files()
 }
 
-fn check_with_kills(name: &str, policy: Policy, seed: u64, workload: &impl Workload) {
+fn check_with_kills(name: &str, seed: u64, workload: &impl Workload) {
     let dir = TestDir::new(name, seed);
-    check(
-        name,
-        &Testbed::new(&dir.data(), options(policy)),
-        dir.seed(),
-        workload,
-    );
+    check(name, &Testbed::new(&dir.data(), options()), dir.seed(), workload);
 }
 
 fn check(name: &str, testbed: &Testbed<'_>, seed: u64, workload: &impl Workload) {
@@ -32,18 +27,13 @@ fn check(name: &str, testbed: &Testbed<'_>, seed: u64, workload: &impl Workload)
 }
 
 #[test]
-fn three_keys_change_together_with_always() {
-    check_with_kills("transactions-always", Policy::Always, 31, &ThreeKeys);
-}
-
-#[test]
-fn three_keys_change_together_with_everysec() {
-    check_with_kills("transactions-everysec", Policy::Everysec, 32, &ThreeKeys);
+fn three_keys_change_together() {
+    check_with_kills("transactions", 31, &ThreeKeys);
 }
 
 #[test]
 fn a_completion_its_marker_and_its_effect_survive_or_vanish_together() {
-    check_with_kills("transactions-idem", Policy::Always, 33, &Completion);
+    check_with_kills("transactions-idem", 33, &Completion);
 }
 
 #[test]
@@ -53,7 +43,7 @@ fn transactions_are_atomic_across_a_power_loss() {
     let disk = LossyDisk::new(dir.path(), 64 << 20).unwrap();
     check(
         "transactions-power",
-        &Testbed::lossy(&disk, options(Policy::Always)),
+        &Testbed::lossy(&disk, options()),
         dir.seed(),
         &ThreeKeys,
     );

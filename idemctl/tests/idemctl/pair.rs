@@ -7,7 +7,7 @@ use std::process::Command;
 
 use idem_harness::nodes::{Node, options};
 use idem_harness::process::program::Output;
-use idem_harness::process::{Daemon, IdemdOptions, Policy};
+use idem_harness::process::{Daemon, IdemdOptions};
 use idem_harness::site::Site;
 use idem_harness::wait::TIMEOUT;
 use idem_harness::writers::Writers;
@@ -57,8 +57,8 @@ fn horizon(node: &Node) -> [String; 2] {
 }
 
 impl Servers {
-    fn start(policy: Policy) -> Servers {
-        Servers::with(options().policy(policy))
+    fn start() -> Servers {
+        Servers::with(options())
     }
 
     fn with(options: IdemdOptions) -> Servers {
@@ -156,7 +156,7 @@ fn every_point() -> impl Iterator<Item = (Step, Moment)> {
 
 #[test]
 fn a_second_run_finishes_after_idemctl_is_killed_at_any_step() {
-    let mut servers = Servers::start(Policy::Always);
+    let mut servers = Servers::start();
     for (step, moment) in every_point() {
         let (tool, fate) = servers.stop_at(step, moment);
         drop(tool);
@@ -195,7 +195,7 @@ fn a_synchronous_pair_serves_as_soon_as_the_switch_returns() {
 
 #[test]
 fn a_second_run_finishes_after_any_command_fails() {
-    let mut servers = Servers::start(Policy::Always);
+    let mut servers = Servers::start();
     for (step, moment) in every_point() {
         let (tool, fate) = servers.stop_at(step, moment);
         fate.send(Fate::Refused).unwrap();
@@ -211,7 +211,7 @@ fn a_second_run_finishes_after_any_command_fails() {
 }
 
 fn kill_at_every_point(victim: fn(&Servers) -> usize) {
-    let mut servers = Servers::start(Policy::Always);
+    let mut servers = Servers::start();
     for (step, moment) in every_point() {
         let (tool, fate) = servers.stop_at(step, moment);
         let victim = victim(&servers);
@@ -235,7 +235,7 @@ fn a_second_run_finishes_after_the_replica_is_killed_at_any_step() {
 
 #[test]
 fn a_pause_that_ends_early_loses_no_write() {
-    let mut servers = Servers::start(Policy::Always);
+    let mut servers = Servers::start();
     let (tool, fate) = servers.stop_at(Step::Demotion, Moment::Before);
     // The replica cannot get the writes that follow the position in the stopped command.
     servers.nodes[servers.new].pause();
@@ -254,7 +254,7 @@ fn a_pause_that_ends_early_loses_no_write() {
 
 #[test]
 fn an_unfinished_switch_admits_no_other_successor() {
-    let mut servers = Servers::start(Policy::Always);
+    let mut servers = Servers::start();
     let (tool, fate) = servers.stop_at(Step::Promotion, Moment::Before);
     let old = &servers.nodes[servers.old];
     let third = &servers.nodes[THIRD];
@@ -284,8 +284,8 @@ fn an_unfinished_switch_admits_no_other_successor() {
 }
 
 #[test]
-fn a_switch_works_without_a_horizon_with_everysec_and_while_keys_expire() {
-    let mut servers = Servers::start(Policy::Everysec);
+fn a_switch_works_without_a_horizon_and_while_keys_expire() {
+    let mut servers = Servers::start();
     let primary = &servers.nodes[0];
     let expiring = Vec::from_iter((1..1000).map(|n| format!("SET {n} v PX {}", 20 * n)));
     primary.ask(&format!("HORIZON CLEAR; {}", expiring.join("; ")));

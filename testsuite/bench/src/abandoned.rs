@@ -7,8 +7,6 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use idem_harness::process::Policy;
-
 use super::failure::Failure;
 use super::load::{Connections, Numbers, Plan, Stop};
 use super::options::Options;
@@ -46,8 +44,7 @@ pub(crate) struct Beside {
 /// Measures all sizes.
 pub(crate) fn measure(testbed: &Testbed, options: &Options) -> Result<Vec<Search>, Failure> {
     let dir = testbed.root.join("idemd-abandoned");
-    let flags = idemd_options(testbed, Policy::Always)
-        .option("result-memory-bytes", (options.operations * 8).to_string());
+    let flags = idemd_options(testbed).option("result-memory-bytes", (options.operations * 8).to_string());
     let server = pin::on_server_core(testbed.cores, || Server::start_with(&dir, &flags))?;
     let mut client = server.client()?;
     for number in 0..ABANDONED {

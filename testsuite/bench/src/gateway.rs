@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use idem_harness::nodes::reserve_port;
-use idem_harness::process::Policy;
 use idem_harness::process::kill::Process;
 use idem_harness::wait::wait_until;
 
@@ -65,7 +64,6 @@ pub(crate) fn round(testbed: &Testbed, options: &Options, round: usize) -> Resul
     let store = Server::start(
         testbed,
         System::Idemd,
-        Policy::Always,
         &testbed.root.join(format!("gateway-{round}")),
     )?;
     if options.wait_for_idle {

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use idem_harness::process::Policy;
-
 use super::disk::{self, DiskBaseline};
 use super::failure::Failure;
 use super::load::{Connections, Numbers, Plan, Stop};
@@ -19,7 +17,7 @@ pub(crate) struct Latency {
     pub baseline: [DiskBaseline; 2],
     /// PING on idemd.
     pub ping_ns: u64,
-    /// BEGIN of a new key on idemd, with `always`.
+    /// BEGIN of a new key on idemd.
     pub idemd_begin_ns: u64,
     /// The same on Redis.
     pub redis_begin_ns: u64,
@@ -44,7 +42,7 @@ pub(crate) fn round(testbed: &Testbed, options: &Options, round: usize) -> Resul
     let mut servers = Vec::new();
     for system in System::BOTH {
         let dir = testbed.root.join(format!("{}-latency-{round}", system.word()));
-        let server = Server::start(testbed, system, Policy::Always, &dir)?;
+        let server = Server::start(testbed, system, &dir)?;
         if options.wait_for_idle {
             server.wait_for_idle()?;
         }

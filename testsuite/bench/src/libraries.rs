@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use idem_harness::callers::Program;
-use idem_harness::process::{Daemon, Policy};
+use idem_harness::process::Daemon;
 
 use super::failure::Failure;
 use super::options::Options;
@@ -34,7 +34,7 @@ pub(crate) struct LibraryRates {
 /// Measures both languages. The callers run on the generator's core.
 pub(crate) fn measure(testbed: &Testbed, options: &Options) -> Result<Vec<LibraryRates>, Failure> {
     let measure_one = |(language, program)| {
-        let (dir, flags) = (testbed.root.join(program), idemd_options(testbed, Policy::Always));
+        let (dir, flags) = (testbed.root.join(program), idemd_options(testbed));
         let server = pin::on_server_core(testbed.cores, || Server::start_with(&dir, &flags))?;
         let command = Program::Built(program).command(&[server.address()]);
         let rounds = alternate(command.map_err(Failure::new)?, &server, options)?;

@@ -14,7 +14,7 @@
 //!
 //! # Invariants
 //!
-//! * Both servers get the same core, file system, sync policy and workload.
+//! * Both servers get the same core, file system and workload, and sync before each reply.
 //! * A wrong reply fails the run.
 //! * The servers are killed and their directories removed, also after a failure.
 //! * No test asserts a speed.
@@ -76,7 +76,7 @@ Examples:
   cargo xtask bench --only capacity                        results on disk, beside PostgreSQL
   cargo xtask bench --only replicated                      one node and three, beside PostgreSQL
   cargo xtask bench --only abandoned --operations 10000000 idemctl among ten million records
-  cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections";
+  cargo xtask bench --only rates,c50 --rounds 7            the phases with 50 connections";
 
 /// Runs the same workload on idemd and redis-server and compares the results.
 #[derive(Debug, Parser)]
@@ -97,7 +97,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, shared, arrivals, merge, outages, slow; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, shards, gateway, clients, libraries, capacity, replicated, abandoned, shared, arrivals, merge, outages, slow;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,

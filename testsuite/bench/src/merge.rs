@@ -10,8 +10,6 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use idem_harness::process::Policy;
-
 use crate::convert::to_f64;
 use crate::failure::Failure;
 use crate::load::{Connections, Numbers, Plan, Shape, Stop};
@@ -114,7 +112,7 @@ impl Source {
         pending_at_once: u64,
     ) -> Result<Source, Failure> {
         let dir = testbed.root.join("source");
-        let server = Server::start(testbed, System::Idemd, Policy::Always, &dir)?;
+        let server = Server::start(testbed, System::Idemd, &dir)?;
         let mut filled = 0;
         while filled < results {
             let end = results.min(filled + pending_at_once);
@@ -140,12 +138,7 @@ fn on_fresh_server<T>(
     options: &Options,
     measure: impl FnOnce(&Server) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let server = Server::start(
-        testbed,
-        System::Idemd,
-        Policy::Always,
-        &testbed.root.join("target"),
-    )?;
+    let server = Server::start(testbed, System::Idemd, &testbed.root.join("target"))?;
     if options.wait_for_idle {
         server.wait_for_idle()?;
     }

@@ -14,7 +14,6 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use idem_harness::process::Policy;
 use idem_protocol::resp::value::Value;
 use serde_json::Value as Json;
 
@@ -80,7 +79,7 @@ pub(crate) fn round(
     system: System,
 ) -> Result<(Option<Insert>, Option<Snapshot>), Failure> {
     let dir = testbed.root.join(format!("{}-million-{round}", system.word()));
-    let server = Server::start(testbed, system, Policy::Always, &dir)?;
+    let server = Server::start(testbed, system, &dir)?;
     if options.wait_for_idle {
         server.wait_for_idle()?;
     }
@@ -94,7 +93,7 @@ pub(crate) fn round(
     let slowest_sync = slowest_sync(&server)?;
     server.kill();
     let logged = log_bytes(testbed, system, &dir)?.saturating_sub(log);
-    let server = Server::start(testbed, system, Policy::Always, &dir)?;
+    let server = Server::start(testbed, system, &dir)?;
     let insert = insert.then(|| Insert {
         system,
         records: inserted.operations,

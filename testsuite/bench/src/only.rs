@@ -1,9 +1,7 @@
 //! `--only`: selects parts of the benchmark.
 //!
-//! Words of the same kind combine with OR, and different kinds with AND. `rates,always,c50` selects all phases with
-//! `always` and 50 connections. `rates,d1,d16` is the same as `rates`.
-
-use idem_harness::process::Policy;
+//! Words of the same kind combine with OR, and different kinds with AND. `rates,c50` selects all phases with
+//! 50 connections. `rates,d1,d16` is the same as `rates`.
 
 use super::load::Shape;
 use super::wire::Phase;
@@ -28,8 +26,6 @@ const WORDS: [(&str, Kind); 28] = [
     ("shared", Kind::Part),
     ("arrivals", Kind::Part),
     ("merge", Kind::Part),
-    ("always", Kind::Policy),
-    ("everysec", Kind::Policy),
     ("c1", Kind::Connections),
     ("c50", Kind::Connections),
     ("d1", Kind::Depth),
@@ -43,7 +39,6 @@ const WORDS: [(&str, Kind); 28] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Part,
-    Policy,
     Connections,
     Depth,
     Phase,
@@ -79,11 +74,6 @@ impl Filter {
         self.0.contains(&word)
     }
 
-    /// Whether `rates` runs with this policy. The other parts use only `always`.
-    pub(crate) fn policy(&self, policy: Policy) -> bool {
-        self.has(Kind::Policy, policy.word())
-    }
-
     /// Whether `rates`, `cluster` and `replicated` run with this shape.
     pub(crate) fn shape(&self, shape: Shape) -> bool {
         self.has(Kind::Connections, &format!("c{}", shape.connections))
@@ -111,7 +101,7 @@ impl Filter {
 
 #[cfg(test)]
 mod tests {
-    use super::{Filter, Phase, Policy, Shape};
+    use super::{Filter, Phase, Shape};
 
     #[test]
     fn words_combine_with_or_and_kinds_with_and() {
@@ -122,7 +112,7 @@ mod tests {
         };
         for (text, expected) in [
             ("", vec![(1, 1), (1, 16), (50, 1), (50, 16)]),
-            ("always,begin", vec![(1, 1), (1, 16), (50, 1), (50, 16)]),
+            ("begin", vec![(1, 1), (1, 16), (50, 1), (50, 16)]),
             ("c50", vec![(50, 1), (50, 16)]),
             ("c50,d1", vec![(50, 1)]),
             ("d1,d16,c1", vec![(1, 1), (1, 16)]),
@@ -133,13 +123,12 @@ mod tests {
 
     #[test]
     fn a_phase_selects_its_prerequisites() {
-        let only = Filter::parse("rates,always,replay").unwrap();
+        let only = Filter::parse("rates,replay").unwrap();
         let phases: Vec<Phase> = Phase::WORKLOAD
             .into_iter()
             .filter(|phase| only.phase(*phase))
             .collect();
         assert_eq!(phases, [Phase::Begin, Phase::Complete, Phase::Replay]);
-        assert!(only.policy(Policy::Always) && !only.policy(Policy::Everysec));
         assert!(only.part("rates") && !only.part("insert"));
         assert!(Filter::parse("").unwrap().part("insert"));
         assert!(Filter::parse("fast").unwrap_err().contains("is not one of rates"));

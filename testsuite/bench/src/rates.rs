@@ -1,7 +1,7 @@
 //! Measures throughput, latency, CPU time and log bytes for each phase on both servers.
 //!
 //! ```text
-//!   round ─▶ policy ─▶ fresh pair of servers ─▶ connections × depth ─▶ phase ─▶ one server, then the other
+//!   round ─▶ fresh pair of servers ─▶ connections × depth ─▶ phase ─▶ one server, then the other
 //! ```
 //!
 //! The speed of a shared machine can change by half within a minute. The servers therefore alternate within seconds,
@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use idem_harness::process::{Client, Policy};
+use idem_harness::process::Client;
 
 use super::convert::to_f64;
 use super::failure::Failure;
@@ -25,8 +25,6 @@ use super::{pin, selfcheck};
 pub(crate) struct Run {
     /// Round, from 0.
     pub round: usize,
-    /// `appendfsync`.
-    pub policy: Policy,
     /// Connections and pipeline depth.
     pub shape: Shape,
     /// The phase measured.
@@ -56,55 +54,47 @@ pub(crate) fn round(
     round: usize,
     runs: &mut Vec<Run>,
 ) -> Result<(), Failure> {
-    for policy in [Policy::Always, Policy::Everysec] {
-        if !options.only.policy(policy) {
+    let mut pair = Vec::new();
+    for system in System::order_in_round(round) {
+        let dir = testbed.root.join(format!("{}-{round}", system.word()));
+        pair.push(Subject::new(Server::start(testbed, system, &dir)?));
+    }
+    for subject in &mut pair {
+        if options.wait_for_idle {
+            subject.server.wait_for_idle()?;
+        }
+        selfcheck::check(&subject.server)?;
+        subject.warm_up(options)?;
+    }
+    for shape in Shape::ALL {
+        if !options.only.shape(shape) {
             continue;
         }
-        let mut pair = Vec::new();
-        for system in System::order_in_round(round) {
-            let dir = testbed
-                .root
-                .join(format!("{}-{}-{round}", system.word(), policy.word()));
-            pair.push(Subject::new(Server::start(testbed, system, policy, &dir)?));
-        }
         for subject in &mut pair {
-            if options.wait_for_idle {
-                subject.server.wait_for_idle()?;
-            }
-            selfcheck::check(&subject.server)?;
-            subject.warm_up(options)?;
+            subject.next_key_range();
         }
-        for shape in Shape::ALL {
-            if !options.only.shape(shape) {
+        for phase in Phase::WORKLOAD {
+            if !options.only.phase(phase) {
                 continue;
             }
             for subject in &mut pair {
-                subject.next_key_range();
-            }
-            for phase in Phase::WORKLOAD {
-                if !options.only.phase(phase) {
-                    continue;
-                }
-                for subject in &mut pair {
-                    let run = subject.run(options, (round, policy), shape, phase)?;
-                    eprintln!(
-                        "round {}: {} {:>2}×{:<2} {:<8} {:<5} {:>9.0}/s, other processes {:.0} %",
-                        round + 1,
-                        policy.word(),
-                        shape.connections,
-                        shape.depth,
-                        phase.word(),
-                        run.system.word(),
-                        run.rate,
-                        100.0 * run.background_share
-                    );
-                    runs.push(run);
-                }
+                let run = subject.run(options, round, shape, phase)?;
+                eprintln!(
+                    "round {}: {:>2}×{:<2} {:<8} {:<5} {:>9.0}/s, other processes {:.0} %",
+                    round + 1,
+                    shape.connections,
+                    shape.depth,
+                    phase.word(),
+                    run.system.word(),
+                    run.rate,
+                    100.0 * run.background_share
+                );
+                runs.push(run);
             }
         }
-        for subject in pair {
-            subject.server.kill_and_remove()?;
-        }
+    }
+    for subject in pair {
+        subject.server.kill_and_remove()?;
     }
     Ok(())
 }
@@ -146,13 +136,7 @@ impl Subject {
         Ok(())
     }
 
-    fn run(
-        &mut self,
-        options: &Options,
-        (round, policy): (usize, Policy),
-        shape: Shape,
-        phase: Phase,
-    ) -> Result<Run, Failure> {
+    fn run(&mut self, options: &Options, round: usize, shape: Shape, phase: Phase) -> Result<Run, Failure> {
         let operations_max = match phase {
             Phase::Complete => self.begun.min(options.phase_operations),
             Phase::Begin | Phase::Probe | Phase::Replay | Phase::Ping => options.phase_operations,
@@ -178,7 +162,6 @@ impl Subject {
         let at = |quantile| measured.latency.value_at_quantile(quantile).min(max);
         Ok(Run {
             round,
-            policy,
             shape,
             phase,
             system,

@@ -9,8 +9,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use idem_harness::process::Client;
 use idem_harness::process::namespace::SmallDisk;
-use idem_harness::process::{Client, Policy};
 use idem_protocol::resp::value::Value;
 use rustix::process::Signal;
 
@@ -166,7 +166,7 @@ struct Bench<'a> {
 impl Bench<'_> {
     fn start_primary(&self, system: System) -> Result<Server, Failure> {
         let dir = self.testbed.root.join("primary");
-        let primary = Server::start(self.testbed, system, Policy::Always, &dir)?;
+        let primary = Server::start(self.testbed, system, &dir)?;
         self.wait_for_idle(&primary)?;
         Ok(primary)
     }

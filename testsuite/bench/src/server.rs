@@ -1,4 +1,4 @@
-//! Starts idemd and Redis under equal conditions: the same core, file system and sync policy, and no automatic
+//! Starts idemd and Redis under equal conditions: the same core and file system, a sync before each reply, and no automatic
 //! snapshots or AOF rewrites.
 //!
 //! Dropping a [`Server`] kills it. If the benchmark itself is killed, the kernel kills the servers, provided that
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use idem_harness::nodes::Node;
 use idem_harness::process::kill::Process;
 use idem_harness::process::namespace::SmallDisk;
-use idem_harness::process::{Client, IdemdOptions, Policy, Redis};
+use idem_harness::process::{Client, IdemdOptions, Redis};
 use idem_harness::require::is_installed;
 use idem_protocol::resp::value::Value;
 use rustix::process::Signal;
@@ -95,17 +95,12 @@ enum Running {
 
 impl Server {
     /// Starts a server in `dir`, which is empty or holds data of the same system.
-    pub(crate) fn start(
-        testbed: &Testbed,
-        system: System,
-        policy: Policy,
-        dir: &Path,
-    ) -> Result<Server, Failure> {
+    pub(crate) fn start(testbed: &Testbed, system: System, dir: &Path) -> Result<Server, Failure> {
         std::fs::create_dir_all(dir).map_err(Failure::io(dir.display()))?;
         let begun = Instant::now();
         let (running, address) = pin::on_server_core(testbed.cores, || match system {
-            System::Idemd => start_idemd(testbed, policy, dir, None, None),
-            System::Redis => start_redis(testbed, policy, dir, None),
+            System::Idemd => start_idemd(testbed, dir, None, None),
+            System::Redis => start_redis(testbed, dir, None),
         })?;
         let startup_time = begun.elapsed();
         let mut client = connect(address)?;
@@ -140,8 +135,8 @@ impl Server {
         std::fs::create_dir(&dir).map_err(Failure::io(dir.display()))?;
         let begun = Instant::now();
         let (running, address) = match self.system() {
-            System::Idemd => start_idemd(testbed, Policy::Always, &dir, Some(address), disk)?,
-            System::Redis => start_redis(testbed, Policy::Always, &dir, Some(address))?,
+            System::Idemd => start_idemd(testbed, &dir, Some(address), disk)?,
+            System::Redis => start_redis(testbed, &dir, Some(address))?,
         };
         Ok(Server {
             running,
@@ -293,10 +288,9 @@ pub(super) fn kill_with_parent() -> Vec<OsString> {
     words.iter().map(OsString::from).collect()
 }
 
-pub(super) fn idemd_options(testbed: &Testbed, policy: Policy) -> IdemdOptions {
+pub(super) fn idemd_options(testbed: &Testbed) -> IdemdOptions {
     IdemdOptions::for_binary(&testbed.idemd)
         .through(kill_with_parent())
-        .policy(policy)
         // Disable automatic snapshots, as automatic AOF rewrites are disabled for Redis.
         .option("snapshot-wal-bytes", "1000gb")
 }
@@ -310,12 +304,11 @@ pub(super) fn node_in(dir: &Path, options: IdemdOptions) -> Node {
 
 fn start_idemd(
     testbed: &Testbed,
-    policy: Policy,
     dir: &Path,
     primary: Option<SocketAddr>,
     disk: Option<&SmallDisk>,
 ) -> Result<(Running, SocketAddr), Failure> {
-    let mut options = idemd_options(testbed, policy);
+    let mut options = idemd_options(testbed);
     if let Some(primary) = primary {
         options = options.option("replicaof", primary.to_string());
     }
@@ -339,7 +332,6 @@ fn spawn_idemd(mut node: Node) -> Result<(Running, SocketAddr), Failure> {
 
 fn start_redis(
     testbed: &Testbed,
-    policy: Policy,
     dir: &Path,
     primary: Option<SocketAddr>,
 ) -> Result<(Running, SocketAddr), Failure> {
@@ -349,7 +341,7 @@ fn start_redis(
         let mut command = Command::new(&words[0]);
         command
             .args(&words[1..])
-            .args(["--appendonly", "yes", "--appendfsync", policy.word()])
+            .args(["--appendonly", "yes", "--appendfsync", "always"])
             .args(["--save", "", "--auto-aof-rewrite-percentage", "0"])
             // By default, Redis waits five seconds for more replicas before it starts a full copy.
             .args(["--repl-diskless-sync-delay", "0"]);

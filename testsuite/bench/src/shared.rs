@@ -8,7 +8,7 @@ use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use idem_harness::process::{Policy, Strace};
+use idem_harness::process::Strace;
 
 use super::convert::to_f64;
 use super::failure::Failure;
@@ -43,7 +43,7 @@ pub(crate) fn round(testbed: &Testbed, options: &Options, round: usize) -> Resul
         ));
     }
     let slow_disk = SLOW_DISK.split(' ').map(OsString::from).collect();
-    let flags = idemd_options(testbed, Policy::Always)
+    let flags = idemd_options(testbed)
         .through([kill_with_parent(), slow_disk, kill_with_parent()].concat())
         .option("wal-segment-bytes", "1mb")
         .option("result-memory-bytes", "1");

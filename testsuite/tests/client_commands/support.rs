@@ -9,11 +9,8 @@ use idem_testsuite::wait::wait_until;
 /// A pause that outlasts every test.
 pub(crate) const LONG_PAUSE_MS: &str = "600000";
 
-/// Disables syncs for speed. Tests that need syncs use the default options.
 pub(crate) fn options() -> IdemdOptions {
-    IdemdOptions::default()
-        .option("appendfsync", "everysec")
-        .option("enable-debug-command", "yes")
+    IdemdOptions::default().option("enable-debug-command", "yes")
 }
 
 pub(crate) fn text(value: Value) -> String {

@@ -73,7 +73,7 @@ fn the_stored_role_address_and_kind_win() {
         node.kill();
         node.options = without_cluster_flags(node);
     }
-    for (name, value) in [("appendfsync", "everysec"), ("replicaof", "127.0.0.1:1")] {
+    for (name, value) in [("sync-replicas", "1"), ("replicaof", "127.0.0.1:1")] {
         assert_refused(
             &cluster[0],
             &cluster[0].options.clone().option(name, value),
@@ -95,8 +95,8 @@ fn the_stored_role_address_and_kind_win() {
     assert_eq!(ids(&cluster), before);
     assert!(
         cluster[0]
-            .ask("CONFIG SET appendfsync everysec")
-            .contains("must be always")
+            .ask("CONFIG SET sync-replicas 1")
+            .contains("is not allowed")
     );
 }
 

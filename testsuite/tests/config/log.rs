@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use idem_testsuite::faults::Fixture;
-use idem_testsuite::process::{Client, Idemd, Policy};
+use idem_testsuite::process::{Client, Idemd};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 
@@ -28,7 +28,7 @@ fn segments(data: &Path) -> Vec<u64> {
 #[test]
 fn segment_snapshot_and_retention_sizes_apply_at_run_time() {
     let dir = TestDir::new("config-log", 1);
-    let server = Idemd::start(&dir.data(), &small_segments().policy(Policy::Everysec));
+    let server = Idemd::start(&dir.data(), &small_segments());
     let mut client = server.client();
     let value = vec![b'v'; 100 << 10];
     let fill = |client: &mut Client, megabytes: u32| {
@@ -61,68 +61,6 @@ fn segment_snapshot_and_retention_sizes_apply_at_run_time() {
     wait_until("old segments are removed", || {
         segments(&dir.data()).len() < before
     });
-    server.stop();
-}
-
-/// Switches between the policies. Each reply carries the guarantee of the current policy.
-#[test]
-fn appendfsync_applies_at_run_time() {
-    let dir = TestDir::new("config-fsync", 1);
-    let server = Idemd::start(&dir.data(), &small_segments().policy(Policy::Everysec));
-    let mut client = server.client();
-    let writes = |client: &mut Client| {
-        let before = client.info("wal_syncs");
-        for _ in 0..20 {
-            assert_eq!(text(&client.ask("SET k v")), "OK");
-        }
-        (
-            client.info("wal_syncs") - before,
-            client.info("wal_lsn") - client.info("wal_synced_lsn"),
-        )
-    };
-    for _ in 0..3 {
-        // On a busy machine, the periodic sync can follow the last write.
-        wait_until("replies do not wait for syncs", || {
-            let (syncs, unsynced) = writes(&mut client);
-            syncs < 20 && unsynced > 0
-        });
-        must_set(&mut client, &[("appendfsync", "always")]);
-        // A read of an earlier write also waits for the sync of that write.
-        assert_eq!(text(&client.ask("GET k")), "v");
-        assert_eq!(client.info("wal_lsn"), client.info("wal_synced_lsn"));
-        let (syncs, unsynced) = writes(&mut client);
-        assert!(
-            syncs >= 20 && unsynced == 0,
-            "{syncs} syncs, {unsynced} bytes unsynced"
-        );
-        must_set(&mut client, &[("appendfsync", "everysec")]);
-    }
-    client.ask("SET k v");
-    wait_until("the write made under `everysec` is synced", || {
-        client.info("wal_lsn") == client.info("wal_synced_lsn")
-    });
-    server.stop();
-}
-
-/// Goal: after a switch to `always`, no reply reveals an unsynced write, including writes made before the switch.
-///
-/// Method: each sync takes 300 ms, so the first reply that reveals the write must take at least that long.
-#[test]
-#[ignore = "needs strace"]
-fn a_switch_to_always_syncs_earlier_writes_before_revealing_them() {
-    const DELAY: Duration = Duration::from_millis(300);
-    let fixture = Fixture::new("config-slow-sync", Policy::Everysec);
-    let server = fixture.start();
-    let (mut client, mut other) = (server.client(), server.client());
-    let _strace = fixture.attach_wal_thread(&server, "fdatasync:delay_enter=300000");
-    let begun = Instant::now();
-    assert_eq!(text(&client.ask("SET k v")), "OK");
-    assert_eq!(text(&other.ask("GET k")), "v");
-    must_set(&mut client, &[("appendfsync", "always")]);
-    for reader in [&mut other, &mut client] {
-        assert_eq!(text(&reader.ask("GET k")), "v");
-        assert!(begun.elapsed() >= DELAY, "replied after {:?}", begun.elapsed());
-    }
     server.stop();
 }
 

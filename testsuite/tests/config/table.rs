@@ -42,11 +42,6 @@ const BAD_NUMBERS: &[&str] = &[
 ];
 
 const TABLE: &[Row] = &[
-    (
-        "appendfsync",
-        &[("everysec", "everysec"), ("always", "always")],
-        &["no", "", "ALWAYS", "yes", "1"],
-    ),
     ("primaryuser", &[("replica", "replica")], &["a b", "a\n"]),
     ("primaryauth", &[("secret", "(redacted)")], &["(redacted)"]),
     (
@@ -162,11 +157,6 @@ const TABLE: &[Row] = &[
         &[("trace", "trace"), ("error", "error"), ("info", "info")],
         &["", "INFO", "notice", "2"],
     ),
-    (
-        "slowlog-log-slower-than",
-        &[("0", "0"), ("-1", "-1"), ("10000", "10000")],
-        &["", "-2", "x", "9223372036854775808"],
-    ),
 ];
 
 #[test]
@@ -257,6 +247,7 @@ fn an_invalid_config_set_changes_nothing() {
         ),
         (vec![("timeout", "1"), ("save", "900 1")], failure("save", fixed)),
         (vec![("appendonly", "no")], failure("appendonly", fixed)),
+        (vec![("appendfsync", "no")], failure("appendfsync", fixed)),
         (
             vec![("timeout", "1"), ("tls-port", "1")],
             failure("tls-port", "can't set immutable config"),

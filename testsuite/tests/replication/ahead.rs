@@ -1,6 +1,6 @@
 //! Neither side of a pair gives up records, or serves, by mistake.
 
-use idem_testsuite::process::{Idemd, Policy};
+use idem_testsuite::process::Idemd;
 use idem_testsuite::{files, walctl};
 
 use crate::replication::fixture::{Node, options, pair, stop_and_compare};
@@ -62,21 +62,6 @@ fn a_replica_that_is_ahead_keeps_its_data_until_it_gets_replicaof() {
         let saved = walctl::dump(&replica.diverged()[0], &["--key", "late"]);
         assert_eq!(saved.lines.len(), 1);
     }
-}
-
-/// Under `everysec`, a reply does not wait for the sync. A replica that got such a record would be ahead after a power loss.
-#[test]
-fn a_primary_sends_only_what_it_has_synced() {
-    let primary = Node::primary(options().policy(Policy::Everysec));
-    let replica = Node::replica(primary.address, options());
-    let mut unsynced = 0;
-    for _ in 0..200 {
-        primary.ask("INCR n");
-        let (received, synced) = (replica.number("wal_lsn"), primary.number("wal_synced_lsn"));
-        assert!(received <= synced, "the replica has lsn {received} of {synced}");
-        unsynced += u32::from(synced < primary.number("wal_lsn"));
-    }
-    assert!(unsynced > 0, "the primary has synced every write at once");
 }
 
 #[test]

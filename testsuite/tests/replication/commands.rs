@@ -127,7 +127,7 @@ fn invalid_and_redundant_commands_change_nothing() {
     let (port, links) = (primary.address.port(), proxy.links());
     let invalid = format!(
         "REPLICAOF 127.0.0.1 {port}; SLAVEOF localhost {port}; REPLICAOF host 65536; REPLICAOF NO TWO; REPLICAOF NO; \
-         CONFIG SET sync-replicas 11; CONFIG SET sync-replicas 1 appendfsync everysec; IDEMREPL 2"
+         CONFIG SET sync-replicas 11; IDEMREPL 2"
     );
     for command in invalid.split("; ") {
         let reply = primary.ask(command);

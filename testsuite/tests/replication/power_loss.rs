@@ -8,7 +8,6 @@ use std::sync::mpsc::channel;
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::files;
-use idem_testsuite::process::Policy;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::rng::Rng;
 use idem_testsuite::walctl;
@@ -50,45 +49,41 @@ fn count_during(primary: &Node, cut: impl FnOnce()) -> i64 {
 #[test]
 #[ignore = "needs root"]
 fn a_replica_keeps_what_it_acknowledged_and_needs_no_second_copy() {
-    // With `everysec`, only the role makes the replica sync.
-    for &policy in quick_or_long(&[Policy::Everysec][..], &Policy::ALL) {
-        let primary = Node::primary(options());
-        let proxy = Proxy::to(primary.address);
-        let following = options()
-            .policy(policy)
-            .option("snapshot-wal-bytes", "512kb")
-            .option("replicaof", proxy.address.to_string());
-        let mut replica = Node::new("replica", following);
-        let disk = mount_disk(&mut replica);
+    let primary = Node::primary(options());
+    let proxy = Proxy::to(primary.address);
+    let following = options()
+        .option("snapshot-wal-bytes", "512kb")
+        .option("replicaof", proxy.address.to_string());
+    let mut replica = Node::new("replica", following);
+    let disk = mount_disk(&mut replica);
+    replica.start();
+    let mut rng = Rng::new(replica.dir.seed());
+    for _ in 0..quick_or_long(5, 40) {
+        let load = Load::start(&primary);
+        let acknowledged = count_during(&primary, || {
+            load.advance(rng.below(80));
+            disk.cut_power();
+            // A failed sync may already have ended the process.
+            replica.server().sigkill();
+        });
+        load.stop();
+        disk.restore_power();
+        // The primary must not resend what the disk has lost.
+        proxy.pause();
         replica.start();
-        let mut rng = Rng::new(replica.dir.seed());
-        for _ in 0..quick_or_long(5, 40) {
-            let load = Load::start(&primary);
-            let acknowledged = count_during(&primary, || {
-                load.advance(rng.below(80));
-                disk.cut_power();
-                // A failed sync may already have ended the process.
-                replica.server().sigkill();
-            });
-            load.stop();
-            disk.restore_power();
-            // The primary must not resend what the disk has lost.
-            proxy.pause();
-            replica.start();
-            let found = replica.ask("GET count").parse().unwrap_or(0);
-            assert!(
-                found >= acknowledged,
-                "the replica has {found} of {acknowledged} acknowledged writes"
-            );
-            proxy.resume();
-        }
-        replica.catch_up(&primary);
-        assert_eq!(primary.number("sync_full"), 1);
-        assert!(replica.diverged().is_empty());
-        stop_and_compare(&primary, &replica);
-        let verdict = walctl::verify_deep(&replica.data);
-        assert_eq!(verdict.code, 0, "{verdict:?}");
+        let found = replica.ask("GET count").parse().unwrap_or(0);
+        assert!(
+            found >= acknowledged,
+            "the replica has {found} of {acknowledged} acknowledged writes"
+        );
+        proxy.resume();
     }
+    replica.catch_up(&primary);
+    assert_eq!(primary.number("sync_full"), 1);
+    assert!(replica.diverged().is_empty());
+    stop_and_compare(&primary, &replica);
+    let verdict = walctl::verify_deep(&replica.data);
+    assert_eq!(verdict.code, 0, "{verdict:?}");
 }
 
 /// Cuts the power before the first sync, then before the second, until the replica serves the copy.

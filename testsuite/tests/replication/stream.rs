@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use idem_testsuite::process::{Policy, Strace};
+use idem_testsuite::process::Strace;
 use idem_testsuite::wait::wait_until;
 
 use crate::replication::fixture::{Node, options, pair, proxied_pair, receive, send, stop_and_compare, text};
@@ -26,26 +26,21 @@ fn a_single_write_arrives_whole_on_an_idle_link() {
 #[ignore = "needs strace"]
 fn a_reader_never_sees_a_write_that_the_primary_could_lose() {
     const DELAY: Duration = Duration::from_millis(400);
-    for (policy, call) in [(Policy::Always, "fdatasync"), (Policy::Everysec, "pwrite64")] {
-        let primary = Node::primary(options().policy(policy));
-        let replica = Node::replica(primary.address, options());
-        replica.catch_up(&primary);
-        let delay = format!("{call}:delay_enter={}", DELAY.as_micros());
-        let strace = Strace::attach(
-            primary.server().pid(),
-            &primary.dir.path().join("trace"),
-            &[&delay],
-        );
-        let (mut writer, begun) = (primary.client(), Instant::now());
-        send(&mut writer, "SET k v");
-        wait_until("the write arrives", || replica.ask("GET k") == "v");
-        assert!(
-            begun.elapsed() >= DELAY,
-            "the write was visible before {call} returned"
-        );
-        drop(strace);
-        stop_and_compare(&primary, &replica);
-    }
+    let primary = Node::primary(options());
+    let replica = Node::replica(primary.address, options());
+    replica.catch_up(&primary);
+    let delay = format!("fdatasync:delay_enter={}", DELAY.as_micros());
+    let strace = Strace::attach(
+        primary.server().pid(),
+        &primary.dir.path().join("trace"),
+        &[&delay],
+    );
+    let (mut writer, begun) = (primary.client(), Instant::now());
+    send(&mut writer, "SET k v");
+    wait_until("the write arrives", || replica.ask("GET k") == "v");
+    assert!(begun.elapsed() >= DELAY, "the write was visible before its sync");
+    drop(strace);
+    stop_and_compare(&primary, &replica);
 }
 
 #[test]

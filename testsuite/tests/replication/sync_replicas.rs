@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use idem_testsuite::ledger::Ledger;
-use idem_testsuite::process::{Client, ClientError, IdemdOptions, Policy, Strace};
+use idem_testsuite::process::{Client, ClientError, IdemdOptions, Strace};
 use idem_testsuite::wait::wait_until;
 
 use crate::replication::fixture::{
@@ -48,26 +48,21 @@ fn send_and_sync(primary: &Node, commands: &str) -> Client {
 #[ignore = "needs strace"]
 fn a_replica_counts_only_after_its_sync() {
     const DELAY: Duration = Duration::from_millis(300);
-    for policy in Policy::ALL {
-        let primary = Node::primary(options());
-        let replica = Node::replica(primary.address, options().policy(policy));
-        replica.catch_up(&primary);
-        assert_eq!(primary.ask(PATIENT), "OK");
-        let delay = format!("fdatasync:delay_enter={}", DELAY.as_micros());
-        let strace = Strace::attach(
-            replica.server().pid(),
-            &replica.dir.path().join("trace"),
-            &[&delay],
-        );
-        let begun = Instant::now();
-        assert_eq!(primary.ask("SET k 1"), "OK");
-        assert!(
-            begun.elapsed() >= DELAY,
-            "the reply did not wait under {policy:?}"
-        );
-        drop(strace);
-        stop_and_compare(&primary, &replica);
-    }
+    let primary = Node::primary(options());
+    let replica = Node::replica(primary.address, options());
+    replica.catch_up(&primary);
+    assert_eq!(primary.ask(PATIENT), "OK");
+    let delay = format!("fdatasync:delay_enter={}", DELAY.as_micros());
+    let strace = Strace::attach(
+        replica.server().pid(),
+        &replica.dir.path().join("trace"),
+        &[&delay],
+    );
+    let begun = Instant::now();
+    assert_eq!(primary.ask("SET k 1"), "OK");
+    assert!(begun.elapsed() >= DELAY, "the reply did not wait");
+    drop(strace);
+    stop_and_compare(&primary, &replica);
 }
 
 #[test]

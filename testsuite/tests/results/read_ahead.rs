@@ -157,7 +157,7 @@ fn random_commands(rng: &mut Rng) -> Vec<String> {
 fn a_pipeline_gets_the_replies_of_single_commands() {
     let seed = seed(1);
     let mut rng = Rng::new(seed);
-    let nodes = [(); 2].map(|()| Node::primary(all_on_disk().option("appendfsync", "everysec")));
+    let nodes = [(); 2].map(|()| Node::primary(all_on_disk()));
     let [mut pipelined, mut single] = nodes.each_ref().map(Node::client);
     for _ in 0..15 {
         let commands = Vec::from_iter((0..80).flat_map(|_| random_commands(&mut rng)));

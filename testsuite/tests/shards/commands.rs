@@ -87,7 +87,7 @@ fn each_node_runs_only_the_commands_of_its_slots() {
         "REPLICAOF NO ONE",
         "ERR REPLICAOF is not allowed on a shard",
     );
-    check(single, "CONFIG SET appendfsync everysec", "ERR CONFIG SET failed");
+    check(single, "CONFIG SET sync-replicas 1", "ERR CONFIG SET failed");
     check(
         single,
         "CLUSTER MEET 127.0.0.1 1",

@@ -41,7 +41,7 @@ struct History {
 impl History {
     fn new(seed: u64) -> History {
         let mut rng = SplitMix(seed);
-        let policy = [Policy::Always, Policy::Everysec, Policy::No][rng.below(3)];
+        let policy = [Policy::Always, Policy::Deferred, Policy::No][rng.below(3)];
         History {
             disk: SimDisk::with_page_bytes(PAGE_BYTES),
             model: Model::default(),
@@ -95,7 +95,7 @@ impl History {
                     node.write_proof(&mut self.model)?;
                     self.note("proof");
                 }
-                68..80 if self.policy == Policy::Everysec => {
+                68..80 if self.policy == Policy::Deferred => {
                     node.sync(&mut self.model)?;
                     self.note(format!("synced {}", node.writer.synced()));
                 }

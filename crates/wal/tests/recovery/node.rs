@@ -64,11 +64,12 @@ impl Model {
     }
 }
 
-/// The sync policy.
+/// When the test node syncs. The server syncs at once unless further groups are queued, but recovery must not rely on that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Policy {
     Always,
-    Everysec,
+    /// Several groups share one sync.
+    Deferred,
     /// No sync between rotations. It leaves the longest unsynced tails.
     No,
 }
@@ -274,7 +275,7 @@ impl Node {
     pub(crate) fn write_proof(&mut self, model: &mut Model) -> Result<(), StepError> {
         match self.policy {
             Policy::No => return Ok(()),
-            Policy::Everysec => self.sync(model)?,
+            Policy::Deferred => self.sync(model)?,
             Policy::Always => {}
         }
         if self.batch.take_proof() {

@@ -7,7 +7,6 @@ use std::time::Instant;
 use idem_harness::callers::{Callers, Program};
 use idem_harness::clients::Library;
 use idem_harness::cluster::{Cluster, Failover};
-use idem_harness::process::Policy;
 
 use crate::options::Options;
 use crate::server::{Testbed, idemd_options};
@@ -37,8 +36,7 @@ pub(crate) struct CallerGap {
 pub(crate) fn measure(testbed: &Testbed, options: &Options) -> Vec<CallerGap> {
     let mut gaps = Vec::new();
     for (label, program) in PROGRAMS {
-        let mut cluster =
-            Cluster::three(&idemd_options(testbed, Policy::Always).option("wal-segment-bytes", "1mb"));
+        let mut cluster = Cluster::three(&idemd_options(testbed).option("wal-segment-bytes", "1mb"));
         let callers = match program.command(&cluster.addresses()) {
             Ok(command) => Callers::start(command, 1),
             Err(reason) => {

@@ -1,7 +1,6 @@
 //! The longest time without an acknowledged write during each [`Outage`]. No node has a core of its own.
 
 use idem_harness::cluster::outage::{Outage, Stage};
-use idem_harness::process::Policy;
 
 use crate::options::Options;
 use crate::server::{Testbed, idemd_options};
@@ -26,7 +25,7 @@ pub(crate) fn milliseconds(gaps: &[Gap], outage: Outage) -> impl Iterator<Item =
 /// Runs the outages in turn, and repeats that. It skips those that the machine does not permit.
 pub(crate) fn measure(testbed: &Testbed, options: &Options) -> Vec<Gap> {
     let stage = Stage {
-        options: idemd_options(testbed, Policy::Always)
+        options: idemd_options(testbed)
             .spilling()
             .option("wal-segment-bytes", "1mb"),
         dir: Some(testbed.root.clone()),

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use idem_harness::cluster::Cluster;
-use idem_harness::process::{IdemdOptions, Policy};
+use idem_harness::process::IdemdOptions;
 
 use crate::failure::Failure;
 use crate::options::Options;
@@ -60,7 +60,7 @@ impl Nodes {
 
 /// A quick run uses small segments. Filling the spare segments of nine nodes would take most of its time.
 pub(super) fn node_options(testbed: &Testbed, options: &Options) -> IdemdOptions {
-    let defaults = idemd_options(testbed, Policy::Always);
+    let defaults = idemd_options(testbed);
     if options.wait_for_idle {
         defaults
     } else {

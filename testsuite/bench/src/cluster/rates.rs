@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use idem_harness::process::Policy;
 use idem_protocol::resp::value::Value;
 
 use super::nodes::{Nodes, node_options};
@@ -167,7 +166,7 @@ fn start(testbed: &Testbed, options: &Options, setup: Setup) -> Result<Vec<Serve
             nodes.servers
         }
         Setup::RedisWait => {
-            let primary = Server::start(testbed, System::Redis, Policy::Always, &dir)?;
+            let primary = Server::start(testbed, System::Redis, &dir)?;
             let replica = primary.start_replica(testbed, primary.address())?;
             vec![primary, replica]
         }

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use idem_harness::cluster::{Cluster, Downtime, Writers};
 use idem_harness::nodes::Node;
+use idem_harness::process::Client;
 use idem_harness::process::strace::Strace;
-use idem_harness::process::{Client, Policy};
 use idem_harness::testdir::TestDir;
 use idem_harness::wait::wait_until;
 
@@ -67,13 +67,11 @@ pub(crate) fn measure(testbed: &Testbed) -> Vec<SlowCost> {
 }
 
 fn nodes(testbed: &Testbed) -> [Node; 3] {
-    Cluster::nodes(&idemd_options(testbed, Policy::Always).option("wal-segment-bytes", "8mb")).map(
-        |mut node| {
-            node.dir = TestDir::under(&testbed.root, "slow", 1);
-            node.data = node.dir.data();
-            node
-        },
-    )
+    Cluster::nodes(&idemd_options(testbed).option("wal-segment-bytes", "8mb")).map(|mut node| {
+        node.dir = TestDir::under(&testbed.root, "slow", 1);
+        node.data = node.dir.data();
+        node
+    })
 }
 
 /// Writes for this long, and returns the sorted latencies in seconds. A refused write lasts until its retry succeeds.

@@ -13,7 +13,7 @@ use crate::wire::Phase;
 pub(super) fn render(rates: &[Rate], gaps: &[Gap]) -> String {
     let mut text = String::new();
     if !rates.is_empty() {
-        text += "### Cluster\n\n`always`; medians. All nodes share one machine and one disk.\n\n";
+        text += "### Cluster\n\nMedians. All nodes share one machine and one disk.\n\n";
         text += &(rate_table(rates, Phase::Begin) + &rate_table(rates, Phase::Replay));
     }
     if !gaps.is_empty() {

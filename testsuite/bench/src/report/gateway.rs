@@ -47,7 +47,7 @@ pub(super) fn render(rounds: &[Proxying]) -> String {
         row("added beyond nginx and the store, µs", 0, added_usec),
     ];
     format!(
-        "### Gateway\n\nThe rates have {CONNECTIONS} connections. The latencies are medians of one client, with `always`.\n\n"
+        "### Gateway\n\nThe rates have {CONNECTIONS} connections. The latencies are medians of one client.\n\n"
     ) + &table(["over the rounds", "median", "min", "max"], &rows)
 }
 

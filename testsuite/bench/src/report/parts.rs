@@ -39,7 +39,7 @@ pub(super) fn latencies(all: &[Latency]) -> String {
     ]
     .map(|(label, usec)| [label.to_owned(), usec]);
     format!(
-        "### One client\n\nMedian latency in microseconds, `always`, one connection, depth 1.\n\n{}",
+        "### One client\n\nMedian latency in microseconds, one connection, depth 1.\n\n{}",
         table(["metric", "p50"], &rows)
     )
 }
@@ -89,7 +89,7 @@ pub(super) fn inserts(all: &[Insert]) -> String {
         }),
     ];
     format!(
-        "### {records} pending records\n\n`always`, 50 connections, depth 1. Each row is the median of the \
+        "### {records} pending records\n\n50 connections, depth 1. Each row is the median of the \
          rounds.\n\n{}",
         table(["metric", "idemd", "Redis"], &rows)
     )
@@ -131,7 +131,7 @@ pub(super) fn snapshots(all: &[Snapshot]) -> String {
         }),
     ];
     format!(
-        "### Snapshots while serving\n\nBGSAVE of those records runs back to back during BEGINs: `always`, 50 \
+        "### Snapshots while serving\n\nBGSAVE of those records runs back to back during BEGINs: 50 \
          connections, depth 1; medians.\n\n{}",
         table(["metric", "idemd", "Redis"], &rows)
     )

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use idem_harness::process::Policy;
-
 use super::numbers::{digits, median};
 use super::table::table;
 use crate::convert::to_f64;
@@ -12,11 +10,9 @@ use crate::rates::Run;
 use crate::server::System;
 use crate::wire::Phase;
 
-/// The runs of one phase in one shape under one policy, both servers, all rounds.
+/// The runs of one phase in one shape, both servers, all rounds.
 #[derive(Clone, Debug)]
 pub(crate) struct Cell<'a> {
-    /// `appendfsync`.
-    pub policy: Policy,
     /// Connections and pipeline depth.
     pub shape: Shape,
     /// The phase measured.
@@ -29,12 +25,11 @@ impl Cell<'_> {
     pub(crate) fn all(runs: &[Run]) -> Vec<Cell<'_>> {
         let mut cells: Vec<Cell<'_>> = Vec::new();
         for run in runs {
-            let (policy, shape, phase) = (run.policy, run.shape, run.phase);
-            let same = |cell: &&mut Cell<'_>| (cell.policy, cell.shape, cell.phase) == (policy, shape, phase);
+            let (shape, phase) = (run.shape, run.phase);
+            let same = |cell: &&mut Cell<'_>| (cell.shape, cell.phase) == (shape, phase);
             match cells.iter_mut().find(same) {
                 Some(cell) => cell.runs.push(run),
                 None => cells.push(Cell {
-                    policy,
                     shape,
                     phase,
                     runs: vec![run],
@@ -73,8 +68,7 @@ impl Cell<'_> {
 
     fn name(&self) -> String {
         format!(
-            "{} {}×{} {}",
-            self.policy.word(),
+            "{}×{} {}",
             self.shape.connections,
             self.shape.depth,
             self.phase.word()
@@ -132,7 +126,7 @@ fn rates(cells: &[Cell<'_>]) -> String {
         .collect();
     table(
         [
-            "policy, connections×depth, phase",
+            "connections×depth, phase",
             "idemd",
             "Redis",
             "ratio",
@@ -156,10 +150,7 @@ fn latencies(cells: &[Cell<'_>]) -> String {
             [cell.name(), both(0), both(1), both(2), max]
         })
         .collect();
-    table(
-        ["policy, connections×depth, phase", "p50", "p99", "p99.9", "max"],
-        &rows,
-    )
+    table(["connections×depth, phase", "p50", "p99", "p99.9", "max"], &rows)
 }
 
 fn costs(cells: &[Cell<'_>]) -> String {
@@ -180,7 +171,7 @@ fn costs(cells: &[Cell<'_>]) -> String {
         .collect();
     table(
         [
-            "policy, connections×depth, phase",
+            "connections×depth, phase",
             "user",
             "system",
             "user ratio",

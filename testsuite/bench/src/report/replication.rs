@@ -51,7 +51,7 @@ pub(super) fn render(rounds: &[Replication]) -> String {
     let mut costs = vec![cost_row("no replica", rounds, |round| Some(round.alone))];
     costs.extend(SLOW_REPLICAS.map(|(label, case)| cost_row(label, rounds, case)));
     format!(
-        "### Replication\n\n`always`, 50 connections, depth 1; medians. A full copy has {} pending records.\n\n{}{}{}",
+        "### Replication\n\n50 connections, depth 1; medians. A full copy has {} pending records.\n\n{}{}{}",
         first.records,
         table(["full copy, seconds", "readable", "durable"], &copies),
         table(["lag of the replica", "idemd"], &lag),

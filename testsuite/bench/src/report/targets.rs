@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use idem_harness::cluster::outage::Outage;
-use idem_harness::process::Policy;
 
 use super::numbers::median;
 use super::phases::Cell;
@@ -115,9 +114,9 @@ pub(super) fn render(targets: &[Target]) -> String {
 fn ratio(cells: &[Cell<'_>], phase: Phase, ratio_min: f64) -> Target {
     let cell = cells
         .iter()
-        .find(|cell| (cell.policy, cell.phase, cell.shape) == (Policy::Always, phase, Shape::new(50, 1)));
+        .find(|cell| (cell.phase, cell.shape) == (phase, Shape::new(50, 1)));
     line(
-        format!("always: {} per second, 50 connections, depth 1", phase.word()),
+        format!("{} per second, 50 connections, depth 1", phase.word()),
         format!("{ratio_min} × Redis"),
         cell.map(Cell::ratio)
             .map(|ratio| (format!("{ratio:.2} ×"), ratio >= ratio_min)),
@@ -151,7 +150,7 @@ fn one_client(results: &Results) -> Target {
         to_f64(latency.idemd_begin_ns.saturating_sub(latency.ping_ns)) / to_f64(latency.baseline_ns())
     }));
     line(
-        "always: one connection, depth 1: p50 of BEGIN minus a round trip",
+        "one connection, depth 1: p50 of BEGIN minus a round trip",
         "at most 1.5 × raw write and sync",
         factor.map(|factor| (format!("{factor:.2} ×"), factor <= 1.5)),
     )

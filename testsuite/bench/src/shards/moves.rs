@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use idem_harness::nodes::text;
-use idem_harness::process::{Client, Policy};
+use idem_harness::process::Client;
 use idem_harness::shards::key_in;
 use idem_protocol::resp::value::Value;
 
@@ -47,7 +47,7 @@ pub(crate) fn round(testbed: &Testbed, options: &Options, round: usize) -> Resul
 }
 
 fn measure(testbed: &Testbed, options: &Options, round: usize, records: u64) -> Result<Move, Failure> {
-    let flags = idemd_options(testbed, Policy::Always);
+    let flags = idemd_options(testbed);
     let source = pin::on_server_core(testbed.cores, || start(testbed, "source", flags.clone()))?;
     let target = start(testbed, "target", flags)?;
     idemctl(testbed, &format!("create {}", source.address()))?;

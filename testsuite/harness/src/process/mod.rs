@@ -22,5 +22,5 @@ pub use io_bytes::IoBytes;
 pub use probe::{Probe, raise_open_files_limit};
 pub use ready::Ready;
 pub use redis::Redis;
-pub use spawn::{Idemd, IdemdOptions, Policy};
+pub use spawn::{Idemd, IdemdOptions};
 pub use strace::Strace;

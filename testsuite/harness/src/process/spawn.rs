@@ -18,28 +18,6 @@ use crate::certificates::Identity;
 /// The limit for a start or a shutdown, with margin for slow machines.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// `appendfsync`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Policy {
-    /// A sync before every reply that reveals a change.
-    Always,
-    /// A sync twice a second.
-    Everysec,
-}
-
-impl Policy {
-    /// All policies.
-    pub const ALL: [Policy; 2] = [Policy::Always, Policy::Everysec];
-
-    /// The value of the option.
-    pub fn word(self) -> &'static str {
-        match self {
-            Policy::Always => "always",
-            Policy::Everysec => "everysec",
-        }
-    }
-}
-
 /// How a server is started.
 #[derive(Clone, Debug)]
 pub struct IdemdOptions {
@@ -129,12 +107,6 @@ impl IdemdOptions {
             self.args.drain(at..at + 2);
         }
         self
-    }
-
-    /// Sets `--appendfsync`.
-    #[must_use]
-    pub fn policy(self, policy: Policy) -> Self {
-        self.option("appendfsync", policy.word())
     }
 
     /// Moves every result to the disk at once, unless the test sets `result-memory-bytes` or uses a configuration file.

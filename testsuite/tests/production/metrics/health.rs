@@ -2,7 +2,7 @@
 
 use idem_testsuite::faults::Fixture;
 use idem_testsuite::nodes::{self, Node, reserve_port, send};
-use idem_testsuite::process::{Client, Idemd, Policy, Strace};
+use idem_testsuite::process::{Client, Idemd, Strace};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 
 use super::probe::{Probe, options};
@@ -25,7 +25,7 @@ fn slow_reader(node: &Node) -> Client {
 #[test]
 #[ignore = "needs strace"]
 fn recovery_is_healthy_and_not_ready() {
-    let fixture = Fixture::new("metrics-loading", Policy::Always);
+    let fixture = Fixture::new("metrics-loading");
     fixture.start().sigkill();
     let (_reserved, address) = reserve_port();
     let options = nodes::options()
@@ -91,7 +91,7 @@ fn only_a_hung_core_loop_is_unhealthy() {
 #[test]
 #[ignore = "needs strace"]
 fn a_log_write_that_does_not_finish_ends_readiness() {
-    let fixture = Fixture::new("metrics-disk", Policy::Always);
+    let fixture = Fixture::new("metrics-disk");
     let node = Node::primary(options());
     let (probe, mut client) = (Probe::of(&node), node.client());
     let strace = fixture.attach_wal_thread(node.server(), "pwrite64:error=ENOSPC");

@@ -19,7 +19,7 @@ fn assert_stops(node: &Node, commands: &str, replies: &[&str]) {
 #[test]
 fn earlier_commands_are_kept_and_later_ones_do_not_run() {
     for arguments in ["", "nosave", "NOW FORCE"] {
-        let mut node = Node::primary(options().option("appendfsync", "everysec"));
+        let mut node = Node::primary(options());
         assert_stops(&node, &format!("SET a 1; SHUTDOWN {arguments}; SET a 2"), &["OK"]);
         node.start();
         assert_eq!(node.ask("GET a"), "1");
