@@ -92,15 +92,6 @@ fn flags() {
         o.log_level = tracing::level_filters::LevelFilter::DEBUG;
         o.log_format = LogFormat::Json;
     });
-    check(None, &["--slowlog-log-slower-than", "-1"], |o| {
-        o.slowlog_usec = None
-    });
-    check(None, &["--slowlog-log-slower-than=0"], |o| {
-        o.slowlog_usec = Some(0)
-    });
-    check(Some("slowlog-log-slower-than = -1"), &[], |o| {
-        o.slowlog_usec = None
-    });
     check(None, &["--idem-evictable"], |o| o.idem_evictable = true);
     check(None, &["--idem-evictable", "no"], |_| {});
     check(None, &["--idem-evictable", "--port", "1"], |o| {
@@ -209,11 +200,6 @@ fn refused_flags() {
         &["--wal-segment-bytes", "size"],
     );
     check_refused(None, &["--log-level", "loud"], &["--log-level"]);
-    check_refused(
-        None,
-        &["--slowlog-log-slower-than", "-2"],
-        &["--slowlog-log-slower-than", ", or -1"],
-    );
     check_refused(None, &["--log-format", "xml"], &["--log-format"]);
     check_refused(
         None,

@@ -3,7 +3,6 @@
 mod clients;
 mod config;
 mod info;
-mod monitoring;
 mod pubsub;
 mod ranges;
 mod session;

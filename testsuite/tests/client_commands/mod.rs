@@ -1,4 +1,4 @@
-//! CLIENT LIST, KILL and PAUSE over real connections, plus subscriptions, SLOWLOG and the layout of INFO.
+//! CLIENT LIST, KILL and PAUSE over real connections, plus subscriptions and the layout of INFO.
 
 mod listing;
 mod monitoring;

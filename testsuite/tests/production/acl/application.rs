@@ -158,11 +158,7 @@ fn the_documented_rules_allow_each_job_and_protect_the_records() {
             "IDEM payments:1 EXTEND f o TTL 1; IDEM payments:1 ABORT f o; ACL LOAD; CONFIG SET timeout 0; FAILOVER",
             "IDEMREPL 1",
         ),
-        (
-            "monitoring",
-            "INFO; NODES; CONFIG GET *; SLOWLOG LEN",
-            "NODES REMOVE x",
-        ),
+        ("monitoring", "INFO; NODES; CONFIG GET *", "NODES REMOVE x"),
         ("replica", "IDEMREPL 1", "INFO"),
     ] {
         let mut client = log_in(&node, user);

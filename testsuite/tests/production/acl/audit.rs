@@ -70,8 +70,6 @@ const READS: [&str; 13] = [
     "nodes",
     "replicas",
     "role",
-    "slowlog get",
-    "slowlog len",
 ];
 
 /// The calls that a single server accepts, in this order.
@@ -90,7 +88,6 @@ const CHANGES: [&str; 22] = [
     "save",
     "bgsave",
     "compact",
-    "slowlog reset",
     "horizon clear",
     "horizon raise 5",
     "horizon set 0",

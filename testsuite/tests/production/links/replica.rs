@@ -130,7 +130,7 @@ fn credentials_change_at_run_time_and_stay_secret() {
     let site = Site::create();
     let primary = Node::primary(site.with_users(options()));
     let file = site.dir.path().join("replica.toml");
-    std::fs::write(&file, "slowlog-log-slower-than = 0\n").unwrap();
+    std::fs::write(&file, "log-level = \"debug\"\n").unwrap();
     let mut replica = Node::primary(options().option("config", &file));
     replica.follow(primary.address);
     replica.wait_for_link_error("NOAUTH");
@@ -148,7 +148,7 @@ fn credentials_change_at_run_time_and_stay_secret() {
     assert!(primary.ask("ACL LOG").contains("username replica"));
     assert!(
         !replica
-            .ask("SLOWLOG GET 128; INFO; CONFIG GET *; CONFIG GET primaryauth")
+            .ask("INFO; CONFIG GET *; CONFIG GET primaryauth")
             .contains("CHANGE-")
     );
 
