@@ -253,7 +253,6 @@ mod tests {
             ("a.b:1", Some("a.b:1")),
             ("[::1]", Some("[::1]:6379")),
             ("[::1]:7", Some("[::1]:7")),
-            ("/run/idemd.sock", Some("/run/idemd.sock")),
             ("", None),
             (":1", None),
             ("7002", None),

@@ -61,7 +61,7 @@ saved_configuration() {
         redis-cli -e SAVE
         systemctl restart idemd"
     prints 777 on 1 redis-cli CONFIG GET timeout
-    prints saved on 1 redis-cli -s /run/idemd/idemd.sock ACL USERS
+    prints saved on 1 redis-cli ACL USERS
     has_the_record
 }
 

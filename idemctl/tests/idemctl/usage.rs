@@ -56,8 +56,7 @@ fn bad_arguments_exit_with_1_and_name_the_problem() {
 #[test]
 fn each_documented_user_gets_what_its_rules_allow() {
     let site = Site::create();
-    let socket = site.dir.path().join("socket");
-    let node = Node::primary(site.with_users_only(options()).option("unixsocket", &socket));
+    let node = Node::primary(site.with_users_only(options()));
     node.ask("IDEM payments:1 BEGIN f o 600000; IDEM payments:1 COMPLETE f o receipt");
     for user in ["operator", "monitoring", "payments"] {
         fs::write(node.dir.path().join(user), format!("CHANGE-{user}\n")).unwrap();

@@ -46,8 +46,6 @@ class Identity:
 
 
 def address_of(connection: Any) -> str:
-    if path := getattr(connection, "path", None):
-        return str(path)
     return (
         f"[{connection.host}]:{connection.port}" if ":" in connection.host else f"{connection.host}:{connection.port}"
     )

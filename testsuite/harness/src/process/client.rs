@@ -2,9 +2,6 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use idem_protocol::resp::ProtocolError;
@@ -34,7 +31,7 @@ pub enum ClientError {
 #[derive(Debug)]
 pub struct Client {
     stream: Stream,
-    server_address: Option<SocketAddr>,
+    server_address: SocketAddr,
     decoder: ReplyDecoder,
     timeout: Duration,
 }
@@ -50,17 +47,10 @@ impl Client {
         let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
         stream.set_nodelay(true)?;
         Stream::connect(stream, tls, &address.ip().to_string(), TIMEOUT)
-            .map(|stream| Client::new(stream, Some(address)))
+            .map(|stream| Client::new(stream, address))
     }
 
-    /// Connects to a Unix socket.
-    pub fn connect_unix(path: &Path) -> io::Result<Client> {
-        // The client uses only the system calls that all stream sockets have.
-        let socket = TcpStream::from(OwnedFd::from(UnixStream::connect(path)?));
-        Ok(Client::new(socket.into(), None))
-    }
-
-    fn new(stream: Stream, server_address: Option<SocketAddr>) -> Client {
+    fn new(stream: Stream, server_address: SocketAddr) -> Client {
         Client {
             stream,
             server_address,
@@ -69,8 +59,8 @@ impl Client {
         }
     }
 
-    /// `None` for a Unix socket.
-    pub fn server_address(&self) -> Option<SocketAddr> {
+    /// The address that the client has connected to.
+    pub fn server_address(&self) -> SocketAddr {
         self.server_address
     }
 

@@ -1,4 +1,4 @@
-//! Incoming connections on the TLS port and the Unix socket.
+//! Incoming connections on the TLS port.
 
 mod handshake;
 mod reload;

@@ -1,12 +1,10 @@
-//! Options, ports and the socket file.
+//! Options and ports.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use idem_server::config::{self, Flags};
 use idem_testsuite::process::{Idemd, IdemdOptions};
 use idem_testsuite::wait::wait_until;
-use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::support::{Setup, assert_contains, logged, ok, ping, tls_address};
 
@@ -14,15 +12,6 @@ use super::support::{Setup, assert_contains, logged, ok, ping, tls_address};
 fn contradictory_or_exposed_options_are_refused() {
     for (line, expected) in [
         ("--port off", "both off"),
-        ("--port off --unixsocket s", "valid []"),
-        (
-            "--port off --unixsocket s --replicaof a:1",
-            "needs port or tls-port",
-        ),
-        (
-            "--port 0 --unixsocket s",
-            "valid [\"port 0 opens a plaintext port",
-        ),
         ("--tls-port 7", "needs tls-cert-file"),
         ("--tls-key-file k", "need each other"),
         ("--tls-replication", "needs tls-ca-cert-file"),
@@ -46,8 +35,6 @@ fn contradictory_or_exposed_options_are_refused() {
             "TLS CA --tls-replication --cluster-name n --cluster-nodes 127.0.0.1:7,b:7,c:7",
             "valid",
         ),
-        ("--unixsocketperm 778", "not an octal mode"),
-        ("--unixsocketperm 1777", "not an octal mode"),
     ] {
         let line = format!("idemd {line}")
             .replace("TLS", "--tls-port 7 --tls-cert-file c --tls-key-file k")
@@ -84,55 +71,6 @@ fn port_off_leaves_only_tls_and_a_missing_key_stops_the_start() {
 }
 
 #[test]
-fn only_a_single_node_runs_without_tcp() {
-    let (setup, tcp) = (Setup::new(), IdemdOptions::default().small_files());
-    let options = tcp.clone().port_off().option("unixsocket", &setup.socket);
-    let server = Idemd::start(&setup.dir.data(), &options);
-    let mut client = setup.connect_unix();
-    assert_eq!((server.address().port(), client.info("tcp_port")), (0, 0));
-    assert_eq!(client.ask("SET k v"), ok());
-    assert_contains(
-        &format!("{:?}", client.ask("REPLICAOF 127.0.0.1 1")),
-        "needs port",
-    );
-    server.stop();
-
-    let server = Idemd::start(&setup.dir.data(), &tcp);
-    assert_eq!(server.client().ask("REPLICAOF 127.0.0.1 1"), ok());
-    server.stop();
-    let failure = Idemd::try_start(&setup.dir.data(), &options).unwrap_err();
-    assert_contains(&failure.stderr, "needs port");
-}
-
-#[test]
-fn only_a_stale_socket_file_is_replaced() {
-    let setup = Setup::new();
-    let mode = || fs::metadata(&setup.socket).unwrap().permissions().mode() & 0o777;
-    let server = setup.start(&[]);
-    assert_eq!(mode(), 0o700);
-    check_refused(&setup, 1, "another process uses the socket");
-    let info = setup.connect_unix().ask("CLIENT INFO");
-    assert_contains(&String::from_utf8_lossy(info.as_bytes().unwrap()), "flags=U");
-    server.sigkill();
-    let server = setup.start(&[("unixsocketperm", "660")]);
-    assert_eq!(mode(), 0o660);
-    server.stop();
-    assert!(!setup.socket.exists());
-
-    let server = setup.start(&[]);
-    fs::remove_file(&setup.socket).unwrap();
-    fs::write(&setup.socket, "foreign").unwrap();
-    server.stop();
-    check_refused(&setup, 1, "is not a socket");
-    fs::remove_file(&setup.socket).unwrap();
-
-    // A starting server has bound its socket, but does not listen yet.
-    let recovering = Socket::new(Domain::UNIX, Type::STREAM, None).unwrap();
-    recovering.bind(&SockAddr::unix(&setup.socket).unwrap()).unwrap();
-    check_refused(&setup, 1, "another process uses the socket");
-}
-
-#[test]
 fn the_listeners_survive_a_restart_inside_the_process() {
     let setup = Setup::new();
     let primary = Idemd::start(
@@ -148,7 +86,7 @@ fn the_listeners_survive_a_restart_inside_the_process() {
         ok()
     );
     logged(&server, "ready addr=", 2);
-    for mut client in [setup.connect(&server), setup.connect_unix()] {
+    for mut client in [setup.connect(&server), server.client()] {
         wait_until("the replica has the key", || {
             client.ask("GET k").as_bytes() == Some(b"v")
         });

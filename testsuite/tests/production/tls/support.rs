@@ -1,7 +1,6 @@
-//! A server with a plaintext port, a TLS port and a Unix socket.
+//! A server with a plaintext port and a TLS port.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::certificates::{Authority, Identity};
@@ -15,23 +14,15 @@ pub(super) struct Setup {
     pub(super) ca: Authority,
     pub(super) server: Identity,
     pub(super) client: Identity,
-    pub(super) socket: PathBuf,
-    /// The path of `dir` can be too long for a socket.
-    _socket_dir: tempfile::TempDir,
 }
 
 impl Setup {
     pub(super) fn new() -> Setup {
-        let (dir, socket_dir) = (
-            TestDir::new("tls", 1),
-            tempfile::tempdir().expect("a temporary directory"),
-        );
+        let dir = TestDir::new("tls", 1);
         let ca = Authority::new(dir.path(), "ca");
         Setup {
             server: ca.issue("server"),
             client: ca.issue("client"),
-            socket: socket_dir.path().join("s"),
-            _socket_dir: socket_dir,
             dir,
             ca,
         }
@@ -41,7 +32,6 @@ impl Setup {
         IdemdOptions::default()
             .identity(&self.server)
             .option("tls-port", "0")
-            .option("unixsocket", &self.socket)
             .option("wal-segment-bytes", "1mb")
     }
 
@@ -54,10 +44,6 @@ impl Setup {
 
     pub(super) fn connect(&self, server: &Idemd) -> Client {
         Client::connect_with(tls_address(server), Some(&self.client.tls())).expect("the handshake succeeds")
-    }
-
-    pub(super) fn connect_unix(&self) -> Client {
-        Client::connect_unix(&self.socket).expect("the server listens")
     }
 }
 

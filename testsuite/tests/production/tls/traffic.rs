@@ -18,7 +18,7 @@ fn large_values_and_long_pipelines_arrive_intact() {
     let mut rng = Rng::new(setup.dir.seed());
     let value: Vec<u8> = (0..400_000).flat_map(|_| rng.next().to_le_bytes()).collect();
     let pipeline: String = (0..10_000).map(|index| format!("ECHO {index}\r\n")).collect();
-    for mut client in [setup.connect(&server), setup.connect_unix()] {
+    for mut client in [setup.connect(&server), server.client()] {
         // A record that exceeds the server's read size leaves input in the session while the socket is empty.
         for length in [16_000, 1, 4096, 16_384, 65_536, 65_537] {
             assert!(client.call(&[b"ECHO", &value[..length]]).unwrap().as_bytes() == Some(&value[..length]));
