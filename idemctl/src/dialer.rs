@@ -158,7 +158,7 @@ pub(crate) fn join(host: &str, port: u16) -> String {
 
 /// Adds the default port. The error does not quote the text, which could be a URL with a password.
 pub(crate) fn normalize(address: &str, argument: &str) -> Result<String> {
-    if address.starts_with('/') || parse(address).is_some() {
+    if parse(address).is_some() {
         return Ok(address.to_owned());
     }
     let with_port = format!("{address}:{PORT_DEFAULT}");

@@ -157,8 +157,8 @@ fn a_client_that_reads_while_it_writes_may_exceed_all_limits() {
 /// A server that waited for the slow reader would have to drop it first, and its replies would not resume.
 #[test]
 fn a_slow_reader_does_not_delay_other_clients() {
-    // On a slow disk, 200 syncs could outlast the ten seconds that the slow reader gets.
-    let server = start(options());
+    // On a slow disk, 200 syncs could outlast the ten seconds that the slow reader gets. This node's data is in memory.
+    let server = idem_harness::nodes::Node::primary(options());
     let mut fast = connect(&server);
     fast.command(&[b"SET", b"big", &vec![b'x'; 1 << 20]]);
     fast.expect(b"+OK\r\n");

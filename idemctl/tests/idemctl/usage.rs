@@ -87,11 +87,7 @@ fn each_documented_user_gets_what_its_rules_allow() {
         0,
         "7 bytes; the user needs +get",
     );
-    check(
-        &as_user("operator", &format!("inspect {} payments:1", socket.display())),
-        0,
-        "receipt",
-    );
+    check(&as_user("operator", "inspect ADDR payments:1"), 0, "receipt");
 }
 
 #[test]

@@ -9,7 +9,6 @@ use idem_protocol::control::ControlCopy;
 use idem_protocol::idem::{HEADER_BYTES, IdemRecord};
 use idem_protocol::limit::{LimitRecord, ONCE_MARKER};
 use idem_protocol::repl;
-use idem_protocol::snapshot::SnapshotHeader;
 use idem_protocol::wal::scan::{check_payload, records};
 use idem_protocol::wal::{
     FRAME_HEADER_BYTES, FrameHeader, Opcode, RawRecord, SECOND_COPY_OFFSET, SEGMENT_HEADER_BYTES,

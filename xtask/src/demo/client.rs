@@ -13,7 +13,7 @@ use crate::failure::Failure;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn address(client: &Client) -> String {
-    client.server_address().expect("the demo uses TCP").to_string()
+    client.server_address().to_string()
 }
 
 /// Sends a command and waits for its reply.

@@ -308,7 +308,7 @@ class _Node:
             "socket_connect_timeout": LOOKUP_TIMEOUT,
             "redis_connect_func": partial(on_connect, pins=False),
         }
-        if "path" not in parsed and hasattr(socket, "TCP_USER_TIMEOUT"):
+        if hasattr(socket, "TCP_USER_TIMEOUT"):
             # The kernel must not deliver a BEGIN after the last ABORT. redis-py sets TCP options only with keepalive.
             self._options["socket_keepalive"] = True
             self._options["socket_keepalive_options"] = {

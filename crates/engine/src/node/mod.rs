@@ -166,7 +166,7 @@ impl Node {
     /// Discards the recovered state, so that recovery can restart.
     pub fn reset(&mut self) {
         self.keyspace.clear();
-        self.barrier.reopen(Lsn::ZERO, UnixMs::ZERO);
+        self.barrier = Barrier::new(Lsn::ZERO, UnixMs::ZERO);
         self.recovered_end = Lsn::ZERO;
         self.recovered_time = UnixMs::ZERO;
         self.last_clock_record = (Lsn::ZERO, UnixMs::ZERO);

@@ -23,7 +23,6 @@
 //! for EpochStart is obtained before step 2, so a lack of it leaves the log unchanged.
 
 use idem_protocol::control::{Control, PendingChange, Role};
-use idem_protocol::horizon::HorizonCause;
 use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name};
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId};
 

@@ -53,7 +53,7 @@ pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
     let Some(mut control) = report.control.clone().filter(|_| report.verdict.starts()) else {
         return Ok(false);
     };
-    if Rewind::pending(&control).is_some_and(|noted| noted.lsn == lsn) {
+    if matches!(&control.pending_change, PendingChange::Rewind(noted) if noted.lsn == lsn) {
         return Ok(true);
     }
     if !boundary.is_found {

@@ -60,9 +60,7 @@ pub(super) mod access {
     pub(crate) const METADATA: &[&str] = &["RO"];
     pub(crate) const UPDATE: &[&str] = &["RW", "update"];
     pub(crate) const READ_UPDATE: &[&str] = &["RW", "access", "update"];
-    pub(crate) const INSERT: &[&str] = &["RW", "insert"];
     pub(crate) const OVERWRITE: &[&str] = &["OW", "update"];
     pub(crate) const OVERWRITE_INSERT: &[&str] = &["OW", "insert"];
-    pub(crate) const DELETE: &[&str] = &["RW", "delete"];
     pub(crate) const REMOVE: &[&str] = &["RM", "delete"];
 }
