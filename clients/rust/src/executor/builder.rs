@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use serde::Serialize;
 
 use super::IdempotentExecutor;
-use super::runner::Runner;
+use super::run::Runner;
 use super::settings::{AbandonedOperation, Options, Resolver, Settings};
 use crate::codec::{Codec, Json};
 use crate::encryption::Encryption;

@@ -26,7 +26,7 @@ mod hold;
 mod operation;
 mod outcome;
 mod progress;
-mod runner;
+mod run;
 mod settings;
 mod step;
 mod work_error;
@@ -52,7 +52,7 @@ use crate::owner::OwnerKind;
 use crate::settler::{Age, Resolution, count_outcome};
 use crate::store::Store;
 use crate::validate;
-use runner::{Grant, Plan, Renewal, Runner};
+use run::{Grant, Plan, Renewal, Runner};
 use settings::Settings;
 
 /// Runs work once per key. Cheap to clone. Calls need a tokio runtime with timers.

@@ -14,7 +14,7 @@ use super::error::{ExecuteError, NotCompleted, SharedError};
 use super::hold::Hold;
 use super::outcome::Outcome;
 use super::progress::{Progress, RunningStep};
-use super::runner::{Decision, Grant, Plan, Renewal, Runner};
+use super::run::{Decision, Grant, Plan, Renewal, Runner};
 use super::settings::AbandonedOperation;
 use super::step::Step;
 use super::work_error::{StepError, WorkError};

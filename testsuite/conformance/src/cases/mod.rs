@@ -5,11 +5,11 @@ mod connections;
 mod encryption;
 mod forgetting;
 mod holds;
+mod operations;
 mod renewal;
 mod repeats;
 mod retries;
 mod settling;
-mod steps;
 
 /// A function that panics if the library misbehaves.
 pub type Case = crate::case::Case<crate::scene::Scene>;
@@ -22,7 +22,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
         forgetting::CASES,
         repeats::CASES,
         retries::CASES,
-        steps::CASES,
+        operations::CASES,
         settling::CASES,
         holds::CASES,
         encryption::CASES,

@@ -13,7 +13,7 @@ use crate::library::Library;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vector_list};
 
-list!(steps, Scene:
+list!(operations, Scene:
     a_step_is_renewed_with_its_operation,
     a_step_is_renewed_across_a_slot_move,
     a_paused_worker_begins_no_step_and_has_a_lower_token,
