@@ -1,7 +1,7 @@
 //! The envelope: the binary format of a stored response.
 //!
 //! ```text
-//! version  u8            1, or 2 if a header has a name
+//! version  u8            1
 //! status   u16
 //! headers  u8            count
 //!   each:  u8            1 Content-Type, 2 Content-Language, 3 ETag, 4 Last-Modified, 5 named; in this order
@@ -24,9 +24,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, response};
 use crate::headers::{STORED_HEADERS, can_store, is_private};
 use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 
-/// A release that knows only version 1 can replay every response without named headers.
 const VERSION: u8 = 1;
-const VERSION_WITH_NAMES: u8 = 2;
 const NAMED_HEADER: u8 = 5;
 
 /// The reason why an envelope cannot be built or decoded.
@@ -79,13 +77,6 @@ impl StoredResponse {
         })
     }
 
-    fn version(&self) -> u8 {
-        match self.headers.last() {
-            Some((name, _)) if number(name).is_none() => VERSION_WITH_NAMES,
-            _ => VERSION,
-        }
-    }
-
     /// The envelope.
     pub fn encode(&self) -> Vec<u8> {
         let entry_bytes = |name: &HeaderName| number(name).map_or(4 + name.as_str().len(), |_| 3);
@@ -95,7 +86,7 @@ impl StoredResponse {
             .map(|(name, value)| entry_bytes(name) + value.len())
             .sum();
         let mut bytes = Vec::with_capacity(8 + values + self.body.len());
-        bytes.push(self.version());
+        bytes.push(VERSION);
         bytes.extend(self.status.as_u16().to_be_bytes());
         bytes.push(u8::try_from(self.headers.len()).expect("`new` and `decode` allow at most 255 values"));
         for (name, value) in &self.headers {
@@ -127,7 +118,7 @@ impl StoredResponse {
     pub fn decode(stored: Vec<u8>) -> Result<StoredResponse, EnvelopeError> {
         let mut bytes = Bytes::from(stored);
         let version = bytes.try_get_u8().map_err(malformed)?;
-        if !matches!(version, VERSION | VERSION_WITH_NAMES) {
+        if version != VERSION {
             return Err(EnvelopeError::Version(version));
         }
         let status = bytes.try_get_u16().map_err(malformed)?;
@@ -154,9 +145,6 @@ impl StoredResponse {
             }
             let value = HeaderValue::from_maybe_shared(bytes.split_to(length)).map_err(malformed)?;
             headers.push((name, value));
-        }
-        if (last == NAMED_HEADER) != (version == VERSION_WITH_NAMES) {
-            return Err(EnvelopeError::Malformed);
         }
         let length = bytes.try_get_u32().map_err(malformed)?;
         if usize::try_from(length) != Ok(bytes.len()) || bytes.len() > BODY_BYTES_MAX {

@@ -66,7 +66,7 @@ const UNSTORABLE_HEADERS: [&str; 19] = [
     "www-authenticate",
 ];
 
-/// The Node package marks a stored error with such a name, and earlier packages stored notes under them. They must not reach a client.
+/// The Node package marks a stored error with such a name. The mark must not reach a client.
 pub fn is_private(name: &HeaderName) -> bool {
     name.as_str().starts_with("idemd-")
 }

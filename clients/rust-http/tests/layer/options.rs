@@ -119,7 +119,7 @@ async fn malformed_envelopes_are_not_replayed() {
 
 #[test]
 fn the_private_headers_of_other_packages_are_not_replayed() {
-    let envelope = b"\x02\0\xc9\x02\x05\x07idemd-a\0\x011\x05\x05idemd\0\x012\0\0\0\0";
+    let envelope = b"\x01\0\xc9\x02\x05\x07idemd-a\0\x011\x05\x05idemd\0\x012\0\0\0\0";
     let replay = idem_http::decode_response(envelope.to_vec()).unwrap();
     assert_eq!(
         Vec::from_iter(replay.headers().keys()),

@@ -249,7 +249,7 @@ async fn the_response_is_withheld_if_the_record_expired() {
 #[tokio::test]
 async fn an_unreadable_envelope_gives_500_without_a_rerun() {
     for (stored, detail) in [
-        (&b"\x03whatever"[..], "another version"),
+        (&b"\x02whatever"[..], "another version"),
         (b"", "cannot be read"),
         (b"\x01", "cannot be read"),
         (b"\x01\x00\x00\x00\x00\x00\x00\x00", "cannot be read"),
