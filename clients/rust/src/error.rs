@@ -44,7 +44,7 @@ pub enum ErrorKind {
     Denied,
     /// An argument is out of range, or the connection settings are invalid.
     InvalidArgument,
-    /// The server does not support the command. It is not idemd, or it is an older version.
+    /// The server does not support the command. It is not idemd.
     Unsupported,
     /// The reply is malformed or has the wrong shape for the command.
     Protocol,

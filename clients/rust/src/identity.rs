@@ -57,7 +57,7 @@ impl Identity {
             (Some(id), _) => self.accept(id),
             (None, None) => Ok(()),
             (None, Some(pinned)) => Err(other_deployment(format!(
-                "the server reports no deployment id, and {pinned} is expected; check the address, or upgrade the server"
+                "the server reports no deployment id, and {pinned} is expected; check that the address leads to idemd"
             ))),
         }
     }
