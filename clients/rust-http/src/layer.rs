@@ -132,7 +132,7 @@ impl<S> fmt::Debug for Builder<S> {
 
 impl<S: Store> Builder<S> {
     /// Sets the start of each storage key, so that each team can have its own ACL pattern: 1 to 128 printable ASCII characters
-    /// without spaces, braces or `#`. Default: `idem:http:v1:`. After a change, every request can run again.
+    /// without spaces or braces. Default: `idem:http:v1:`. After a change, every request can run again.
     pub fn key_prefix(mut self, prefix: impl Into<String>) -> Self {
         self.settings.key_prefix = prefix.into();
         self

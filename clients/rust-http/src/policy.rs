@@ -52,8 +52,8 @@ pub enum ConfigError {
         /// The length of the namespace.
         bytes: usize,
     },
-    /// The key prefix is empty or too long, or has a character that marks a hash tag or a step.
-    #[error("key_prefix must have 1 to 128 printable ASCII characters, without spaces, braces or #")]
+    /// The key prefix is empty or too long, or has a character that marks a hash tag.
+    #[error("key_prefix must have 1 to 128 printable ASCII characters, without spaces or braces")]
     KeyPrefix,
     /// The retention is out of range or has a fraction of a millisecond.
     #[error(
@@ -185,7 +185,7 @@ impl Settings {
     }
 
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
-        let is_prefix_char = |byte: u8| byte.is_ascii_graphic() && !b"{}#".contains(&byte);
+        let is_prefix_char = |byte: u8| byte.is_ascii_graphic() && !b"{}".contains(&byte);
         if !(1..=128).contains(&self.key_prefix.len()) || !self.key_prefix.bytes().all(is_prefix_char) {
             return Err(ConfigError::KeyPrefix);
         }

@@ -1,56 +1,75 @@
-//! A payment of three steps that survives its worker.
+//! A payment with three effects that survives its worker. Each effect is one call, under its own key.
 //!
 //! ```text
-//! cargo run -p idem-client --example payment -- redis://127.0.0.1:7379 order-17 --hang
+//! created_at=$(date +%s)
+//! cargo run -p idem-client --example payment -- redis://127.0.0.1:7379 order-17 1200 $created_at --hang
 //! ```
 //!
-//! With `--hang`, the worker stops before the last step. Kill it, and run it again without that flag. The second worker waits
-//! for the end of the hold, replays two steps, and only sends the receipt.
+//! The arguments stand for the fields of a message: the order's id, its amount, and its creation time in Unix seconds.
+//!
+//! With `--hang`, the worker stops before the last effect. Kill it, and run it again without that flag. The second worker
+//! replays two effects, and only sends the receipt.
 
-use std::convert::Infallible;
 use std::error::Error;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use idem_client::{IdempotentExecutor, RedisStore};
+use idem_client::{IdempotentExecutor, Operation, RedisStore};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [store, order, flags @ ..] = arguments.as_slice() else {
-        return Err("usage: payment STORE ORDER [--hang]".into());
+    let [store, order, amount, created_at, flags @ ..] = arguments.as_slice() else {
+        return Err("usage: payment STORE ORDER AMOUNT CREATED_AT [--hang]".into());
     };
-    let once = IdempotentExecutor::builder(RedisStore::open(store.as_str())?, "pay:")
-        // A dead worker is noticed after three seconds. A living one can take ten minutes.
-        .hold(Duration::from_secs(3))
-        .renew_for(Duration::from_secs(600))
-        .resumable(true)
-        .wait(Duration::from_secs(10))
-        .build()?;
+    let created_at = UNIX_EPOCH.checked_add(Duration::from_secs(created_at.parse()?));
+    let created_at = created_at.ok_or("CREATED_AT must be in Unix seconds")?;
+    let fingerprint = format!("amount={amount}");
 
-    let paid = once.run_operation(order, None, None, |op| async move {
-        // The bank deduplicates by this key, so the step may run again after a crash, for 23 hours.
-        let key = op.derive("bank")?;
-        let authorize = || effect(format!("the bank authorizes the card for the key {key}"));
-        op.repeatable_step("authorize", authorize).await?;
-        let post = || effect(format!("the ledger accepts the fencing token {}", op.fence()));
-        op.step("ledger", post).await?;
+    let store = RedisStore::open(store.as_str())?;
+    let executor = |prefix: &str| IdempotentExecutor::builder(store.clone(), prefix);
+    // The bank deduplicates by a derived key, so an authorization may run again after a crash, for 23 hours.
+    let authorizations = executor("pay:authorize:").repeatable(true).build()?;
+    // Without `resolve_abandoned`, a crash inside these effects leaves them to `idemctl resolve`.
+    let entries = executor("pay:ledger:").build()?;
+    let receipts = executor("pay:receipt:").build()?;
+
+    let pay = async {
+        authorizations
+            .run_operation(order, &fingerprint, created_at, authorize)
+            .await?;
+        entries
+            .run_operation(order, &fingerprint, created_at, post_entry)
+            .await?;
         if flags == ["--hang"] {
             println!("the worker hangs");
             std::future::pending::<()>().await;
         }
-        op.step("receipt", || effect("the receipt is sent".to_owned()))
-            .await?;
-        Ok(format!("{order} is paid"))
-    });
-    let result = paid.await;
+        receipts
+            .run_once(order, &fingerprint, created_at, send_receipt)
+            .await
+    };
+    let result = pay.await;
     // An exit would stop the tasks that settle lost replies.
-    let _ = tokio::time::timeout(Duration::from_secs(15), once.idle()).await;
-    println!("{}", result?);
+    let idle = async { tokio::join!(authorizations.idle(), entries.idle(), receipts.idle()) };
+    let _ = tokio::time::timeout(Duration::from_secs(15), idle).await;
+    result?;
+    println!("{order} is paid");
     Ok(())
 }
 
-/// Stands for a call to another system.
-async fn effect(text: String) -> Result<(), Infallible> {
-    println!("{text}");
+// These functions stand for calls to other systems.
+
+async fn authorize(op: Operation) -> Result<(), idem_client::Error> {
+    println!("the bank authorizes the card for the key {}", op.derive("bank")?);
+    Ok(())
+}
+
+async fn post_entry(op: Operation) -> Result<(), idem_client::Error> {
+    println!("the ledger accepts the fencing token {}", op.fence());
+    Ok(())
+}
+
+async fn send_receipt() -> Result<(), idem_client::Error> {
+    println!("the receipt is sent");
     Ok(())
 }

@@ -40,7 +40,7 @@
 //!
 //! # Main types
 //! * [`IdempotentExecutor`] runs work, stores its result and replays it.
-//! * [`Operation`] gives the work a fencing token and steps.
+//! * [`Operation`] gives the work a fencing token and derived keys.
 //! * [`Encryption`] keeps results unreadable outside the application.
 //! * [`Settler`] settles lost replies for the executor and the HTTP layer.
 //! * [`AsyncIdempotencyCommands`] has one method per command.
@@ -99,7 +99,7 @@ pub use encryption::{Encryption, Key, KeyError, KeyFile, KeyRing, Secret};
 pub use error::{Error, ErrorKind};
 pub use executor::{
     AbandonedOperation, CallOptions, ExecuteError, ExecutorBuilder, IdempotentExecutor, NotCompleted,
-    Operation, Outcome, SharedError, Step, StepError, WorkError,
+    Operation, Outcome, WorkError,
 };
 pub use fingerprint::{Fingerprint, digest};
 pub use identity::Identity;
@@ -123,5 +123,4 @@ pub mod internal {
     pub use crate::repeatable::Repeatable;
     pub use crate::routing::redirect;
     pub use crate::search::{Search, is_working};
-    pub use crate::settler::split_step_key;
 }

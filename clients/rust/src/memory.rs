@@ -185,7 +185,7 @@ impl Store for MemoryStore {
                 let entry = records.live(key, now).expect("the record is pending");
                 (entry.owner, entry.state) = (owner.to_vec(), IdemState::Kept(kept));
                 entry.deadline_ms = Deadline::KEPT.get();
-                acquired(entry.state, options, now)
+                acquired(options, now)
             }
             transition::Begin::Conflict => Ok(Begin::Conflict),
             transition::Begin::Completed { result } => Ok(Begin::Completed(result.to_vec())),
@@ -205,7 +205,7 @@ impl Store for MemoryStore {
                     entry.owner = keep::forgotten_owner(owner);
                     answer_pending(entry.record(), owner, options, now)?
                 } else {
-                    acquired(entry.state, options, now)?
+                    acquired(options, now)?
                 };
                 records.sweep(now);
                 records.by_key.insert(key.to_vec(), entry);
@@ -302,7 +302,7 @@ fn answer_pending(
         is_retryable: options.retryable,
     };
     Ok(match transition::pending(record, owner, flags, now) {
-        Pending::Reacquired => acquired(record.state, options, now)?,
+        Pending::Reacquired => acquired(options, now)?,
         Pending::Running | Pending::TooLate { .. } => Begin::Pending,
         Pending::Abandoned { since_ms } => {
             Abandoned::new(record.owner.to_vec(), since_ms).map_or(Begin::Pending, Begin::Abandoned)
@@ -310,12 +310,10 @@ fn answer_pending(
     })
 }
 
-fn acquired(state: IdemState, options: BeginOptions, now: u64) -> Result<Begin, Error> {
+fn acquired(options: BeginOptions, now: u64) -> Result<Begin, Error> {
     let fence = options.fence.then(|| fencing_token(0, now)).transpose();
-    let origin = state.origin().filter(|_| options.fence && options.keep);
     Ok(Begin::Acquired {
         fence: fence.map_err(|error| Error::invalid(error.to_string()))?,
-        age: origin.map(|origin| Duration::from_millis(now.saturating_sub(origin.created_ms))),
     })
 }
 
@@ -348,10 +346,7 @@ mod tests {
     use super::MemoryStore;
     use crate::{Begin, Store};
 
-    const ACQUIRED: Begin = Begin::Acquired {
-        fence: None,
-        age: None,
-    };
+    const ACQUIRED: Begin = Begin::Acquired { fence: None };
 
     fn store_with_manual_clock() -> (MemoryStore, Arc<AtomicU64>) {
         let now = Arc::new(AtomicU64::new(1_000));

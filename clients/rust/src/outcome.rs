@@ -45,9 +45,6 @@ pub enum Begin {
         /// With [`BeginOptions::fence`], the fencing token: below 2^63, and never lower than an earlier one of this key. It
         /// is higher if the earlier attempt's hold or record had ended.
         fence: Option<u64>,
-        /// With both `fence` and [`keep`](BeginOptions::keep), the time since the operation was created, in whole milliseconds. It
-        /// includes earlier attempts that were abandoned and then aborted.
-        age: Option<Duration>,
     },
     /// An earlier attempt has not completed. The caller must not run the work.
     Pending,

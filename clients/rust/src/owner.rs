@@ -68,10 +68,8 @@ pub struct OwnerMarks<'a> {
 /// What has begun an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnerKind {
-    /// An ordinary call, a step, or a client without one of our libraries.
+    /// An ordinary call, or a client without one of our libraries.
     Plain,
-    /// A resumable operation, which the next call takes over.
-    Resumable,
     /// An HTTP adapter. The key contains a hash, and the result is an envelope.
     Http,
     /// The gateway, which is an HTTP adapter with one known derived key.
@@ -82,7 +80,6 @@ impl OwnerKind {
     fn mark(self) -> &'static [u8] {
         match self {
             OwnerKind::Plain => b"",
-            OwnerKind::Resumable => b"resumable-",
             OwnerKind::Http => b"http-",
             OwnerKind::Gateway => b"http-gateway-",
         }
@@ -98,7 +95,7 @@ impl<'a> OwnerMarks<'a> {
         });
         let (ring, rest) = ring.unwrap_or((None, owner));
         // The gateway's mark begins with that of `Http`, so it comes first.
-        let kind = [OwnerKind::Resumable, OwnerKind::Gateway, OwnerKind::Http]
+        let kind = [OwnerKind::Gateway, OwnerKind::Http]
             .into_iter()
             .find(|kind| rest.starts_with(kind.mark()))
             .unwrap_or(OwnerKind::Plain);

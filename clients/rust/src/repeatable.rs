@@ -1,4 +1,4 @@
-//! The options `repeatable` and `repeat_for`, which steps, executors and HTTP routes share.
+//! The options `repeatable` and `repeat_for`, which executors and HTTP routes share.
 
 use std::time::Duration;
 

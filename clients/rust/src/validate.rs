@@ -152,7 +152,7 @@ pub(crate) fn repeat_ms(options: BeginOptions) -> Result<Option<u64>, Error> {
     }
 }
 
-/// Checks the name of a step or of a derived key.
+/// Checks the name of a derived key.
 pub(crate) fn name(name: &str) -> Result<(), Error> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.:-".contains(&byte);
     if (1..=64).contains(&name.len()) && name.bytes().all(is_allowed) {

@@ -1,7 +1,7 @@
 //! `cargo xtask demo`: shows the product in seven scenes, and checks every step.
 //!
 //! [`pair`] shows the promise on a primary and its replica: one record in both logs, a torn completion, and the recovery.
-//! [`cluster`] continues with a failover of three nodes and a dead worker, and [`payment`] with a payment in steps.
+//! [`cluster`] continues with a failover of three nodes and a dead worker, and [`payment`] with a payment of three effects.
 //! Each scene must fit on one screen. A failed check ends the demo with a one-line error and keeps the data directory.
 
 mod client;

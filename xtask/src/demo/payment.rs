@@ -1,21 +1,29 @@
-//! A worker dies between two steps of a payment, and its successor finishes the payment.
+//! A worker dies between two effects of a payment, and its successor finishes the payment.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::UNIX_EPOCH;
 
 use super::output::{say, title};
 use crate::failure::Failure;
 
 /// `worker` is the example `payment` of the Rust client.
 pub(super) fn show(worker: &Path, address: &str) -> Result<(), Failure> {
-    title("7. A worker dies between two steps of a payment, and its successor finishes it")?;
+    title("7. A worker dies between two effects of a payment, and its successor finishes it")?;
+    // The cluster is more than a second old, so this time does not precede its horizon.
+    let created_at = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
     let first = ["the bank authorizes", "the ledger accepts", "the worker hangs"];
-    run(worker, address, &["order-2003", "--hang"], &first)?;
+    run(
+        worker,
+        address,
+        &["order-2003", "1200", &created_at, "--hang"],
+        &first,
+    )?;
 
-    say("\nThe successor waits for the end of the hold, and runs only the missing step:")?;
+    say("\nThe successor replays two effects, and runs only the missing one:")?;
     let second = ["the receipt is sent", "order-2003 is paid"];
-    run(worker, address, &["order-2003"], &second)
+    run(worker, address, &["order-2003", "1200", &created_at], &second)
 }
 
 /// Fails unless the worker's first lines begin with `expected`. Kills a worker that hangs.

@@ -240,7 +240,7 @@ async fn fifty_duplicates_that_wait_get_the_first_response() {
     }
 }
 
-/// A brace would move the hash tag, and `#` would make the key look like a step's.
+/// A brace would move the hash tag.
 #[test]
 fn a_key_prefix_is_plain_ascii() {
     let error = |prefix: &str| {
@@ -250,7 +250,7 @@ fn a_key_prefix_is_plain_ascii() {
             .err()
     };
     assert_eq!(error(&"p".repeat(128)), None);
-    for prefix in ["", &"p".repeat(129), "a b:", "{a}:", "a}", "a#", "é:"] {
+    for prefix in ["", &"p".repeat(129), "a b:", "{a}:", "a}", "é:"] {
         assert_eq!(error(prefix), Some(idem_http::ConfigError::KeyPrefix), "{prefix}");
     }
 }

@@ -35,11 +35,11 @@ impl FromRedisValue for Begin {
         let mut items = items.into_iter();
         let word = items.next().and_then(into_bytes).ok_or_else(unexpected)?;
         match (word.as_slice(), items.next(), items.next()) {
-            (b"acquired", token, age_ms) if items.len() == 0 => {
-                let number = |value| into_decimal(value).ok_or_else(unexpected);
+            // Further elements are ignored, because a newer server may add some.
+            (b"acquired", token, _) => {
+                let fence = token.map(|token| into_decimal(token).ok_or_else(unexpected));
                 Ok(Begin::Acquired {
-                    fence: token.map(number).transpose()?,
-                    age: age_ms.map(number).transpose()?.map(Duration::from_millis),
+                    fence: fence.transpose()?,
                 })
             }
             (b"pending", None, None) => Ok(Begin::Pending),
@@ -145,15 +145,12 @@ mod tests {
 
     #[test]
     fn begin_replies() {
-        let acquired = |fence, age_ms: Option<u64>| {
-            let age = age_ms.map(Duration::from_millis);
-            Some(Begin::Acquired { fence, age })
-        };
+        let acquired = |fence| Some(Begin::Acquired { fence });
         for (wire, expected) in [
-            ("*1\r\n$8\r\nacquired\r\n", acquired(None, None)),
-            ("*2\r\n+acquired\r\n$2\r\n17\r\n", acquired(Some(17), None)),
-            ("*3\r\n+acquired\r\n+17\r\n+5\r\n", acquired(Some(17), Some(5))),
-            ("*3\r\n+acquired\r\n+17\r\n+-5\r\n", None),
+            ("*1\r\n$8\r\nacquired\r\n", acquired(None)),
+            ("*2\r\n+acquired\r\n$2\r\n17\r\n", acquired(Some(17))),
+            ("*3\r\n+acquired\r\n+17\r\n+5\r\n", acquired(Some(17))),
+            ("*2\r\n+acquired\r\n+-5\r\n", None),
             ("*1\r\n$7\r\npending\r\n", Some(Begin::Pending)),
             ("*1\r\n$8\r\nconflict\r\n", Some(Begin::Conflict)),
             (

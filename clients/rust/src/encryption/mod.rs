@@ -52,7 +52,7 @@ impl Encryption {
 
     /// Also accepts the records that were written without a ring. Default: off.
     ///
-    /// Enable it for one retention, or for `resume_for` if the work has steps, and until no older operation is pending.
+    /// Enable it for one retention, and until no older operation is pending.
     #[must_use]
     pub fn allow_plaintext(mut self, allow_plaintext: bool) -> Encryption {
         self.allows_plaintext = allow_plaintext;

@@ -7,7 +7,6 @@ use futures_util::FutureExt;
 use serde::Serialize;
 
 use super::IdempotentExecutor;
-use super::run::Runner;
 use super::settings::{AbandonedOperation, Options, Resolver, Settings};
 use crate::codec::{Codec, Json};
 use crate::encryption::Encryption;
@@ -46,10 +45,8 @@ impl<S: Store> IdempotentExecutor<S> {
                 max_retention: validate::RETENTION_MAX,
                 hold: Some(DEFAULT_HOLD),
                 keep_unresolved: true,
-                resume_for: None,
                 renew_for: Duration::ZERO,
                 abort_on_error: false,
-                resumable: false,
                 repeatable: Repeatable::default(),
                 is_hold_default: true,
                 settler: SettlerOptions {
@@ -97,18 +94,9 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     /// has no effect without a hold.
     ///
     /// If it is off, an abandoned operation expires one retention after its BEGIN, and **a retry then runs it again.** The executor
-    /// then refuses [`created_at`](crate::CallOptions::created_at) and `resumable`.
+    /// then refuses [`created_at`](crate::CallOptions::created_at).
     pub fn keep_unresolved(mut self, keep_unresolved: bool) -> Self {
         self.options.keep_unresolved = keep_unresolved;
-        self
-    }
-
-    /// Sets how long the values of steps are stored: the retention to `max_retention` in whole milliseconds. Default: 7 days, within
-    /// that range. A call with a longer retention gives its steps that retention.
-    ///
-    /// Once an operation is older than nine tenths of this time, each step without a record needs a resolver.
-    pub fn resume_for(mut self, resume_for: Duration) -> Self {
-        self.options.resume_for = Some(resume_for);
         self
     }
 
@@ -121,19 +109,10 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
         self
     }
 
-    /// Promises that all effects of the work are in steps. A call then takes an abandoned operation over: the work runs
-    /// again, and its finished steps replay. Default: off.
-    ///
-    /// Only such an executor allows steps. It refuses work that takes no [`Operation`](crate::Operation).
-    pub fn resumable(mut self, resumable: bool) -> Self {
-        self.options.resumable = resumable;
-        self
-    }
-
     /// Promises that the whole work is safe to run again: it gives the provider an idempotency key, and writes its row only once.
     /// After a failure or a crash, a call then takes the operation over when its hold has ended. Default: off.
     ///
-    /// An attempt from before this option is not taken over. It excludes `abort_on_error` and `resumable`.
+    /// An attempt from before this option is not taken over. It excludes `abort_on_error`.
     pub fn repeatable(mut self, repeatable: bool) -> Self {
         self.options.repeatable.is_on = repeatable;
         self
@@ -240,25 +219,11 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
             return Err(Error::invalid("settle_for must be greater than zero"));
         }
         options.check_renewal(options.retention)?;
-        options.check_resume_for()?;
         options.check_repeatable()?;
-        if options.resumable && (options.abort_on_error || self.resolver.is_some()) {
-            return Err(Error::invalid(
-                "resumable excludes abort_on_error and resolve_abandoned; give a step its own resolver",
-            ));
-        }
-        if options.resumable && !options.keep_unresolved {
-            return Err(Error::invalid(
-                "resumable needs keep_unresolved, because an expired operation would repeat its steps",
-            ));
-        }
         let resolver = self.resolver.map(|resolver| resolver.encoded(self.codec.clone()));
         Ok(IdempotentExecutor {
-            runner: Runner {
-                settler: Settler::new(self.store, options.settler.clone()),
-                codec: self.codec,
-                prefix_bytes: options.key_prefix.len(),
-            },
+            settler: Settler::new(self.store, options.settler.clone()),
+            codec: self.codec,
             settings: Arc::new(Settings { options, resolver }),
         })
     }

@@ -1,15 +1,11 @@
 //! The error types of the executor.
 
 use std::fmt;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use super::outcome::Outcome;
 use crate::codec::CodecError;
 use crate::error::{Error, ErrorKind};
-
-/// Any error of the application. `downcast_ref` recovers its type.
-pub type SharedError = Arc<dyn std::error::Error + Send + Sync>;
 
 /// The reason why a call has no [`Outcome`].
 ///
@@ -42,14 +38,6 @@ pub enum ExecuteError<T, E> {
         /// The error of the last EXTEND, if that has failed.
         #[source]
         cause: Option<Error>,
-    },
-    /// A step has failed, could not run, or could not store its value. The operation stays pending.
-    #[error("the step `{name}`: {reason}")]
-    Step {
-        /// The name of the step. Its key is the operation's key, `#` and this name.
-        name: String,
-        /// What happened to the step.
-        reason: Box<NotCompleted<(), SharedError>>,
     },
     /// The work succeeded, but the codec or the server rejects its value, which has at most 4 MiB. The record stays pending.
     #[error("the work ran, but its value cannot be stored: {error}")]
@@ -99,7 +87,6 @@ impl<T, E> ExecuteError<T, E> {
             ExecuteError::Work(_) => "work",
             ExecuteError::NoEffect(_) => "no_effect",
             ExecuteError::HoldLost { .. } => "hold_lost",
-            ExecuteError::Step { reason, .. } => reason.kind(),
             ExecuteError::Unstorable { .. } => "unstorable",
             ExecuteError::Unsettled { .. } => "unsettled",
             ExecuteError::Undecodable { .. } => "undecodable",
@@ -119,7 +106,6 @@ impl<T, E> ExecuteError<T, E> {
             | ExecuteError::NoEffect(_)
             | ExecuteError::HoldLost { .. }
             | ExecuteError::Unsettled { .. } => true,
-            ExecuteError::Step { reason, .. } => reason.retryable(),
         }
     }
 
@@ -129,22 +115,6 @@ impl<T, E> ExecuteError<T, E> {
             ErrorKind::KeyDestroyed => ExecuteError::KeyDestroyed(error),
             ErrorKind::KeyUnavailable => ExecuteError::KeyUnavailable(error),
             _ => ExecuteError::Store(error),
-        }
-    }
-
-    fn without_value(self) -> ExecuteError<(), E> {
-        match self {
-            ExecuteError::Invalid(error) => ExecuteError::Invalid(error),
-            ExecuteError::Store(error) => ExecuteError::Store(error),
-            ExecuteError::KeyDestroyed(error) => ExecuteError::KeyDestroyed(error),
-            ExecuteError::KeyUnavailable(error) => ExecuteError::KeyUnavailable(error),
-            ExecuteError::Work(error) => ExecuteError::Work(error),
-            ExecuteError::NoEffect(error) => ExecuteError::NoEffect(error),
-            ExecuteError::HoldLost { cause } => ExecuteError::HoldLost { cause },
-            ExecuteError::Step { name, reason } => ExecuteError::Step { name, reason },
-            ExecuteError::Unstorable { error, .. } => ExecuteError::Unstorable { value: (), error },
-            ExecuteError::Unsettled { error, .. } => ExecuteError::Unsettled { value: (), error },
-            ExecuteError::Undecodable { error } => ExecuteError::Undecodable { error },
         }
     }
 }
@@ -160,7 +130,6 @@ impl<T, E: fmt::Debug> fmt::Debug for ExecuteError<T, E> {
             ExecuteError::Work(error) => f.debug_tuple("Work").field(error).finish(),
             ExecuteError::NoEffect(error) => f.debug_tuple("NoEffect").field(error).finish(),
             ExecuteError::HoldLost { cause } => f.debug_tuple("HoldLost").field(cause).finish(),
-            ExecuteError::Step { name, reason } => f.debug_tuple("Step").field(name).field(reason).finish(),
             ExecuteError::Unstorable { error, .. } => f
                 .debug_struct("Unstorable")
                 .field("error", error)
@@ -255,23 +224,6 @@ impl<T, E> NotCompleted<T, E> {
             }),
             Ok(Outcome::Conflict) => Err(NotCompleted::Conflict),
             Err(error) => Err(NotCompleted::Failed(error)),
-        }
-    }
-
-    pub(super) fn without_value(self) -> NotCompleted<(), E> {
-        match self {
-            NotCompleted::Pending { retry_after } => NotCompleted::Pending { retry_after },
-            NotCompleted::Abandoned {
-                owner,
-                since,
-                forgotten,
-            } => NotCompleted::Abandoned {
-                owner,
-                since,
-                forgotten,
-            },
-            NotCompleted::Conflict => NotCompleted::Conflict,
-            NotCompleted::Failed(error) => NotCompleted::Failed(error.without_value()),
         }
     }
 }

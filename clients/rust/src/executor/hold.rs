@@ -4,7 +4,7 @@
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -14,20 +14,16 @@ use crate::error::Error;
 use crate::settler::{Attempt, Pauses};
 use crate::store::Store;
 
-/// Once lost, a hold stays lost.
 pub(super) struct Hold {
     length: Duration,
     /// `None` without renewal.
     renew_until: Option<Instant>,
-    /// For a step, the hold of its operation.
-    operation: Option<Arc<Hold>>,
     state: Mutex<State>,
 }
 
 struct State {
     /// The sending of the BEGIN or of the last successful EXTEND.
     start: Instant,
-    is_lost: bool,
     /// The error of the last EXTEND.
     cause: Option<Error>,
 }
@@ -37,21 +33,7 @@ impl Hold {
         Hold {
             length,
             renew_until: (!renew_for.is_zero()).then(|| start + renew_for),
-            operation: None,
-            state: Mutex::new(State {
-                start,
-                is_lost: false,
-                cause: None,
-            }),
-        }
-    }
-
-    /// The hold of a step. It is renewed as long as this one, and is lost with it.
-    pub(super) fn for_step(self: &Arc<Hold>, start: Instant) -> Hold {
-        Hold {
-            renew_until: self.renew_until,
-            operation: Some(Arc::clone(self)),
-            ..Hold::new(start, self.length, Duration::ZERO)
+            state: Mutex::new(State { start, cause: None }),
         }
     }
 
@@ -66,17 +48,8 @@ impl Hold {
     }
 
     /// Reads the clock, because a timer has not fired yet after a pause of the process.
-    pub(super) fn is_lost(&self) -> bool {
-        let has_ended = Instant::now() >= self.end() || self.operation.as_deref().is_some_and(Hold::is_lost);
-        let mut state = self.state();
-        state.is_lost |= has_ended;
-        state.is_lost
-    }
-
-    pub(super) fn lose(&self, cause: Option<Error>) {
-        let mut state = self.state();
-        state.is_lost = true;
-        state.cause = cause.or(state.cause.take());
+    pub(super) fn has_ended(&self) -> bool {
+        Instant::now() >= self.end()
     }
 
     pub(super) fn cause(&self) -> Option<Error> {
@@ -88,7 +61,7 @@ impl Hold {
         let (mut renewal, mut work) = (pin!(self.renew(attempt)), pin!(work));
         let mut timer = pin!(sleep_until(self.end()));
         poll_fn(|context| {
-            if self.is_lost() || renewal.as_mut().poll(context).is_ready() {
+            if self.has_ended() || renewal.as_mut().poll(context).is_ready() {
                 return Poll::Ready(None);
             }
             if timer.deadline() != self.end() {

@@ -14,7 +14,7 @@
 //! ```
 //!
 //! Invariants
-//! * A repeat sends one command. A run sends two. Only failures, `wait`, renewal, steps and abandoned records cause more.
+//! * A repeat sends one command. A run sends two. Only failures, `wait`, renewal and abandoned records cause more.
 //! * The work runs only between the reply `acquired` and the end of the hold.
 //! * ABORT never follows COMPLETE, because the work has taken effect.
 //! * Each call has a new owner token.
@@ -25,10 +25,8 @@ mod error;
 mod hold;
 mod operation;
 mod outcome;
-mod progress;
 mod run;
 mod settings;
-mod step;
 mod work_error;
 
 use std::sync::Arc;
@@ -38,31 +36,29 @@ use serde::de::DeserializeOwned;
 
 pub use builder::ExecutorBuilder;
 pub use call_options::CallOptions;
-pub use error::{ExecuteError, NotCompleted, SharedError};
+pub use error::{ExecuteError, NotCompleted};
 pub use operation::Operation;
 pub use outcome::Outcome;
 pub use settings::AbandonedOperation;
-pub use step::Step;
-pub use work_error::{StepError, WorkError};
+pub use work_error::WorkError;
 
 use crate::codec::{Codec, Json};
 use crate::error::Error;
 use crate::fingerprint::Fingerprint;
-use crate::owner::OwnerKind;
-use crate::settler::{Age, Resolution, count_outcome};
+use crate::settler::{Age, Claim, Settler};
 use crate::store::Store;
 use crate::validate;
-use run::{Grant, Plan, Renewal, Runner};
 use settings::Settings;
 
 /// Runs work once per key. Cheap to clone. Calls need a tokio runtime with timers.
 ///
 /// The `metrics` counter `idem_outcomes_total{outcome}` counts `executed`, `replayed`, `pending`, `conflict`, `aborted`
-/// and `abandoned`. [`SettlerOptions`](crate::SettlerOptions) lists the metrics for lost replies. The spans `idem_execute_once` and `idem_step` record
-/// only the outcome. `tracing-opentelemetry` exports them.
+/// and `abandoned`. [`SettlerOptions`](crate::SettlerOptions) lists the metrics for lost replies. The span `idem_execute_once` records
+/// only the outcome. `tracing-opentelemetry` exports it.
 #[derive(Clone, Debug)]
 pub struct IdempotentExecutor<S, C = Json> {
-    runner: Runner<S, C>,
+    settler: Settler<S>,
+    codec: C,
     settings: Arc<Settings>,
 }
 
@@ -98,7 +94,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
     /// Like [`run_once`](Self::run_once), but returns the [`Outcome`]. **`Ok` does not mean that the work ran.**
     ///
     /// # Errors
-    /// [`ExecuteError`] names the failed step, and thus whether the work ran. It implements `std::error::Error` only if
+    /// [`ExecuteError`] says what has failed, and thus whether the work ran. It implements `std::error::Error` only if
     /// `E` does. With `anyhow::Error` or `Box<dyn Error>`, use `match` instead of `?`.
     pub async fn execute_once<T, E, W, F>(
         &self,
@@ -113,32 +109,23 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         W: FnOnce() -> F,
         F: Future<Output = Result<T, E>>,
     {
-        if self.settings.options.resumable {
-            let text = "a resumable executor would repeat work without steps; call run_operation";
-            return Err(ExecuteError::Invalid(Error::invalid(text)));
-        }
-        let plan = self
-            .plan(key.as_ref(), fingerprint.into(), options.into())
+        let claim = self
+            .claim(key.as_ref(), fingerprint.into(), options.into())
             .await?;
-        self.run(plan, |_| async { work().await.map_err(work_error::classify) })
+        self.run(claim, |_| async { work().await.map_err(work_error::classify) })
             .await
     }
 
-    /// Like [`run_once`](Self::run_once), but passes an [`Operation`] to the work. The executor needs a hold, and the key with
-    /// its prefix must not contain `#`.
+    /// Like [`run_once`](Self::run_once), but passes an [`Operation`] to the work. The executor needs a hold.
     ///
     /// ```
-    /// # use idem_client::{IdempotentExecutor, MemoryStore};
-    /// # async fn authorize(key: String) -> std::io::Result<u64> { Ok(7) }
-    /// # async fn post(authorization: u64, fence: u64) -> std::io::Result<()> { Ok(()) }
+    /// # use idem_client::{Error, IdempotentExecutor, MemoryStore};
+    /// # async fn transfer(bank_key: String, fence: u64) -> Result<u64, Error> { Ok(7) }
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let once = IdempotentExecutor::builder(MemoryStore::new(), "pay:").resumable(true).build()?;
-    /// let paid = once.run_operation("order-17", None, None, |op| async move {
-    ///     let bank_key = op.derive("bank")?;
-    ///     let authorization = op.repeatable_step("authorize", || authorize(bank_key)).await?;
-    ///     op.step("ledger", || post(authorization, op.fence())).await?;
-    ///     Ok(authorization)
+    /// let once = IdempotentExecutor::builder(MemoryStore::new(), "payout:").build()?;
+    /// let paid = once.run_operation("payout-17", None, None, |op| async move {
+    ///     transfer(op.derive("bank")?, op.fence()).await
     /// });
     /// assert_eq!(paid.await?, 7);
     /// # Ok(()) }
@@ -146,16 +133,17 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
     ///
     /// # Errors
     /// [`NotCompleted`] gives the reason.
-    pub async fn run_operation<T, F>(
+    pub async fn run_operation<T, E, F>(
         &self,
         key: impl AsRef<[u8]>,
         fingerprint: impl Into<Fingerprint<'_>>,
         options: impl Into<CallOptions>,
-        work: impl FnOnce(Operation<S, C>) -> F,
-    ) -> Result<T, NotCompleted<T, SharedError>>
+        work: impl FnOnce(Operation) -> F,
+    ) -> Result<T, NotCompleted<T, E>>
     where
         T: Serialize + DeserializeOwned,
-        F: Future<Output = Result<T, WorkError>>,
+        E: 'static,
+        F: Future<Output = Result<T, E>>,
     {
         let result = self.execute_operation(key, fingerprint, options, work).await;
         NotCompleted::unless_done(result, self.settings.options.hold)
@@ -165,49 +153,45 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
     ///
     /// # Errors
     /// See [`ExecuteError`].
-    pub async fn execute_operation<T, F>(
+    pub async fn execute_operation<T, E, F>(
         &self,
         key: impl AsRef<[u8]>,
         fingerprint: impl Into<Fingerprint<'_>>,
         options: impl Into<CallOptions>,
-        work: impl FnOnce(Operation<S, C>) -> F,
-    ) -> Result<Outcome<T>, ExecuteError<T, SharedError>>
+        work: impl FnOnce(Operation) -> F,
+    ) -> Result<Outcome<T>, ExecuteError<T, E>>
     where
         T: Serialize + DeserializeOwned,
-        F: Future<Output = Result<T, WorkError>>,
+        E: 'static,
+        F: Future<Output = Result<T, E>>,
     {
-        let (key, call, options) = (key.as_ref(), options.into(), &self.settings.options);
-        if options.hold.is_none() || key.contains(&b'#') || options.key_prefix.contains(&b'#') {
-            let text = "an operation needs a hold, and a key and a prefix without `#`, which marks its steps";
-            return Err(ExecuteError::Invalid(Error::invalid(text)));
+        if self.settings.options.hold.is_none() {
+            return Err(ExecuteError::Invalid(Error::invalid("an operation needs a hold")));
         }
-        let mut plan = self.plan(key, fingerprint.into(), call).await?;
-        plan.claim.fence = true;
-        if options.resumable {
-            plan.claim.owner_kind = OwnerKind::Resumable;
-        }
-        let work = |grant: Grant| async move {
-            let operation = Operation::new(self.runner.clone(), grant, options.resume_for());
-            let operation = operation.map_err(ExecuteError::Store)?;
-            let progress = Arc::clone(&operation.progress);
-            let result = work(operation).await;
-            progress.finish(result)
+        let mut claim = self
+            .claim(key.as_ref(), fingerprint.into(), options.into())
+            .await?;
+        claim.fence = true;
+        let (full_key, prefix_bytes) = (Arc::clone(&claim.key), self.settings.options.key_prefix.len());
+        let work = |fence| async move {
+            let operation = Operation::new(full_key, prefix_bytes, fence).map_err(ExecuteError::Store)?;
+            work(operation).await.map_err(work_error::classify)
         };
-        self.run(plan, work).await
+        self.run(claim, work).await
     }
 
     /// Waits until all lost replies are settled. Call it at shutdown, with a timeout; see [`Settler::idle`](crate::Settler::idle).
     pub async fn idle(&self) {
-        self.runner.settler.idle().await;
+        self.settler.idle().await;
     }
 
     /// Validates here, so that `ExecuteError::Store` always means a failure of the store or of the key ring.
-    async fn plan<T, E>(
+    async fn claim<T, E>(
         &self,
         key: &[u8],
         fingerprint: Fingerprint<'_>,
         call: CallOptions,
-    ) -> Result<Plan, ExecuteError<T, E>> {
+    ) -> Result<Claim, ExecuteError<T, E>> {
         let (options, fingerprint) = (&self.settings.options, fingerprint.as_bytes());
         let retention = call.retention.unwrap_or(options.retention);
         validate_key(&options.key_prefix, key)
@@ -225,10 +209,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             .transpose()
             .map_err(ExecuteError::Invalid)?;
         let key = [&options.key_prefix, key].concat();
-        let claim = self
-            .runner
-            .settler
-            .claim(&key, fingerprint, retention, options.hold);
+        let claim = self.settler.claim(&key, fingerprint, retention, options.hold);
         let mut claim = claim.await.map_err(ExecuteError::Store)?;
         if options.keeps() {
             claim.keep(age);
@@ -236,33 +217,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         if let Some(limit) = options.repeatable.limit() {
             claim.repeat_for(limit);
         }
-        Ok(Plan {
-            claim,
-            renewal: Renewal::For(options.renew_for),
-            abort_on_error: options.abort_on_error,
-            span: tracing::info_span!("idem_execute_once", outcome = tracing::field::Empty),
-        })
-    }
-
-    async fn run<T, E, F>(
-        &self,
-        plan: Plan,
-        work: impl FnOnce(Grant) -> F,
-    ) -> Result<Outcome<T>, ExecuteError<T, E>>
-    where
-        T: Serialize + DeserializeOwned,
-        F: Future<Output = Result<T, ExecuteError<T, E>>>,
-    {
-        let resolver = |abandoned| async {
-            match &self.settings.resolver {
-                Some(resolver) => (resolver.0)(abandoned).await,
-                None if self.settings.options.resumable => Resolution::RunAgain,
-                None => Resolution::Unknown,
-            }
-        };
-        let outcome = self.runner.run(plan, resolver, work).await?;
-        count_outcome(outcome.name());
-        Ok(outcome)
+        Ok(claim)
     }
 }
 

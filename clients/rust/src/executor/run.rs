@@ -1,94 +1,54 @@
-//! The path of one record, for a call and for a step: BEGIN, the work, COMPLETE.
+//! The path of one call: BEGIN, the work, COMPLETE.
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
+use super::IdempotentExecutor;
 use super::error::ExecuteError;
 use super::hold::Hold;
 use super::outcome::Outcome;
-use super::settings::AbandonedOperation;
+use super::settings::{AbandonedOperation, Options};
 use crate::codec::{Codec, CodecError};
-use crate::settler::{Admission, Age, Attempt, Claim, RESOLUTIONS_MAX, Resolution, Settler};
+use crate::settler::{Admission, Attempt, Claim, RESOLUTIONS_MAX, Resolution, count_outcome};
 use crate::store::Store;
 use crate::validate;
 
-/// A resolver's decision, with its value in the codec's format.
-pub(super) type Decision = Resolution<Result<Vec<u8>, CodecError>>;
-
-/// What differs between calls and steps.
-pub(super) struct Plan {
-    pub(super) claim: Claim,
-    pub(super) renewal: Renewal,
-    pub(super) abort_on_error: bool,
-    /// Gets the field `outcome`.
-    pub(super) span: Span,
-}
-
-pub(super) enum Renewal {
-    /// A call is renewed for this long.
-    For(Duration),
-    /// A step follows the hold of its operation.
-    With(Arc<Hold>),
-}
-
-/// What the work of an acquired record can know about it.
-pub(super) struct Grant {
-    pub(super) claim: Claim,
-    pub(super) fence: Option<u64>,
-    pub(super) age: Option<Age>,
-    pub(super) hold: Option<Arc<Hold>>,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Runner<S, C> {
-    pub(super) settler: Settler<S>,
-    pub(super) codec: C,
-    pub(super) prefix_bytes: usize,
-}
-
-impl<S: Store, C: Codec> Runner<S, C> {
-    pub(super) async fn run<T, E, D, F>(
+impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
+    /// `work` gets the fencing token, if `claim` has asked for one.
+    pub(super) async fn run<T, E, F>(
         &self,
-        plan: Plan,
-        resolver: impl FnMut(AbandonedOperation) -> D,
-        work: impl FnOnce(Grant) -> F,
+        claim: Claim,
+        work: impl FnOnce(Option<u64>) -> F,
     ) -> Result<Outcome<T>, ExecuteError<T, E>>
     where
         T: Serialize + DeserializeOwned,
-        D: Future<Output = Decision>,
         F: Future<Output = Result<T, ExecuteError<T, E>>>,
     {
-        let span = plan.span.clone();
-        let result = self
-            .run_in_span(plan, resolver, work)
-            .instrument(span.clone())
-            .await;
+        let span = tracing::info_span!("idem_execute_once", outcome = tracing::field::Empty);
+        let result = self.run_in_span(claim, work).instrument(span.clone()).await;
         span.record(
             "outcome",
             result.as_ref().map_or_else(ExecuteError::kind, Outcome::name),
         );
-        result
+        result.inspect(|outcome| count_outcome(outcome.name()))
     }
 
-    async fn run_in_span<T, E, D, F>(
+    async fn run_in_span<T, E, F>(
         &self,
-        mut plan: Plan,
-        resolver: impl FnMut(AbandonedOperation) -> D,
-        work: impl FnOnce(Grant) -> F,
+        mut claim: Claim,
+        work: impl FnOnce(Option<u64>) -> F,
     ) -> Result<Outcome<T>, ExecuteError<T, E>>
     where
         T: Serialize + DeserializeOwned,
-        D: Future<Output = Decision>,
         F: Future<Output = Result<T, ExecuteError<T, E>>>,
     {
-        let attempt = match self.begin(&mut plan, resolver).await? {
+        let attempt = match self.begin(&mut claim).await? {
             Admission::Acquired(attempt) => attempt,
             Admission::Pending => return Ok(Outcome::Pending),
             Admission::Abandoned(abandoned) => {
@@ -106,7 +66,7 @@ impl<S: Store, C: Codec> Runner<S, C> {
                 });
             }
         };
-        let (attempt, value) = run_work(plan, attempt, work).await?;
+        let (attempt, value) = run_work(&self.settings.options, &claim, attempt, work).await?;
         let result = match self.storable::<T>(self.codec.encode(&value)) {
             Ok(result) => result,
             Err(error) => return Err(ExecuteError::Unstorable { value, error }),
@@ -122,19 +82,17 @@ impl<S: Store, C: Codec> Runner<S, C> {
     }
 
     /// Sends BEGIN, and passes an abandoned record to the resolver.
-    async fn begin<T: Serialize + DeserializeOwned, E, D: Future<Output = Decision>>(
+    async fn begin<T: Serialize + DeserializeOwned, E>(
         &self,
-        plan: &mut Plan,
-        mut resolver: impl FnMut(AbandonedOperation) -> D,
+        claim: &mut Claim,
     ) -> Result<Admission<S>, ExecuteError<T, E>> {
-        let claim = &mut plan.claim;
         let mut admission = self.settler.begin(claim).await;
         for _ in 0..RESOLUTIONS_MAX {
             let Ok(Admission::Abandoned(abandoned)) = &admission else {
                 break;
             };
-            let decision = resolver(AbandonedOperation {
-                key: claim.key[self.prefix_bytes..].to_vec(),
+            let decision = self.settings.resolve(AbandonedOperation {
+                key: claim.key[self.settings.options.key_prefix.len()..].to_vec(),
                 full_key: Arc::clone(&claim.key),
                 fingerprint: claim.fingerprint.clone(),
                 owner: abandoned.owner.clone(),
@@ -169,42 +127,32 @@ impl<S: Store, C: Codec> Runner<S, C> {
 
 /// Runs the work of an acquired attempt, and aborts the record if the work certainly had no effect.
 async fn run_work<S: Store, T, E, F: Future<Output = Result<T, ExecuteError<T, E>>>>(
-    plan: Plan,
+    options: &Options,
+    claim: &Claim,
     mut attempt: Attempt<S>,
-    work: impl FnOnce(Grant) -> F,
+    work: impl FnOnce(Option<u64>) -> F,
 ) -> Result<(Attempt<S>, T), ExecuteError<T, E>> {
-    let hold = attempt.hold_until().zip(plan.claim.hold).map(|(end, length)| {
-        Arc::new(match &plan.renewal {
-            Renewal::For(renew_for) => Hold::new(end - length, length, *renew_for),
-            Renewal::With(operation) => operation.for_step(end - length),
-        })
-    });
-    let is_lost = || hold.as_deref().is_some_and(Hold::is_lost);
+    let hold = attempt.hold_until().zip(claim.hold);
+    let hold = hold.map(|(end, length)| Hold::new(end - length, length, options.renew_for));
+    let is_lost = || hold.as_ref().is_some_and(Hold::has_ended);
     let lost = || ExecuteError::HoldLost {
-        cause: hold.as_deref().and_then(Hold::cause),
+        cause: hold.as_ref().and_then(Hold::cause),
     };
     // The settler logs and repeats a failed ABORT. Its error must not hide the reason for the ABORT.
     if is_lost() {
         drop(attempt.abort().await);
         return Err(lost());
     }
-    attempt.set_abort_on_drop(plan.abort_on_error);
-    let grant = Grant {
-        claim: plan.claim,
-        fence: attempt.fence(),
-        age: attempt.age(),
-        hold: hold.clone(),
-    };
+    attempt.set_abort_on_drop(options.abort_on_error);
+    let fence = attempt.fence();
     // This future is dropped before the attempt, so the work has stopped when ABORT is sent.
-    let work = AssertUnwindSafe(async { work(grant).await }).catch_unwind();
+    let work = AssertUnwindSafe(async { work(fence).await }).catch_unwind();
     let ended = match &hold {
         Some(hold) => hold.run(&attempt, work).await,
         None => Some(work.await),
     };
     // After the hold, a resolver may already be deciding about the record.
-    let may_abort = plan.abort_on_error && ended.is_some() && !is_lost();
-    // The work can have passed its operation to another task.
-    hold.iter().for_each(|hold| hold.lose(None));
+    let may_abort = options.abort_on_error && ended.is_some() && !is_lost();
     let failure = match ended {
         Some(Ok(Ok(value))) => {
             attempt.set_abort_on_drop(false);

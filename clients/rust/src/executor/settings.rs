@@ -13,9 +13,6 @@ use crate::derive::derive;
 use crate::error::Error;
 use crate::repeatable::Repeatable;
 use crate::settler::{Resolution, SettlerOptions};
-use crate::validate;
-
-const DEFAULT_RESUME_FOR: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// The argument of the [`resolve_abandoned`](crate::ExecutorBuilder::resolve_abandoned) callback.
 #[derive(Clone)]
@@ -23,7 +20,7 @@ const DEFAULT_RESUME_FOR: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 pub struct AbandonedOperation {
     /// The key of the call, without the executor's prefix.
     pub key: Vec<u8>,
-    /// The fingerprint of the record. With encryption or for a step, it is a hash of the call's fingerprint.
+    /// The fingerprint of the record. With encryption, it is a hash of the call's fingerprint.
     pub fingerprint: Vec<u8>,
     /// The owner token of the attempt that did not finish.
     pub owner: Vec<u8>,
@@ -55,6 +52,9 @@ impl fmt::Debug for AbandonedOperation {
     }
 }
 
+/// A resolver's value in the codec's format.
+pub(super) type Encoded = Result<Vec<u8>, CodecError>;
+
 type Callback<V> = dyn Fn(AbandonedOperation) -> BoxFuture<'static, Resolution<V>> + Send + Sync;
 
 #[derive(Clone)]
@@ -68,7 +68,7 @@ impl<V> fmt::Debug for Resolver<V> {
 
 impl<V: Serialize + 'static> Resolver<V> {
     /// Erases the value type, so that the type of the executor does not depend on the callback.
-    pub(super) fn encoded(self, codec: impl Codec) -> Resolver<Result<Vec<u8>, CodecError>> {
+    pub(super) fn encoded(self, codec: impl Codec) -> Resolver<Encoded> {
         Resolver(Arc::new(move |operation| {
             let codec = codec.clone();
             let encode = move |resolution: Resolution<V>| resolution.map(|value| codec.encode(&value));
@@ -84,10 +84,8 @@ pub(super) struct Options {
     pub(super) max_retention: Duration,
     pub(super) hold: Option<Duration>,
     pub(super) keep_unresolved: bool,
-    pub(super) resume_for: Option<Duration>,
     pub(super) renew_for: Duration,
     pub(super) abort_on_error: bool,
-    pub(super) resumable: bool,
     pub(super) repeatable: Repeatable,
     pub(super) is_hold_default: bool,
     pub(super) settler: SettlerOptions,
@@ -99,27 +97,6 @@ impl Options {
         self.keep_unresolved && self.hold.is_some()
     }
 
-    /// The operation raises it to the retention of its call.
-    pub(super) fn resume_for(&self) -> Duration {
-        self.resume_for
-            .unwrap_or(DEFAULT_RESUME_FOR.min(self.max_retention))
-    }
-
-    pub(super) fn check_resume_for(&self) -> Result<(), Error> {
-        let (retention, max_retention) = (self.retention, self.max_retention);
-        match self.resume_for {
-            Some(resume_for)
-                if resume_for < retention || validate::ttl_ms(resume_for, max_retention).is_err() =>
-            {
-                Err(Error::invalid(format!(
-                    "resume_for is {resume_for:?}, expected the retention ({retention:?}) to max_retention \
-                     ({max_retention:?}) in whole milliseconds"
-                )))
-            }
-            _ => Ok(()),
-        }
-    }
-
     pub(super) fn check_repeatable(&self) -> Result<(), Error> {
         self.repeatable.check()?;
         let conflict = match self {
@@ -127,7 +104,6 @@ impl Options {
             Options {
                 abort_on_error: true, ..
             } => "excludes abort_on_error, because a freed key could run after repeat_for",
-            Options { resumable: true, .. } => "excludes resumable; make single steps repeatable instead",
             Options {
                 keep_unresolved: false,
                 ..
@@ -153,5 +129,15 @@ impl Options {
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) options: Options,
-    pub(super) resolver: Option<Resolver<Result<Vec<u8>, CodecError>>>,
+    pub(super) resolver: Option<Resolver<Encoded>>,
+}
+
+impl Settings {
+    /// Without a resolver, the operation stays abandoned.
+    pub(super) async fn resolve(&self, abandoned: AbandonedOperation) -> Resolution<Encoded> {
+        match &self.resolver {
+            Some(resolver) => (resolver.0)(abandoned).await,
+            None => Resolution::Unknown,
+        }
+    }
 }

@@ -2,8 +2,6 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use tokio::time::Instant;
-
 use crate::error::Error;
 
 /// The clock of the producer may be this far ahead. A later time is probably in a wrong unit or time zone.
@@ -14,16 +12,8 @@ const EARLIEST: Duration = Duration::from_secs(978_307_200);
 
 /// The time since an operation was created. It grows, so each BEGIN reads it anew.
 #[derive(Clone, Copy, Debug)]
-pub struct Age(Origin);
-
-#[derive(Clone, Copy, Debug)]
-enum Origin {
-    CreatedAt(SystemTime),
-    /// Counting from the arrival never overstates the age. Otherwise the steps of a new operation could precede the horizon.
-    Reported {
-        age: Duration,
-        arrived: Instant,
-    },
+pub struct Age {
+    created_at: SystemTime,
 }
 
 impl Age {
@@ -35,25 +25,14 @@ impl Age {
         let problem = match created_at.duration_since(SystemTime::now()) {
             Ok(ahead) if ahead > FUTURE_MAX => format!("{ahead:.0?} in the future"),
             _ if created_at < UNIX_EPOCH + EARLIEST => "before 2001".to_owned(),
-            _ => return Ok(Age(Origin::CreatedAt(created_at))),
+            _ => return Ok(Age { created_at }),
         };
         Err(Error::invalid(format!(
             "created_at is {problem}, expected a time from 2001 to 60 s in the future; check its unit"
         )))
     }
 
-    /// The age in a reply that has just arrived.
-    pub(super) fn reported(age: Duration) -> Age {
-        Age(Origin::Reported {
-            age,
-            arrived: Instant::now(),
-        })
-    }
-
     pub(crate) fn now(self) -> Duration {
-        match self.0 {
-            Origin::CreatedAt(created_at) => created_at.elapsed().unwrap_or_default(),
-            Origin::Reported { age, arrived } => age.saturating_add(arrived.elapsed()),
-        }
+        self.created_at.elapsed().unwrap_or_default()
     }
 }

@@ -32,7 +32,6 @@ pub struct Attempt<S: Store> {
     is_settling: bool,
     hold_until: Option<Instant>,
     fence: Option<u64>,
-    age: Option<Age>,
     encryption_key: Option<Key>,
     /// A BEGIN with RETRYABLE has no reply. It may arrive after an ABORT, and create the record again.
     has_lost_begin: bool,
@@ -109,11 +108,6 @@ impl<S: Store> Attempt<S> {
         self.fence
     }
 
-    /// The operation's age according to the server, if the claim has KEEP and has asked for a fencing token.
-    pub(crate) fn age(&self) -> Option<Age> {
-        self.age
-    }
-
     /// Sends EXTEND once.
     pub(crate) async fn extend(&self, hold: Duration) -> Result<bool, Error> {
         let Record {
@@ -142,7 +136,6 @@ impl<S: Store> Attempt<S> {
             record: Arc::new(record),
             hold_until: None,
             fence: None,
-            age: None,
             encryption_key,
             has_lost_begin: false,
             on_drop: None,
@@ -172,9 +165,8 @@ impl<S: Store> Attempt<S> {
             }
             let error = match self.send_begin(options).await {
                 Ok(reply) => {
-                    if let Begin::Acquired { fence, age } = reply {
+                    if let Begin::Acquired { fence } = reply {
                         (self.on_drop, self.fence) = (None, fence);
-                        self.age = age.map(Age::reported);
                     }
                     return Ok(reply);
                 }

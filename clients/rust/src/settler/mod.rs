@@ -34,8 +34,7 @@ use futures_util::future::try_join_all;
 
 pub use age::Age;
 pub use attempt::Attempt;
-pub(crate) use claim::StepClaim;
-pub use claim::{Claim, split_step_key};
+pub use claim::Claim;
 pub(crate) use pauses::Pauses;
 pub(crate) use report::count_outcome;
 
@@ -194,13 +193,11 @@ impl<S: Store> Settler<S> {
             key: key.into(),
             fingerprint: fingerprint.to_vec(),
             other_fingerprint: None,
-            is_swapped: false,
             retention,
             hold: hold.map(|hold| hold.min(retention)),
             keep: false,
             age: None,
-            repeat: None,
-            wait: self.wait,
+            repeat_for: None,
             fence: false,
             owner_kind: OwnerKind::Plain,
             encryption_key: None,
@@ -215,24 +212,19 @@ impl<S: Store> Settler<S> {
         Ok(claim)
     }
 
-    pub(crate) fn claim_step(&self, operation: &Claim, step: &StepClaim<'_>) -> Claim {
-        operation.step(step, self.encryption.as_ref())
-    }
-
     /// Sends BEGIN with a new owner token. After `pending`, asks again until `wait` has passed.
     ///
     /// # Errors
     /// Too many operations are unsettled ([`ErrorKind::Overloaded`]), BEGIN fails, its reply arrives too late in the hold, or the
     /// stored result cannot be decrypted. The caller must not run the work.
     pub async fn begin(&self, claim: &mut Claim) -> Result<Admission<S>, Error> {
-        let (mut pauses, mut has_tried_both) = (Pauses::within(claim.wait), false);
+        let (mut pauses, mut has_tried_both) = (Pauses::within(self.wait), false);
         loop {
             match self.begin_or_take_over(claim).await? {
                 Admission::Pending if pauses.sleep().await => {}
                 Admission::Conflict => match claim.other_fingerprint.as_mut().filter(|_| !has_tried_both) {
                     Some(other) => {
                         std::mem::swap(other, &mut claim.fingerprint);
-                        claim.is_swapped = !claim.is_swapped;
                         has_tried_both = true;
                     }
                     None => return Ok(Admission::Conflict),
@@ -328,7 +320,7 @@ impl<S: Store> Settler<S> {
         let marks = OwnerMarks {
             ring: ring.as_deref(),
             kind: claim.owner_kind,
-            is_repeatable: claim.is_marked_repeatable(),
+            is_repeatable: claim.is_repeatable(),
         };
         let mut pauses = Pauses::within(self.retry_for);
         loop {

@@ -177,10 +177,9 @@ fn millis(text: &[u8]) -> Option<Duration> {
 
 fn begin_reply(begin: Begin) -> Value {
     Value::Array(match begin {
-        Begin::Acquired { fence, age } => {
+        Begin::Acquired { fence } => {
             let mut words = vec![word("acquired")];
             words.extend(fence.map(|token| word(&token.to_string())));
-            words.extend(age.map(|age| word(&age.as_millis().to_string())));
             words
         }
         Begin::Pending => vec![word("pending")],

@@ -130,19 +130,21 @@ fn outcomes_are_counted_without_leaking_keys_or_values() {
 }
 
 #[tokio::test]
-async fn the_span_of_a_step_has_only_its_outcome() {
+async fn the_span_of_an_operation_has_only_its_outcome() {
     let logs = CapturedLogs::default();
     let _guard = capture(&logs);
-    let once = IdempotentExecutor::builder(RecordingStore::new(), "secret:").resumable(true);
-    let (once, refused) = (once.build().unwrap(), async || {
+    let once = IdempotentExecutor::builder(RecordingStore::new(), "secret:")
+        .build()
+        .unwrap();
+    let call = once.run_operation("secret", None, None, async |_| {
         Err::<u8, _>(WorkError::no_effect("secret"))
-    });
-    let call = once.run_operation("secret", None, None, async |op| {
-        Ok(op.step("secret", refused).await?)
     });
     call.await.unwrap_err();
     let (text, _) = logs.0.lock().unwrap().clone();
-    assert!(text.contains("idem_step") && text.contains("no_effect"), "{text}");
+    assert!(
+        text.contains("idem_execute_once") && text.contains("no_effect"),
+        "{text}"
+    );
     assert!(!text.contains("secret"), "{text}");
 }
 

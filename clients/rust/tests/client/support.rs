@@ -8,10 +8,7 @@ use idem_harness::process::{Daemon, Idemd, IdemdOptions};
 use idem_harness::wait::{TIMEOUT, wait_until};
 
 /// The reply to a BEGIN without FENCE.
-pub(crate) const ACQUIRED: Begin = Begin::Acquired {
-    fence: None,
-    age: None,
-};
+pub(crate) const ACQUIRED: Begin = Begin::Acquired { fence: None };
 
 pub(crate) fn options() -> IdemdOptions {
     IdemdOptions::default().small_files()
