@@ -1,5 +1,6 @@
 //! The effects, as rows in PostgreSQL. No table has a unique index, so only idemd and the fencing token prevent a second row.
 
+use idem_conformance::agent::now_ms;
 use idem_harness::process::postgres::Session;
 
 /// One connection to the tables.
@@ -24,7 +25,7 @@ impl Books {
     pub(crate) fn create_tables(&mut self) {
         self.0.row(
             "CREATE TABLE fences (payment int, fence bigint); \
-             CREATE TABLE effects (number serial, payment int, step text, bank_key text); SELECT 1",
+             CREATE TABLE effects (number serial, payment int, effect text, bank_key text); SELECT 1",
         );
     }
 
@@ -35,15 +36,15 @@ impl Books {
 
     pub(crate) fn authorize(&mut self, id: usize, bank_key: &str) {
         self.0.row(&format!(
-            "INSERT INTO effects (payment, step, bank_key) VALUES ({id}, 'authorize', '{bank_key}') RETURNING 1"
+            "INSERT INTO effects (payment, effect, bank_key) VALUES ({id}, 'authorize', '{bank_key}') RETURNING 1"
         ));
     }
 
-    /// Returns the number of the new entry, or `None` if a later attempt has raised the fence.
+    /// Returns the number of the new entry, or `None` if a later attempt or a resolver has raised the fence.
     pub(crate) fn post_entry(&mut self, id: usize, fence: u64) -> Option<u64> {
         let sql = format!(
             "WITH accepted AS ({}), \
-             added AS (INSERT INTO effects (payment, step) SELECT payment, 'ledger' FROM accepted RETURNING number) \
+             added AS (INSERT INTO effects (payment, effect) SELECT payment, 'ledger' FROM accepted RETURNING number) \
              SELECT max(number) FROM added",
             raise_fence(id, fence)
         );
@@ -51,26 +52,29 @@ impl Books {
     }
 
     /// Raises the fence first. That stops every earlier attempt, so the answer is final.
-    pub(crate) fn find_entry(&mut self, id: usize, fence: u64) -> Option<u64> {
+    ///
+    /// A resolver has no token of its own. Without shards, a token is the time of its BEGIN, so the present time is above
+    /// the token of each attempt whose hold has ended.
+    pub(crate) fn find_entry(&mut self, id: usize) -> Option<u64> {
         let sql = format!(
             "WITH accepted AS ({}) SELECT count(*) FROM accepted",
-            raise_fence(id, fence)
+            raise_fence(id, now_ms())
         );
         self.0.row(&sql);
-        let sql = format!("SELECT min(number) FROM effects WHERE payment = {id} AND step = 'ledger'");
+        let sql = format!("SELECT min(number) FROM effects WHERE payment = {id} AND effect = 'ledger'");
         self.0.row(&sql).parse().ok()
     }
 
     pub(crate) fn send_receipt(&mut self, id: usize) {
         self.0.row(&format!(
-            "INSERT INTO effects (payment, step) VALUES ({id}, 'receipt') RETURNING 1"
+            "INSERT INTO effects (payment, effect) VALUES ({id}, 'receipt') RETURNING 1"
         ));
     }
 
     pub(crate) fn effects(&mut self, id: usize) -> Effects {
         let row = self.0.row(&format!(
-            "SELECT count(DISTINCT bank_key), count(*) FILTER (WHERE step = 'ledger'), \
-             count(*) FILTER (WHERE step = 'receipt') FROM effects WHERE payment = {id}"
+            "SELECT count(DISTINCT bank_key), count(*) FILTER (WHERE effect = 'ledger'), \
+             count(*) FILTER (WHERE effect = 'receipt') FROM effects WHERE payment = {id}"
         ));
         let counts = Vec::from_iter(row.split('|').map(|count| count.parse().unwrap()));
         Effects {

@@ -1,22 +1,20 @@
-//! The work and the resolvers of a payment. An agent has no logic, so the test acts for it: it writes a step's effect when
-//! the agent reports that the step's work has begun.
+//! The work and the resolvers of a payment. An agent has no logic, so the test acts for it: it makes one call for
+//! each effect, and writes the effect when the agent reports that the work has begun.
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread::sleep;
 use std::time::Duration;
 
-use idem_conformance::agent::Call;
+use idem_conformance::agent::{Call, Executor};
 use idem_harness::rng::Rng;
 use idem_harness::wait::{TIMEOUT, wait_up_to};
 use serde_json::{Value, json};
 
 use crate::books::Books;
 use crate::shop::{Fault, Point, Shop};
-use crate::workers::Worker;
+use crate::workers::{EFFECTS, Effect, Worker};
 
-/// Each step is decided in another way: it is repeatable, has its own resolver, or uses the operation's step resolver.
-pub(crate) const STEPS: [&str; 3] = ["authorize", "ledger", "receipt"];
-/// A consumer gives up a silent worker, whose work then hangs.
+/// A consumer gives up a silent worker after this time.
 const PATIENCE: Duration = Duration::from_secs(8);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -31,7 +29,10 @@ pub(crate) fn consume(shop: &Shop, mut rng: Rng, mut books: Books) {
     while shop.progress.is_running() {
         let Some(id) = shop.receive() else {
             sleep(RETRY_PAUSE);
-            if let Some(id) = shop.any_lasting_payment(&mut rng) {
+            // A redelivery takes three calls, and the agents share the machine with the servers.
+            if rng.chance(33)
+                && let Some(id) = shop.any_lasting_payment(&mut rng)
+            {
                 _ = deliver(shop, id, &mut rng, &mut books);
             }
             continue;
@@ -46,31 +47,24 @@ pub(crate) fn consume(shop: &Shop, mut rng: Rng, mut books: Books) {
     }
 }
 
+/// A delivery stays with one process, so it ends when that process dies.
 fn deliver(shop: &Shop, id: usize, rng: &mut Rng, books: &mut Books) -> Result<(), Unpaid> {
     let worker = &shop.workers[rng.index(shop.workers.len())];
-    let (created_at_ms, is_expiring) = shop.with(id, |payment| (payment.created_at_ms, payment.is_expiring));
-    let mut call = worker.executor(is_expiring).ok_or(Unpaid::Retry)?.run_with(
-        &id.to_string(),
-        json!({"operation": true, "step_resolver": true, "created_at_ms": created_at_ms}),
-    );
-    let mut event = next(&mut call)?;
-    if event["event"] == "began" {
-        let fence = event["fence"].as_str().unwrap().parse().unwrap();
-        shop.with(id, |payment| payment.attempts.push((fence, worker.library)));
-        let mut attempt = Attempt {
-            shop,
-            worker,
-            books,
-            call,
-            id,
-            fence,
-        };
-        event = attempt.work()?;
+    let is_expiring = shop.with(id, |payment| payment.is_expiring);
+    let executors = worker.executors(is_expiring).ok_or(Unpaid::Retry)?;
+    let mut delivery = Delivery {
+        shop,
+        worker,
+        books,
+        id,
+    };
+    let mut values = Vec::new();
+    for (effect, once) in EFFECTS.into_iter().zip(executors.iter()) {
+        values.push(delivery.run(effect, once)?);
     }
-    if event["event"] != "replayed" && event["stored"] != true {
-        return Err(Unpaid::Retry);
-    }
-    shop.with(id, |payment| payment.results.insert(event["value"].to_string()));
+    shop.with(id, |payment| {
+        payment.results.insert(Value::from(values).to_string())
+    });
     Ok(())
 }
 
@@ -84,71 +78,75 @@ fn next(call: &mut Call) -> Result<Value, Unpaid> {
     Ok(event)
 }
 
-struct Attempt<'a> {
+struct Delivery<'a> {
     shop: &'a Shop,
     worker: &'a Worker,
     books: &'a mut Books,
-    call: Call,
     id: usize,
-    fence: u64,
 }
 
-impl Attempt<'_> {
-    /// Returns the last event of the call.
-    fn work(&mut self) -> Result<Value, Unpaid> {
-        self.call.send(json!({"do": "derive", "name": "bank"}));
-        let derived = next(&mut self.call)?;
-        let bank_key = derived["value"].as_str().ok_or(Unpaid::Retry)?;
-        match Result::<Vec<_>, _>::from_iter(STEPS.into_iter().map(|name| self.step(name, bank_key))) {
-            Ok(values) => next(self.call.returns(values)),
-            Err(unpaid) => {
-                // The first instruction may only end the work of a step.
-                self.call.tell("fail").tell("fail");
-                Err(unpaid)
-            }
+impl Delivery<'_> {
+    /// Returns the stored value of the effect.
+    fn run(&mut self, effect: Effect, once: &Executor) -> Result<Value, Unpaid> {
+        self.pass(Point::BeforeCall(effect))?;
+        let created_at_ms = self.shop.with(self.id, |payment| payment.created_at_ms);
+        let fingerprint = format!("order-{}", self.id);
+        let mut call = once.run_with(
+            &self.id.to_string(),
+            json!({"operation": true, "fingerprint": fingerprint, "created_at_ms": created_at_ms}),
+        );
+        let result = self.follow(effect, &mut call);
+        if result.is_err() {
+            // Work that still runs would renew its hold, and keep the effect from a successor.
+            call.tell("fail");
         }
+        result
     }
 
-    fn step(&mut self, name: &'static str, bank_key: &str) -> Result<Value, Unpaid> {
-        self.pass(Point::BeforeStep(name))?;
-        let options = json!({"repeatable": name == "authorize", "resolver": name == "ledger"});
-        self.call.step_with(name, options);
+    /// Acts for the work and the resolver until the call ends.
+    fn follow(&mut self, effect: Effect, call: &mut Call) -> Result<Value, Unpaid> {
         loop {
-            let event = next(&mut self.call)?;
+            let event = next(call)?;
             match event["event"].as_str().unwrap() {
-                "began" => self.cause_effect(name, bank_key)?,
-                "resolving" => self.resolve(name, event["forgotten"] == true),
-                "stepped" => return Ok(event["value"].clone()),
+                "began" => self.work(effect, event["fence"].as_str().unwrap().parse().unwrap(), call)?,
+                "resolving" => self.resolve(effect, event["forgotten"] == true, call),
+                "replayed" => return Ok(event["value"].clone()),
+                "executed" if event["stored"] == true => return Ok(event["value"].clone()),
                 _ => return Err(Unpaid::Retry),
             }
         }
     }
 
-    fn cause_effect(&mut self, name: &'static str, bank_key: &str) -> Result<(), Unpaid> {
-        self.pass(Point::BeforeEffect(name))?;
-        let value = match name {
-            "authorize" => {
+    fn work(&mut self, effect: Effect, fence: u64, call: &mut Call) -> Result<(), Unpaid> {
+        let attempt = (effect, fence, self.worker.library);
+        self.shop.with(self.id, |payment| payment.attempts.push(attempt));
+        call.send(json!({"do": "derive", "name": "bank"}));
+        let derived = next(call)?;
+        let bank_key = derived["value"].as_str().ok_or(Unpaid::Retry)?;
+        self.pass(Point::BeforeEffect(effect))?;
+        let value = match effect {
+            Effect::Authorize => {
                 self.books.authorize(self.id, bank_key);
                 Some(json!(bank_key))
             }
-            "ledger" => self.books.post_entry(self.id, self.fence).map(Value::from),
-            _ => {
+            Effect::Ledger => self.books.post_entry(self.id, fence).map(Value::from),
+            Effect::Receipt => {
                 self.books.send_receipt(self.id);
                 Some(json!("sent"))
             }
         };
-        self.pass(Point::AfterEffect(name))?;
+        self.pass(Point::AfterEffect(effect))?;
         match value {
-            Some(value) => self.call.returns(value),
+            Some(value) => call.returns(value),
             None => {
                 self.shop.with(self.id, |payment| payment.is_entry_refused = true);
-                self.call.tell("no_effect")
+                call.tell("no_effect")
             }
         };
         Ok(())
     }
 
-    fn resolve(&mut self, name: &str, is_forgotten: bool) {
+    fn resolve(&mut self, effect: Effect, is_forgotten: bool, call: &mut Call) {
         let fault = self.shop.with(self.id, |payment| {
             payment.doubts.extend(is_forgotten.then_some(self.worker.library));
             payment
@@ -157,18 +155,19 @@ impl Attempt<'_> {
                 .map(|(fault, _)| fault)
         });
         if fault == Some(Fault::FailAndRetry) && self.shop.is_provider_down.load(SeqCst) {
-            self.call.tell("unknown");
-        } else if name == "ledger" {
-            match self.books.find_entry(self.id, self.fence) {
-                Some(entry) => self.call.returns(entry),
-                None => self.call.tell("run_again"),
+            self.shop.with(self.id, |payment| payment.has_met_outage = true);
+            call.tell("unknown");
+        } else if effect == Effect::Ledger {
+            match self.books.find_entry(self.id) {
+                Some(entry) => call.returns(entry),
+                None => call.tell("run_again"),
             };
         } else {
             // A mail server checks no token, so the old worker may still send. A lost receipt is better than a second one.
-            assert_eq!(name, "receipt");
+            assert_eq!(effect, Effect::Receipt);
             self.shop
                 .with(self.id, |payment| payment.is_receipt_assumed = true);
-            self.call.returns("sent");
+            call.returns("sent");
         }
     }
 

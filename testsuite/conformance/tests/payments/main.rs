@@ -1,4 +1,4 @@
-//! Workers of all languages take payments of three steps from a queue that delivers again, while the server forgets
+//! Workers of all languages take payments of three effects from a queue that delivers again, while the server forgets
 //! records in every known way. No effect may happen twice, and every payment must end.
 //!
 //! Every second payment has no `created_at`. This control group meets the same faults, and each loss must repeat one of
@@ -30,9 +30,9 @@ use idem_harness::walctl;
 use serde_json::json;
 
 use books::Books;
-use delivery::{STEPS, consume};
+use delivery::consume;
 use shop::{Fault, Payment, Point, Shop};
-use workers::{HOLD_MS, SHORT_RETENTION_MS, Worker};
+use workers::{EFFECTS, Effect, HOLD_MS, SHORT_RETENTION_MS, Worker};
 
 /// The calls that run at once.
 const CONSUMERS: u64 = 14;
@@ -92,7 +92,7 @@ impl Trial<'_> {
                 let fault = match number {
                     1 | 8 | 15 | 22 => Some((Fault::Kill, self.any_point())),
                     4 | 11 | 18 => Some((Fault::Pause(self.rng.below(2 * HOLD_MS)), self.any_point())),
-                    6 => Some((Fault::PauseUntilPaid, Point::BeforeEffect("ledger"))),
+                    6 => Some((Fault::PauseUntilPaid, Point::BeforeEffect(Effect::Ledger))),
                     _ => None,
                 };
                 self.create(false, fault)
@@ -110,19 +110,19 @@ impl Trial<'_> {
         }
         cluster.wait_until_whole();
         let changed_language = |payment: &Payment| {
-            BTreeSet::from_iter(payment.attempts.iter().map(|(_, library)| library.language())).len() > 1
+            BTreeSet::from_iter(payment.attempts.iter().map(|(.., library)| library.language())).len() > 1
         };
         assert!(self.count(&ids, changed_language) > 0);
         assert!(self.count(&ids, |payment| payment.is_entry_refused) > 0);
         assert_eq!(self.report("crashes", &ids), (0, 0));
     }
 
-    /// The retention passes for finished payments, and for payments whose last step has failed after its effect.
+    /// The retention passes for finished payments, and for payments whose last call has failed after its effect.
     fn let_retentions_pass(&mut self) {
         self.shop.is_provider_down.store(true, SeqCst);
         let [finished, retried, dropped] =
             [None, Some(Fault::FailAndRetry), Some(Fault::FailAndDrop)].map(|fault| {
-                let fault = fault.map(|fault| (fault, Point::AfterEffect("receipt")));
+                let fault = fault.map(|fault| (fault, Point::AfterEffect(Effect::Receipt)));
                 Vec::from_iter((0..quick_or_long(4, 20)).map(|_| self.create(true, fault)))
             });
         self.shop.wait_until_paid(&finished);
@@ -134,7 +134,7 @@ impl Trial<'_> {
         wait_ms("the retention has passed", SHORT_RETENTION_MS + 100);
         let has_ended_early = |payment: &Payment| payment.has_had_fault && !payment.results.is_empty();
         assert_eq!(self.count(&failed, has_ended_early), 0);
-        assert!(self.count(&retried, |payment| payment.attempts.len() > 1) > 0);
+        assert!(self.count(&retried, |payment| payment.has_met_outage) > 0);
 
         self.shop.is_provider_down.store(false, SeqCst);
         let is_unpaid = |id: &&usize| self.shop.with(**id, |payment| payment.results.is_empty());
@@ -142,16 +142,16 @@ impl Trial<'_> {
             self.shop.publish(*id);
         }
         self.shop.wait_until_paid(&[&finished[..], &failed].concat());
-        let (doubts, duplicates) = self.report("the retention of a result", &finished);
-        assert!(doubts > 0 && duplicates > 0);
-        // The kept record of a failed payment knows its age, so even the control group is safe.
         for (fault, ids) in [
+            ("the retention of a result", finished),
             ("a retention with retries", retried),
             ("a retention without retries", dropped),
         ] {
             let (doubts, duplicates) = self.report(fault, &ids);
-            assert!(doubts > 0 && duplicates == 0);
+            assert!(doubts > 0 && duplicates > 0);
         }
+        // The record of a failed call does not expire, so not even the control group sends a second receipt.
+        assert!(failed.iter().all(|id| self.books.effects(*id).receipts <= 1));
     }
 
     /// The whole cluster is lost, and a single server replaces it.
@@ -195,12 +195,12 @@ impl Trial<'_> {
 
     /// Runs payments before and after `fall_behind`. Then `forget` loses records, and the queue delivers all payments again.
     ///
-    /// Some workers are in the middle of a step during both events, and redeliveries never stop.
+    /// Some workers are in the middle of an effect during both events, and redeliveries never stop.
     fn lose(&mut self, fault: &str, fall_behind: impl FnOnce(), forget: impl FnOnce()) {
         self.shop.is_provider_down.store(true, SeqCst);
-        let mut ids = self.run_with_slow_payments(Point::BeforeEffect("ledger"));
+        let mut ids = self.run_with_slow_payments(Point::BeforeEffect(Effect::Ledger));
         fall_behind();
-        ids.extend(self.run_with_slow_payments(Point::AfterEffect("ledger")));
+        ids.extend(self.run_with_slow_payments(Point::AfterEffect(Effect::Ledger)));
         // A delayed BEGIN makes an operation seem younger, so the promise excludes those created just before a loss.
         wait_ms("the newest payment is one hold old", HOLD_MS);
         let doubts = self.count(&ids, |payment| !payment.doubts.is_empty());
@@ -241,7 +241,8 @@ impl Trial<'_> {
         {
             let effects = self.books.effects(id);
             let has_receipt = effects.receipts == 1 || (effects.receipts == 0 && payment.is_receipt_assumed);
-            let tokens = BTreeSet::from_iter(payment.attempts.iter().map(|(fence, _)| fence));
+            let tokens =
+                BTreeSet::from_iter(payment.attempts.iter().map(|(effect, fence, _)| (effect, fence)));
             assert!(
                 (effects.authorizations, effects.entries, has_receipt) == (1, 1, true)
                     && payment.results.len() == 1
@@ -251,7 +252,7 @@ impl Trial<'_> {
         }
         for library in Library::value_variants() {
             let has_resolved = payments.iter().any(|payment| payment.doubts.contains(library));
-            assert!(has_resolved, "{library:?} has resolved no forgotten step");
+            assert!(has_resolved, "{library:?} has resolved no forgotten effect");
         }
     }
 
@@ -303,11 +304,11 @@ impl Trial<'_> {
     }
 
     fn any_point(&mut self) -> Point {
-        let step = self.rng.pick(&STEPS);
+        let effect = self.rng.pick(&EFFECTS);
         self.rng.pick(&[
-            Point::BeforeStep(step),
-            Point::BeforeEffect(step),
-            Point::AfterEffect(step),
+            Point::BeforeCall(effect),
+            Point::BeforeEffect(effect),
+            Point::AfterEffect(effect),
         ])
     }
 }

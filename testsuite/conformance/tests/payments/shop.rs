@@ -9,7 +9,7 @@ use idem_harness::progress::Progress;
 use idem_harness::rng::Rng;
 use idem_harness::wait::{TIMEOUT, wait_up_to};
 
-use crate::workers::Worker;
+use crate::workers::{Effect, Worker};
 
 /// What happens to the first attempt that reaches a [`Point`].
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -27,12 +27,12 @@ pub(crate) enum Fault {
     FailAndDrop,
 }
 
-/// A place in the work, with the name of a step.
+/// A place in the delivery of a payment.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Point {
-    BeforeStep(&'static str),
-    BeforeEffect(&'static str),
-    AfterEffect(&'static str),
+    BeforeCall(Effect),
+    BeforeEffect(Effect),
+    AfterEffect(Effect),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -45,11 +45,13 @@ pub(crate) struct Payment {
     pub(crate) has_had_fault: bool,
     /// The payment's messages that are in the queue or with a worker.
     pub(crate) unacknowledged: usize,
-    /// The token and the library of each attempt.
-    pub(crate) attempts: Vec<(u64, Library)>,
-    /// The library of each resolver that was asked about a forgotten step.
+    /// The effect, the token and the library of each attempt.
+    pub(crate) attempts: Vec<(Effect, u64, Library)>,
+    /// The library of each resolver that was asked about a forgotten effect.
     pub(crate) doubts: Vec<Library>,
     pub(crate) results: BTreeSet<String>,
+    /// Whether a resolver had no answer during an outage.
+    pub(crate) has_met_outage: bool,
     pub(crate) is_receipt_assumed: bool,
     pub(crate) is_entry_refused: bool,
 }

@@ -8,9 +8,25 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 pub(crate) const HOLD_MS: u64 = 2000;
-/// The retention and `resume_for` of the payments that expire during the test.
+/// The retention of the payments that expire during the test.
 pub(crate) const SHORT_RETENTION_MS: u64 = 5000;
 const LONG_RETENTION_MS: u64 = 86_400_000;
+
+/// Each effect has its own executor, which treats an abandoned attempt in its own way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Effect {
+    /// Repeatable, because the bank deduplicates by a derived key.
+    Authorize,
+    /// The resolver looks for the entry.
+    Ledger,
+    /// The resolver assumes that the receipt was sent.
+    Receipt,
+}
+
+pub(crate) const EFFECTS: [Effect; 3] = [Effect::Authorize, Effect::Ledger, Effect::Receipt];
+
+/// The executors of one process, in the order of [`EFFECTS`].
+type Executors = Arc<[Executor; 3]>;
 
 pub(crate) struct Worker {
     pub(crate) library: Library,
@@ -22,29 +38,29 @@ pub(crate) struct Worker {
 struct Process {
     agent: Arc<Agent>,
     store: Value,
-    lasting: Arc<Executor>,
-    expiring: Arc<Executor>,
+    lasting: Executors,
+    expiring: Executors,
 }
 
 impl Process {
     fn open(agent: Arc<Agent>, store: Value) -> Process {
-        let open = |retention_ms: u64| {
+        let open = |effect: Effect, retention_ms: u64| {
             let options = json!({
-                "prefix": "pay:",
-                "resumable": true,
+                "prefix": format!("{effect:?}:"),
+                "repeatable": effect == Effect::Authorize,
+                "resolver": effect != Effect::Authorize,
                 "hold_ms": HOLD_MS,
                 "renew_for_ms": retention_ms - HOLD_MS,
                 "retention_ms": retention_ms,
-                "resume_for_ms": retention_ms,
                 // The queue repeats a failed call, so no call needs to outlast an outage.
                 "retry_for_ms": 1000,
                 "settle_for_ms": 1000,
             });
-            Arc::new(agent.try_open(&store, &options).unwrap())
+            agent.try_open(&store, &options).unwrap()
         };
         Process {
-            lasting: open(LONG_RETENTION_MS),
-            expiring: open(SHORT_RETENTION_MS),
+            lasting: Arc::new(EFFECTS.map(|effect| open(effect, LONG_RETENTION_MS))),
+            expiring: Arc::new(EFFECTS.map(|effect| open(effect, SHORT_RETENTION_MS))),
             agent,
             store,
         }
@@ -61,7 +77,7 @@ impl Worker {
     }
 
     /// `None` while the worker is paused or restarts.
-    pub(crate) fn executor(&self, is_expiring: bool) -> Option<Arc<Executor>> {
+    pub(crate) fn executors(&self, is_expiring: bool) -> Option<Executors> {
         drop(self.fault.try_lock().ok()?);
         let process = self.process.lock().unwrap();
         Some(Arc::clone(if is_expiring {
@@ -71,7 +87,7 @@ impl Worker {
         }))
     }
 
-    /// Later calls use `store`. Running calls continue with the old one.
+    /// Later deliveries use `store`. Running deliveries continue with the old one.
     pub(crate) fn move_to(&self, store: &Value) {
         let mut process = self.process.lock().unwrap();
         *process = Process::open(Arc::clone(&process.agent), store.clone());
