@@ -5,14 +5,13 @@
 use std::collections::HashMap;
 use std::error::Error;
 use std::fmt::{Debug, Display};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use idem_client::redis::Client;
 use idem_client::{
     AbandonedOperation, CallOptions, Encryption, ExecuteError, IdempotentExecutor, KeyFile, NotCompleted,
-    Operation, Outcome, RedisStore, Resolution, ServerAddress, Step, StepError, WorkError,
+    Operation, Outcome, RedisStore, Resolution, ServerAddress, WorkError,
 };
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -115,10 +114,8 @@ fn open(store: &Value, options: &Value) -> Result<Executor, Box<dyn Error>> {
             ("wait_ms", Some(time), _) => builder.wait(time),
             ("settle_for_ms", Some(time), _) => builder.settle_for(time),
             ("renew_for_ms", Some(time), _) => builder.renew_for(time),
-            ("resume_for_ms", Some(time), _) => builder.resume_for(time),
             ("keep_unresolved", ..) => builder.keep_unresolved(value == true),
             ("abort_on_error", ..) => builder.abort_on_error(value == true),
-            ("resumable", ..) => builder.resumable(value == true),
             ("repeatable", ..) => builder.repeatable(value == true),
             ("repeat_for_ms", Some(time), _) => builder.repeat_for(time),
             ("repeat_unlimited", ..) => builder.repeat_for(Duration::MAX),
@@ -131,9 +128,7 @@ fn open(store: &Value, options: &Value) -> Result<Executor, Box<dyn Error>> {
         };
     }
     if options["resolver"] == true {
-        return Ok(builder
-            .resolve_abandoned(|abandoned| resolve(None, abandoned))
-            .build()?);
+        return Ok(builder.resolve_abandoned(resolve).build()?);
     }
     Ok(builder.build()?)
 }
@@ -149,15 +144,7 @@ async fn answer(once: Executor, request: Value) -> Value {
         retention: duration(&request["retention_ms"]),
     };
     let fingerprint = request["fingerprint"].as_str().map(str::as_bytes);
-    let with_operation = |mut operation: Operation<_>| {
-        if request["step_resolver"] == true {
-            operation.resolve_steps(|name, abandoned| resolve(Some(name), abandoned));
-        }
-        let began =
-            json!({"key": String::from_utf8_lossy(operation.key()), "fence": operation.fence().to_string()});
-        work(Some(operation), began)
-    };
-    let plain = || work(None, json!({}));
+    let (plain, with_operation) = (|| work(None), |operation| work(Some(operation)));
     match (request["operation"] == true, request["value_only"] == true) {
         (false, false) => outcome(once.execute_once(key, fingerprint, options, plain).await),
         (false, true) => value(once.run_once(key, fingerprint, options, plain).await),
@@ -181,74 +168,38 @@ impl Drop for Signal {
     }
 }
 
-type Work = Pin<Box<dyn Future<Output = Result<Value, WorkError>> + Send>>;
-
-fn work(operation: Option<Operation<RedisStore>>, mut began: Value) -> Work {
-    Box::pin(async move {
-        began["event"] = "began".into();
-        print(began);
-        let (signal, mut last_error) = (Signal, None);
-        let result = loop {
-            let next = instruction().await;
-            let name = next["name"].as_str().unwrap_or_default();
-            match (next["do"].as_str().unwrap(), &operation) {
-                ("return", _) => {
-                    std::thread::sleep(duration(&next["block_ms"]).unwrap_or_default());
-                    break Ok(next["value"].clone());
-                }
-                ("no_effect", _) => break Err(WorkError::no_effect("not sent")),
-                ("rethrow", _) => break Err(WorkError::from(Option::<StepError>::unwrap(last_error))),
-                ("derive", Some(operation)) => {
-                    print(json!({"event": "derived", "value": operation.derive(name).unwrap()}))
-                }
-                ("step", Some(operation)) => last_error = step(operation, name, &next).await.err(),
-                _ => break Err("failed".into()),
+async fn work(operation: Option<Operation>) -> Result<Value, WorkError> {
+    let mut began = json!({"event": "began"});
+    if let Some(operation) = &operation {
+        began["key"] = String::from_utf8_lossy(operation.key()).into();
+        began["fence"] = operation.fence().to_string().into();
+    }
+    print(began);
+    let signal = Signal;
+    let result = loop {
+        let next = instruction().await;
+        match (next["do"].as_str().unwrap(), &operation) {
+            ("return", _) => {
+                std::thread::sleep(duration(&next["block_ms"]).unwrap_or_default());
+                break Ok(next["value"].clone());
             }
-        };
-        std::mem::forget(signal);
-        result
-    })
-}
-
-async fn step(operation: &Operation<RedisStore>, name: &str, flags: &Value) -> Result<(), StepError> {
-    let inner = || work(Some(operation.clone()), json!({"step": name}));
-    let mut step = Step::new(name);
-    if let Some(fingerprint) = flags["fingerprint"].as_str() {
-        step = step.fingerprint(fingerprint);
-    }
-    if flags["repeatable"] == true {
-        step = step.repeatable();
-    }
-    if let Some(repeat_for) = duration(&flags["repeat_for_ms"]) {
-        step = step.repeat_for(repeat_for);
-    }
-    if flags["repeat_unlimited"] == true {
-        step = step.repeat_for(Duration::MAX);
-    }
-    let result = if flags["resolver"] == true {
-        operation
-            .step_with_resolver(step, |abandoned| resolve(None, abandoned), inner)
-            .await
-    } else {
-        operation.step(step, inner).await
+            ("no_effect", _) => break Err(WorkError::no_effect("not sent")),
+            ("derive", Some(operation)) => {
+                let derived = operation.derive(next["name"].as_str().unwrap()).unwrap();
+                print(json!({"event": "derived", "value": derived}));
+            }
+            _ => break Err("failed".into()),
+        }
     };
-    print(match &result {
-        Ok(value) => json!({"event": "stepped", "step": name, "value": value}),
-        Err(StepError::Work(..)) => json!({"event": "step_error", "step": name, "kind": "work"}),
-        Err(StepError::NoEffect(..)) => json!({"event": "step_error", "step": name, "kind": "no_effect"}),
-        Err(_) => json!({"event": "step_error", "step": name}),
-    });
-    result.map(drop)
+    std::mem::forget(signal);
+    result
 }
 
-async fn resolve(step: Option<String>, abandoned: AbandonedOperation) -> Resolution<Value> {
+async fn resolve(abandoned: AbandonedOperation) -> Resolution<Value> {
     let owner = String::from_utf8_lossy(&abandoned.owner);
     let mut event = json!({"event": "resolving", "owner": owner, "forgotten": abandoned.forgotten});
     event["key"] = String::from_utf8_lossy(&abandoned.key).into();
     event["derived"] = abandoned.derive("bank").unwrap().into();
-    if let Some(step) = step {
-        event["step"] = step.into();
-    }
     print(event);
     let mut next = instruction().await;
     match next["do"].as_str().unwrap() {
@@ -258,7 +209,7 @@ async fn resolve(step: Option<String>, abandoned: AbandonedOperation) -> Resolut
     }
 }
 
-fn outcome<E: Debug + Display>(result: Result<Outcome<Value>, ExecuteError<Value, E>>) -> Value {
+fn outcome(result: Result<Outcome<Value>, ExecuteError<Value, WorkError>>) -> Value {
     match result {
         Ok(Outcome::Executed { value, stored }) => {
             json!({"event": "executed", "value": value, "stored": stored})
@@ -273,7 +224,7 @@ fn outcome<E: Debug + Display>(result: Result<Outcome<Value>, ExecuteError<Value
     }
 }
 
-fn value<E: Debug + Display>(result: Result<Value, NotCompleted<Value, E>>) -> Value {
+fn value(result: Result<Value, NotCompleted<Value, WorkError>>) -> Value {
     let error = match result {
         Ok(value) => return json!({"event": "value", "value": value}),
         Err(error) => error,
@@ -284,12 +235,6 @@ fn value<E: Debug + Display>(result: Result<Value, NotCompleted<Value, E>>) -> V
             event["retry_after_ms"] = json!(retry_after.map(|time| time.as_millis()));
         }
         NotCompleted::Abandoned { forgotten, .. } => event["forgotten"] = (*forgotten).into(),
-        NotCompleted::Failed(ExecuteError::Step { name, reason }) => {
-            event["step"] = name.as_str().into();
-            if let NotCompleted::Abandoned { forgotten, .. } = **reason {
-                event["forgotten"] = forgotten.into();
-            }
-        }
         _ => {}
     }
     event["value"] = error.into_value().into();

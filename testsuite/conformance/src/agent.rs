@@ -101,7 +101,7 @@ impl Agent {
         let mut call = self.request(json!({"do": "open", "store": store, "options": options}));
         // The agent may still be starting.
         call.receive(5 * TIMEOUT);
-        match call.next() {
+        match call.next_event() {
             event if event["event"] == "opened" => Ok(Executor {
                 agent: Arc::clone(self),
                 id: call.id,
@@ -205,27 +205,6 @@ impl Call {
         self
     }
 
-    /// Makes the work begin a step. `flag` is empty, `repeatable` or `resolver`.
-    pub fn step(&mut self, name: &str, flag: &str) -> &mut Call {
-        let (repeatable, resolver) = (flag == "repeatable", flag == "resolver");
-        self.step_with(name, json!({"repeatable": repeatable, "resolver": resolver}))
-    }
-
-    /// Makes the work begin a step with further `fields` of the instruction.
-    pub fn step_with(&mut self, name: &str, fields: Value) -> &mut Call {
-        self.send(merged(json!({"do": "step", "name": name}), fields));
-        self
-    }
-
-    /// Asserts that the work of a step runs, and that the library stores `value`.
-    #[track_caller]
-    pub fn runs(&mut self, name: &str, value: u32) -> &mut Call {
-        self.step(name, "").returns(value);
-        self.expect(&format!("began {name}"));
-        self.expect(&format!("stepped {name} {value}"));
-        self
-    }
-
     /// The next event other than `signalled`, whose order differs between libraries. `None` after the agent's exit or
     /// after `timeout`.
     pub fn try_next(&mut self, timeout: Duration) -> Option<Value> {
@@ -243,8 +222,9 @@ impl Call {
         Some(())
     }
 
+    /// Asserts that an event other than `signalled` arrives, and returns it.
     #[track_caller]
-    fn next(&mut self) -> Value {
+    pub fn next_event(&mut self) -> Value {
         match self.try_next(TIMEOUT) {
             Some(event) => checked(event),
             None => panic!(
@@ -257,7 +237,7 @@ impl Call {
     /// Asserts the [`summary`] of the next event, and returns the event.
     #[track_caller]
     pub fn expect(&mut self, expected: &str) -> Value {
-        let event = self.next();
+        let event = self.next_event();
         assert!(
             summary(&event) == expected,
             "expected `{expected}`, got {:.500}",
@@ -269,27 +249,8 @@ impl Call {
     /// Asserts only the name of the next event, and returns the event.
     #[track_caller]
     pub fn expect_any(&mut self, name: &str) -> Value {
-        let event = self.next();
+        let event = self.next_event();
         assert!(event["event"] == name, "expected `{name}`, got {event}");
-        event
-    }
-
-    /// The next event other than `step_error`. After an error that ends the attempt, only some libraries resume the work.
-    #[track_caller]
-    pub fn outcome(&mut self) -> Value {
-        loop {
-            let event = self.next();
-            if event["event"] != "step_error" {
-                return event;
-            }
-        }
-    }
-
-    /// Asserts that the attempt ends with this error, although the work tries to return a value.
-    #[track_caller]
-    pub fn ends(&mut self, expected: &str) -> Value {
-        let event = self.returns("ignores the error").outcome();
-        assert!(summary(&event) == expected, "expected `{expected}`, got {event}");
         event
     }
 
@@ -344,9 +305,9 @@ fn checked(event: Value) -> Value {
     event
 }
 
-/// The event's name, kind, step and value, such as `executed 7` or `error abandoned ledger`.
+/// The event's name, kind and value, such as `executed 7` or `error abandoned`.
 pub fn summary(event: &Value) -> String {
-    let names = ["event", "kind", "step"].map(|field| event[field].as_str().map(str::to_owned));
+    let names = ["event", "kind"].map(|field| event[field].as_str().map(str::to_owned));
     let value = Some(&event["value"]).filter(|value| !value.is_null());
     let unstored = (event["stored"] == false).then(|| "unstored".to_owned());
     let words = names.into_iter().chain([value.map(Value::to_string), unstored]);

@@ -45,10 +45,9 @@ impl Command {
         String::from_utf8_lossy(&self.0[index]).into_owned()
     }
 
-    /// The action, and the name of the step if there is one: `BEGIN` or `BEGIN#ledger`.
+    /// The action, such as `BEGIN`.
     pub(crate) fn name(&self) -> String {
-        let (key, action) = (self.word(1), self.word(2).to_uppercase());
-        action + key.find('#').map_or("", |at| &key[at..])
+        self.word(2).to_uppercase()
     }
 
     pub(crate) fn owner(&self) -> String {

@@ -51,12 +51,6 @@ impl Scene {
         self.try_open(options).unwrap()
     }
 
-    /// Creates an executor whose work may have steps.
-    #[track_caller]
-    pub(crate) fn open_resumable(&self, options: Value) -> Executor {
-        self.open(merged(json!({"resumable": true}), options))
-    }
-
     /// Later executors run in a new process, which the case may pause, block or kill.
     pub(crate) fn use_own_agent(&mut self, library: Library) -> Arc<Agent> {
         self.agent = Agent::start_warm(library, self.server);
@@ -185,21 +179,6 @@ impl Scene {
     pub(crate) fn abandon_as(&self, key: &str, owner: &str) {
         self.ask(&format!("IDEM {key} BEGIN - {owner} 600000 HOLD 1 KEEP"));
         self.wait_until_abandoned(key);
-    }
-
-    /// Leaves the step `s` of a worker `dead` that holds it for `hold_ms`. The operation has no fingerprint.
-    pub(crate) fn plant_step(&self, key: &str, hold_ms: u64) {
-        let fingerprint = vectors("/operations/0/step_fingerprint");
-        let fingerprint = fingerprint.as_str().unwrap();
-        self.ask(&format!(
-            "IDEM {key}#s BEGIN {fingerprint} dead 600000 HOLD {hold_ms} KEEP"
-        ));
-    }
-
-    #[track_caller]
-    pub(crate) fn abandon_step(&self, key: &str) {
-        self.plant_step(key, 1);
-        self.wait_until_abandoned(&format!("{key}#s"));
     }
 
     #[track_caller]

@@ -21,6 +21,7 @@ list!(calls, Scene:
     a_removed_record_does_not_hide_the_value,
     failed_work_stays_pending,
     abort_on_error_lets_a_retry_run,
+    no_effect_lets_a_retry_run,
     waiting_duplicates_get_the_first_result,
     digests_equal_the_vectors,
 );
@@ -39,12 +40,11 @@ fn a_run_takes_two_commands_and_a_repeat_one(scene: &mut Scene) {
     assert!(begins[0].0[4].len() >= 16 && begins[0].0[4] != begins[1].0[4]);
     once.idle().expect("idle");
     assert_eq!(scene.proxy.take(), "BEGIN COMPLETE BEGIN");
-    // The age needs no command of its own, and a step takes two as well.
-    let once = scene.open_resumable(json!({}));
+    // The age needs no command of its own, and neither does the fencing token.
     let mut call = once.operating_with("aged", json!({"created_at_ms": now_ms()}));
-    call.runs("s", 1).returns(7).expect("executed 7");
+    call.returns(7).expect("executed 7");
     once.idle().expect("idle");
-    assert_eq!(scene.proxy.take(), "BEGIN BEGIN#s COMPLETE#s COMPLETE");
+    assert_eq!(scene.proxy.take(), "BEGIN COMPLETE");
 }
 
 fn duplicates_do_not_run(scene: &mut Scene) {
@@ -108,8 +108,6 @@ fn invalid_input_sends_nothing(scene: &mut Scene) {
         (json!({"hold_ms": 0}), "hold"),
         (json!({"hold_ms": 2000, "retention_ms": 1000}), "hold"),
         (json!({"settle_for_ms": 0}), "settle"),
-        (json!({"resume_for_ms": 86_399_999}), "resume_for"),
-        (json!({"resume_for_ms": 604_800_001}), "resume_for"),
     ] {
         assert_invalid(&scene.try_open(options).err().unwrap(), word);
     }
@@ -126,11 +124,11 @@ fn invalid_input_sends_nothing(scene: &mut Scene) {
         ("k", json!({"created_at_ms": YEAR_2001_MS - 1}), "created_at"),
         ("k", json!({"created_at_ms": now_ms() + 90_000}), "created_at"),
     ] {
-        assert_invalid(&once.run_with(key, fields).outcome(), word);
+        assert_invalid(&once.run_with(key, fields).next_event(), word);
     }
     let expiring = scene.open(json!({"keep_unresolved": false}));
     let mut call = expiring.run_with("k", json!({"created_at_ms": now_ms()}));
-    assert_invalid(&call.outcome(), "keep_unresolved");
+    assert_invalid(&call.next_event(), "keep_unresolved");
     assert_eq!(scene.proxy.connections(), 0);
 }
 
@@ -145,8 +143,8 @@ fn values_round_trip_between_languages(scene: &mut Scene) {
             (format!("b{index}"), &other, &once),
         ] {
             let (executed, replayed) = (
-                first.began(&key).returns(value.clone()).outcome(),
-                second.run(&key).outcome(),
+                first.began(&key).returns(value.clone()).next_event(),
+                second.run(&key).next_event(),
             );
             assert_eq!(
                 [&executed["event"], &executed["value"]],
@@ -165,7 +163,7 @@ fn an_oversized_value_is_never_aborted(scene: &mut Scene) {
     scene.use_own_agent(scene.library);
     let once = scene.open(json!({"abort_on_error": true}));
     let value = Value::from("x".repeat((4 << 20) - 1));
-    let error = once.began("k").returns(value.clone()).outcome();
+    let error = once.began("k").returns(value.clone()).next_event();
     assert!(error["kind"] == "unstorable" && error["value"] == value);
     once.idle().expect("idle");
     assert_eq!(scene.proxy.take(), "BEGIN");
@@ -198,6 +196,13 @@ fn abort_on_error_lets_a_retry_run(scene: &mut Scene) {
     once.began("k").tell("fail").expect("error work");
     assert_eq!(scene.proxy.take(), "BEGIN ABORT");
     once.executes("k");
+}
+
+fn no_effect_lets_a_retry_run(scene: &mut Scene) {
+    let once = scene.open(json!({}));
+    once.began("k").tell("no_effect").expect("error no_effect");
+    once.operating("k").tell("no_effect").expect("error no_effect");
+    assert_eq!(scene.proxy.take(), "BEGIN ABORT BEGIN ABORT");
 }
 
 fn waiting_duplicates_get_the_first_result(scene: &mut Scene) {

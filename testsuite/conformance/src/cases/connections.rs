@@ -146,7 +146,7 @@ fn no_error_contains_a_password(scene: &mut Scene) {
         scene.store["urls"] = json!([url]);
         let error = scene
             .try_open(json!({}))
-            .map_or_else(|error| error, |once| once.run("k").outcome());
+            .map_or_else(|error| error, |once| once.run("k").next_event());
         assert!(summary(&error).starts_with("error"), "{error}");
         let texts = error.to_string() + &agent.process.stderr();
         for secret in vector_list("/passwords/secrets") {

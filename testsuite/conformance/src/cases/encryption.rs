@@ -15,13 +15,11 @@ use crate::scene::{Scene, vector_list, vectors};
 
 list!(encryption, Scene:
     the_format_equals_the_vectors,
-    step_inputs_equal_the_vectors,
     no_file_contains_a_result,
     a_missing_key_is_an_error_and_never_a_second_run,
     a_moved_or_damaged_result_is_an_error,
     a_repeated_complete_has_the_same_bytes,
     plaintext_needs_the_migration_option,
-    a_migration_finds_the_steps_of_a_plain_attempt,
     a_bad_key_file_is_refused,
 );
 
@@ -39,10 +37,6 @@ pub(super) fn try_open(scene: &Scene, changes: Value, options: Value) -> Result<
 
 fn encrypting(scene: &Scene) -> Executor {
     try_open(scene, json!({}), json!({})).unwrap()
-}
-
-fn encrypting_steps(scene: &Scene) -> Executor {
-    try_open(scene, json!({}), json!({"resumable": true})).unwrap()
 }
 
 fn plant(scene: &Scene, key: &str, fingerprint: &str, result: &[u8]) {
@@ -70,40 +64,14 @@ fn the_format_equals_the_vectors(scene: &mut Scene) {
         let mut call = once.run_with(text("key"), json!({"fingerprint": vector["fingerprint"]}));
         call.expect(&format!("replayed {}", vector["value"]));
     }
-    // Another language reads what this library writes, also for a step.
-    let fields = json!({"operation": true, "fingerprint": "f"});
-    let mut call = encrypting_steps(scene).run_with("k", fields.clone());
-    call.step("s", "").returns(1).tell("no_effect").expect("began");
-    for event in ["began s", "stepped s 1", "error no_effect"] {
-        call.expect(event);
-    }
+    // Another language reads what this library writes.
+    let fields = json!({"fingerprint": "f"});
+    let mut call = encrypting(scene).operating_with("k", fields.clone());
+    call.returns(1).expect("executed 1");
     let mark = vectors("/encryption/owner_mark");
-    assert!(scene.field("k#s", "owner").starts_with(mark.as_str().unwrap()));
+    assert!(scene.field("k", "owner").starts_with(mark.as_str().unwrap()));
     scene.use_own_agent(Library::Rust);
-    let mut call = encrypting_steps(scene).run_with("k", fields);
-    call.step("s", "").expect("began");
-    call.expect("stepped s 1");
-}
-
-fn step_inputs_equal_the_vectors(scene: &mut Scene) {
-    let executors = [
-        (scene.open_resumable(json!({})), "step_fingerprint"),
-        (encrypting_steps(scene), "step_fingerprint_with_ring"),
-    ];
-    for (index, vector) in vector_list("/step_inputs").iter().enumerate() {
-        for (once, field) in &executors {
-            let key = format!("{field}-{index}");
-            once.operating_with(&key, json!({"fingerprint": vector["fingerprint"]}))
-                .step_with("s", json!({"fingerprint": vector["input"]}))
-                .returns(1)
-                .expect("began s");
-            assert_eq!(
-                vector[field],
-                scene.field(&format!("{key}#s"), "fingerprint"),
-                "{key}"
-            );
-        }
-    }
+    encrypting(scene).run_with("k", fields).expect("replayed 1");
 }
 
 fn no_file_contains_a_result(scene: &mut Scene) {
@@ -111,17 +79,8 @@ fn no_file_contains_a_result(scene: &mut Scene) {
     let node = &cluster[cluster.freeze_roles()];
     scene.server = node.address;
     let once = try_open(scene, json!({}), json!({"resolver": true})).unwrap();
-    let resumable = encrypting_steps(scene);
-    let mut call = resumable.run_with("k", json!({"operation": true, "fingerprint": "secret-card"}));
-    call.step("s", "").returns("secret-step").returns("secret-result");
-    for event in [
-        "began",
-        "began s",
-        "stepped s \"secret-step\"",
-        "executed \"secret-result\"",
-    ] {
-        call.expect(event);
-    }
+    let mut call = once.operating_with("k", json!({"fingerprint": "secret-card"}));
+    call.returns("secret-result").expect("executed \"secret-result\"");
     scene.abandon("dead");
     let mut call = once.run("dead");
     call.returns("secret-resolution").expect("resolving");
@@ -229,31 +188,6 @@ fn plaintext_needs_the_migration_option(scene: &mut Scene) {
         run(&plain, &new).expect(refusal);
         run(&strict, &new).expect("replayed 7");
     }
-}
-
-/// After an abort, the operation gets the hidden fingerprint, but its step still has the plain one.
-fn a_migration_finds_the_steps_of_a_plain_attempt(scene: &mut Scene) {
-    let fields = json!({"operation": true, "fingerprint": "f"});
-    let mut call = scene.open_resumable(json!({})).run_with("k", fields.clone());
-    let input = json!({"fingerprint": "input"});
-    call.step("s", "")
-        .returns(1)
-        .step_with("t", input.clone())
-        .returns(2);
-    for event in ["began", "began s", "stepped s 1", "began t", "stepped t 2"] {
-        call.expect(event);
-    }
-    scene.resolve("k", None);
-    let migrating = try_open(
-        scene,
-        json!({}),
-        json!({"allow_plaintext": true, "resumable": true}),
-    )
-    .unwrap();
-    let mut call = migrating.run_with("k", fields);
-    call.step("s", "").expect("began");
-    call.expect("stepped s 1");
-    call.step_with("t", input).expect("stepped t 2");
 }
 
 fn a_bad_key_file_is_refused(scene: &mut Scene) {

@@ -13,7 +13,7 @@ list!(holds, Scene:
     the_work_does_not_start_after_the_hold,
     work_that_ends_anyway_is_stored,
     the_resolver_decides,
-    each_resolver_gets_the_key_and_the_derived_id,
+    the_resolver_gets_the_key_and_the_derived_id,
     a_late_resolver_gets_the_first_result,
     the_resolver_does_not_overrule_an_unsent_result,
 );
@@ -66,22 +66,15 @@ fn the_resolver_decides(scene: &mut Scene) {
     assert_eq!(scene.proxy.take(), "BEGIN ABORT BEGIN COMPLETE");
 }
 
-fn each_resolver_gets_the_key_and_the_derived_id(scene: &mut Scene) {
+fn the_resolver_gets_the_key_and_the_derived_id(scene: &mut Scene) {
     let once = scene.open(json!({"resolver": true}));
     scene.abandon("k");
-    scene.abandon_step("k");
     let mut call = once.operate("k");
-    let of_call = call.expect("resolving");
+    let resolving = call.expect("resolving");
     call.tell("run_again").expect("began");
     call.send(json!({"do": "derive", "name": "bank"}));
     let id = call.expect_any("derived")["value"].take();
-    call.tell("no_effect").expect("error no_effect");
-    let mut call = scene.open_resumable(json!({})).operating("k");
-    let of_step = call.step("s", "resolver").expect("resolving");
-    for event in [of_call, of_step] {
-        assert_eq!((&event["key"], &event["derived"]), (&json!("k"), &id));
-    }
-    call.returns(7).expect("stepped s 7");
+    assert_eq!((&resolving["key"], &resolving["derived"]), (&json!("k"), &id));
     call.returns(8).expect("executed 8");
 }
 

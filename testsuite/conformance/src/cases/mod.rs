@@ -6,6 +6,7 @@ mod encryption;
 mod forgetting;
 mod holds;
 mod operations;
+mod payments;
 mod renewal;
 mod repeats;
 mod retries;
@@ -22,6 +23,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
         forgetting::CASES,
         repeats::CASES,
         retries::CASES,
+        payments::CASES,
         operations::CASES,
         settling::CASES,
         holds::CASES,

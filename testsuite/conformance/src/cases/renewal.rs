@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use idem_harness::env::is_long;
 use idem_harness::nodes::options;
-use idem_harness::wait::{assert_within, wait_up_to};
+use idem_harness::shards::key_in;
+use idem_harness::wait::{assert_within, wait_until, wait_up_to};
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -15,6 +16,7 @@ use crate::scene::Scene;
 
 list!(renewal, Scene:
     a_long_job_keeps_its_hold_across_a_failover,
+    a_long_job_keeps_its_hold_across_a_slot_move,
     a_new_hold_counts_from_the_sending,
     the_signal_precedes_abandoned,
     a_hung_worker_loses_its_key,
@@ -51,6 +53,19 @@ fn a_long_job_keeps_its_hold_across_a_failover(scene: &mut Scene) {
     });
     scene.server = cluster[cluster.primary()].address;
     assert!(!scene.is_abandoned("k") && !call.is_signalled());
+    call.returns(7).expect("executed 7");
+}
+
+fn a_long_job_keeps_its_hold_across_a_slot_move(scene: &mut Scene) {
+    let shards = scene.use_shards(&[1, 1]);
+    let slots = shards[0].record().owned.to_string();
+    let key = key_in(&scene.prefix, &slots).split_off(scene.prefix.len());
+    let mut call = renewing(scene, 6000).operating(&key);
+    shards.move_slots(0, 1, &slots);
+    wait_until("the target has renewed the hold twice", || {
+        call.is_signalled() || shards[1].primary().number("idem_extended") >= 2
+    });
+    assert!(!call.is_signalled());
     call.returns(7).expect("executed 7");
 }
 
@@ -166,7 +181,7 @@ fn renew_for_must_fit_the_retention(scene: &mut Scene) {
         scene
             .open(options(60_000))
             .run_with("k", json!({"retention_ms": 89_999}))
-            .outcome(),
+            .next_event(),
     ];
     for error in errors {
         assert!(

@@ -1,17 +1,19 @@
-//! `repeatable` for a whole operation: a retry takes an abandoned attempt over, but only while that is safe.
+//! `repeatable`: a retry takes an abandoned attempt over, but only while that is safe.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::encryption;
-use crate::agent::{Executor, assert_invalid, merged, now_ms};
+use super::forgetting::aged;
+use crate::agent::{Executor, assert_invalid, merged};
 use crate::case::list;
 use crate::proxy::Fault;
 use crate::scene::{Scene, vectors};
 
 list!(repeats, Scene:
     a_retry_takes_failed_work_over,
+    a_failed_repeat_does_not_run_after_repeat_for,
     work_starts_only_in_the_first_half_of_its_hold,
     a_repeatable_call_takes_two_commands,
     only_a_marked_attempt_is_repeated,
@@ -19,6 +21,7 @@ list!(repeats, Scene:
     a_forgotten_operation_is_repeated,
     an_operation_is_repeatable_only_for_repeat_for,
     only_a_first_attempt_aborts,
+    a_repeat_has_its_own_owner_and_hold,
     each_repeat_follows_its_own_abandoned,
     wrong_combinations_name_both_options,
     pending_says_when_to_retry,
@@ -61,6 +64,25 @@ fn a_retry_takes_failed_work_over(scene: &mut Scene) {
     assert_eq!(scene.proxy.take(), "BEGIN BEGIN BEGIN BEGIN BEGIN COMPLETE BEGIN");
 }
 
+/// The first run may have had its effect. A released record would let a retry run the work at any age.
+fn a_failed_repeat_does_not_run_after_repeat_for(scene: &mut Scene) {
+    let once = repeating(scene, json!({"hold_ms": 6000}));
+    let rows = [("no_effect", "error no_effect"), ("fail", "error work")];
+    for (failure, error) in rows {
+        scene.abandon_as(failure, MARKED);
+        let mut call = once.run_with(failure, aged(HOUR_MS));
+        call.tell(failure).expect("began");
+        call.expect(error);
+        once.idle().expect("idle");
+        assert_eq!(scene.proxy.take(), "BEGIN BEGIN");
+    }
+    for (key, _) in rows {
+        scene.wait_until_abandoned(key);
+        let mut call = once.run_with(key, aged(24 * HOUR_MS));
+        assert_eq!(call.expect("abandoned")["forgotten"], false);
+    }
+}
+
 /// The provider could otherwise still work on this charge when the takeover looks for it.
 fn work_starts_only_in_the_first_half_of_its_hold(scene: &mut Scene) {
     let once = repeating(scene, json!({"hold_ms": 6000}));
@@ -86,7 +108,7 @@ fn a_repeatable_call_takes_two_commands(scene: &mut Scene) {
 /// Older code may have charged without the provider's key. After a rollback, the running code may do so.
 fn only_a_marked_attempt_is_repeated(scene: &mut Scene) {
     let once = repeating(scene, json!({}));
-    for owner in ["dead", "dead-repeatable-1", "resumable-dead", "enc-01234567-dead"] {
+    for owner in ["dead", "dead-repeatable-1", "enc-01234567-dead"] {
         scene.abandon_as(owner, owner);
         once.run(owner).expect("abandoned");
     }
@@ -114,12 +136,16 @@ fn the_mark_follows_that_of_encryption(scene: &mut Scene) {
 /// The provider still knows the key of an operation that the server has forgotten.
 fn a_forgotten_operation_is_repeated(scene: &mut Scene) {
     let once = repeating(scene, json!({"retention_ms": HOUR_MS}));
-    let mut call = once.run_with("young", json!({"created_at_ms": now_ms() - 2 * HOUR_MS}));
+    let mut call = once.run_with("young", aged(2 * HOUR_MS));
     call.returns(7).expect("began");
     call.expect("executed 7");
     assert_eq!(repeats(scene), "- 82800000");
-    let mut call = once.run_with("old", json!({"created_at_ms": now_ms() - 24 * HOUR_MS}));
+    let mut call = once.run_with("old", aged(24 * HOUR_MS));
     assert_eq!(call.expect("abandoned")["forgotten"], true);
+    let harmless = repeating(scene, json!({"repeat_unlimited": true}));
+    let mut call = harmless.run_with("harmless", aged(WEEK_MS + 24 * HOUR_MS));
+    call.returns(7).expect("began");
+    call.expect("executed 7");
 }
 
 /// Only the server knows the age, because these calls have no `created_at`.
@@ -162,6 +188,16 @@ fn only_a_first_attempt_aborts(scene: &mut Scene) {
     assert_eq!([scene.state("refused"), scene.state("lost")], ["pending"; 2]);
 }
 
+/// An operator has listed the abandoned record, and aborts it after the repeat has begun.
+fn a_repeat_has_its_own_owner_and_hold(scene: &mut Scene) {
+    scene.abandon_as("k", MARKED);
+    let mut call = repeating(scene, json!({})).began("k");
+    assert!(!scene.is_abandoned("k"));
+    scene.ask(&format!("IDEM k ABORT - {MARKED}"));
+    assert_eq!(scene.state("k"), "pending");
+    call.returns(7).expect("executed 7");
+}
+
 /// While this call waits, older code can acquire the operation and abandon it.
 fn each_repeat_follows_its_own_abandoned(scene: &mut Scene) {
     scene.abandon("k");
@@ -181,7 +217,6 @@ fn wrong_combinations_name_both_options(scene: &mut Scene) {
             json!({"repeatable": true, "abort_on_error": true}),
             "abort_on_error",
         ),
-        (json!({"repeatable": true, "resumable": true}), "resumable"),
         (
             json!({"repeatable": true, "keep_unresolved": false}),
             "keep_unresolved",
