@@ -352,7 +352,7 @@ def _parse(url: str, index: int) -> dict[str, Any]:
         options = dict(parsed)
         connection_class = options.pop("connection_class", redis.Connection)
         connection_class(**options)
-        if HOST.fullmatch(parsed.get("host", "localhost")):
+        if "path" not in parsed and HOST.fullmatch(parsed.get("host", "localhost")):
             return parsed
     raise InvalidError(
         f"store URL {index + 1} is not redis[s]://user:password@host:port, or has an invalid option; "
