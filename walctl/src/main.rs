@@ -10,12 +10,20 @@
 //!      └──────────▶ verdict ──────▶ verify
 //! ```
 //!
+//! | folder | job |
+//! |---|---|
+//! | `cmd` | the command line, and one module for each command |
+//! | `bucket` | copies in object storage |
+//! | `write` | writing a directory |
+//! | `read` | reading a directory |
+//! | `terminal` | arguments, output and exit codes |
+//!
 //! # Invariants
 //!
 //! * Only `repair` writes into a directory that has data, and it holds the server's lock.
-//!   [`source::Source`] cannot write, and [`output_guard`] checks every output path.
+//!   [`read::source::Source`] cannot write, and [`write::output_guard`] checks every output path.
 //! * Data goes to stdout, everything else to stderr. A closed pipe is not an error.
-//! * Reading the log needs memory only for its largest frame. A [`state`] keeps no older completed record in memory.
+//! * Reading the log needs memory only for its largest frame. A [`read::state`] keeps no older completed record in memory.
 //!
 //! # Deliberately absent
 //!
@@ -24,35 +32,19 @@
 #![forbid(unsafe_code)]
 
 mod bucket;
-mod cli;
 mod cmd;
-mod destination;
-mod exit;
-mod extension;
-mod file_writer;
-mod generations;
-mod line;
-mod log;
-mod login;
-mod marker;
-mod new_directory;
-mod output;
-mod output_guard;
-mod parse;
-mod pinned;
-mod presence;
-mod progress;
-mod source;
-mod state;
-mod verdict;
+mod read;
+mod terminal;
+mod write;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 
-use cli::{Cli, Command};
-use exit::{Error, Exit, Result};
-use output::{Output, note};
+use cmd::cli::{Cli, Command};
+use terminal::exit::{Error, Exit, Result};
+use terminal::output::{Output, note};
+use terminal::progress;
 
 fn main() -> ExitCode {
     idem_cli::exit_on_signals_as_process_1();

@@ -8,8 +8,8 @@ use idem_protocol::{ClusterId, Lsn, UnixMs};
 use super::folder::Folder;
 use super::manifest::{CopyName, Generation, Manifest, Moment};
 use super::store::Store;
-use crate::exit::{Error, Exit, Result};
-use crate::state::Target;
+use crate::read::state::Target;
+use crate::terminal::exit::{Error, Exit, Result};
 
 /// Separates the generation at the end of a URL, if it has one.
 pub(super) fn split_generation(url: &str) -> (&str, Option<Generation>) {

@@ -14,10 +14,10 @@ use super::folder::Folder;
 use super::manifest::{CopyName, File, Manifest, Moment, checksum, result_parts};
 use super::store::Store;
 use super::{check_url, choice, in_parallel};
-use crate::exit::{Context, Error, Exit, Result};
-use crate::output::{Object, note, object};
-use crate::progress;
-use crate::state::Target;
+use crate::read::state::Target;
+use crate::terminal::exit::{Context, Error, Exit, Result};
+use crate::terminal::output::{Object, note, object};
+use crate::terminal::progress;
 
 /// A copy that was chosen for a restore.
 pub(crate) struct Download<'a> {

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use super::manifest::{CopyName, Manifest, checksum, checksum_in};
 use super::store::{Object, Store};
-use crate::exit::{Error, Exit, Result};
+use crate::terminal::exit::{Error, Exit, Result};
 
 /// The limit for a manifest or a list, which suffices for a million parts.
 const DESCRIPTION_BYTES_MAX: u64 = 128 << 20;

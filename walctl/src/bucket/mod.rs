@@ -3,7 +3,7 @@
 //! # The layout
 //!
 //! A backup never changes a byte that it has written. Its snapshot and its result files date from its first copy, and its
-//! log only grows, until a renewal begins the next [generation](crate::generations). A *copy* is the state of one
+//! log only grows, until a renewal begins the next [generation](crate::read::generations). A *copy* is the state of one
 //! generation at one moment. It consists of *parts*, which are ranges of files, and shares them with the earlier copies.
 //!
 //! ```text
@@ -41,7 +41,7 @@ use std::sync::Mutex;
 
 pub(crate) use self::download::Download;
 pub(crate) use self::upload::Uploader;
-use crate::exit::{Error, Result};
+use crate::terminal::exit::{Error, Result};
 
 /// The size limit of a part. With [`TRANSFERS`], it bounds the memory.
 const PART_BYTES: u32 = 16 << 20;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::exit::{Error, Result};
+use crate::terminal::exit::{Error, Result};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Object {

@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 
 use super::folder::Folder;
 use super::manifest::{CopyName, Generation, Moment, result_name};
-use crate::exit::{Error, Result};
-use crate::output::note;
+use crate::terminal::exit::{Error, Result};
+use crate::terminal::output::note;
 
 /// `own` has the generations of the uploader's backup, and `own_end` is the end of its newest copy.
 pub(super) fn run(folder: &Folder<'_>, own: &[&Generation], own_end: Moment, cutoff_ms: u64) -> Result<()> {

@@ -16,7 +16,7 @@ use object_store::{ClientConfigKey, ObjectMeta, ObjectStore, ObjectStoreExt, Ret
 use reqwest as _;
 use tokio::runtime::Runtime;
 
-use crate::exit::{Context, Error, Result};
+use crate::terminal::exit::{Context, Error, Result};
 
 /// The default of 30 seconds would be too short for a part on a slow link.
 const REQUEST_TIMEOUT: &str = "5m";

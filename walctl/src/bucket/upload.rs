@@ -23,11 +23,11 @@ use super::manifest::{
 };
 use super::store::Store;
 use super::{check_url, in_parallel, prune};
-use crate::exit::{Context, Error, Exit, Result};
-use crate::log::{Event, Log};
-use crate::output::note;
-use crate::source::{Source, SourceFile};
-use crate::{generations, marker};
+use crate::read::log::{Event, Log};
+use crate::read::source::{Source, SourceFile};
+use crate::terminal::exit::{Context, Error, Exit, Result};
+use crate::terminal::output::note;
+use crate::{read::generations, read::marker};
 
 pub(crate) struct Uploader {
     store: Store,

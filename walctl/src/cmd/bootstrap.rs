@@ -26,11 +26,11 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
 use super::restore;
-use crate::exit::{Context, Error, Exit, Result};
-use crate::output::{Output, note};
-use crate::source::Source;
-use crate::state::Point;
-use crate::verdict;
+use crate::read::source::Source;
+use crate::read::state::Point;
+use crate::read::verdict;
+use crate::terminal::exit::{Context, Error, Exit, Result};
+use crate::terminal::output::{Output, note};
 
 const HELP: &str = "\
 The Helm chart runs this command before each start of each node. It restores only on the first node, into an empty directory, \

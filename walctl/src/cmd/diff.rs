@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use idem_protocol::Lsn;
 
-use crate::exit::{Error, Exit, Result, retry_if_overtaken};
-use crate::line::Line;
-use crate::log::{Cause, Entry, Gap, Log, Part};
-use crate::output::{Output, note, object};
-use crate::source::Source;
-use crate::verdict;
+use crate::read::line::Line;
+use crate::read::log::{Cause, Entry, Gap, Log, Part};
+use crate::read::source::Source;
+use crate::read::verdict;
+use crate::terminal::exit::{Error, Exit, Result, retry_if_overtaken};
+use crate::terminal::output::{Output, note, object};
 
 const HELP: &str = "\
 Records are compared byte for byte over the lsn range that both logs hold. The comparison stops at the first \

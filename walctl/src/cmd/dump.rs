@@ -7,15 +7,15 @@ use idem_cli::text::now_ms;
 use idem_protocol::wal::{FrameHeader, Opcode};
 use idem_protocol::{Lsn, UnixMs};
 
-use crate::exit::{Error, Exit, Result};
-use crate::line::Line;
-use crate::log::{Entry, Event, FrameInfo, Log, Part};
-use crate::output::{Output, note, object};
-use crate::output_guard::file_id;
-use crate::parse::{self, Bytes};
-use crate::progress;
-use crate::source::Source;
-use crate::verdict::GapPolicy;
+use crate::read::line::Line;
+use crate::read::log::{Entry, Event, FrameInfo, Log, Part};
+use crate::read::source::Source;
+use crate::read::verdict::GapPolicy;
+use crate::terminal::exit::{Error, Exit, Result};
+use crate::terminal::output::{Output, note, object};
+use crate::terminal::parse::{self, Bytes};
+use crate::terminal::progress;
+use crate::write::output_guard::file_id;
 
 const FOLLOW_POLL: Duration = Duration::from_millis(100);
 /// A record gets its time before it is written. `--follow --to-time` waits this long for late records.

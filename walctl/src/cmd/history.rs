@@ -11,15 +11,15 @@ use idem_protocol::wal::{DeleteReason, RawRecord, Record, snapshot_name};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::snapshot;
 
-use crate::exit::{Exit, Result, retry_if_overtaken};
-use crate::extension::is_extension;
-use crate::line::Line;
-use crate::log::{Log, Part};
-use crate::output::{Output, note};
-use crate::parse::{self, Bytes};
-use crate::source::Source;
-use crate::state::{State, idem_record, string};
-use crate::verdict::GapPolicy;
+use crate::read::extension::is_extension;
+use crate::read::line::Line;
+use crate::read::log::{Log, Part};
+use crate::read::source::Source;
+use crate::read::state::{State, idem_record, string};
+use crate::read::verdict::GapPolicy;
+use crate::terminal::exit::{Exit, Result, retry_if_overtaken};
+use crate::terminal::output::{Output, note};
+use crate::terminal::parse::{self, Bytes};
 
 const HELP: &str = "\
 Columns: lsn, time (UTC), event, database, details.

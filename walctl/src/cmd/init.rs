@@ -7,11 +7,11 @@ use idem_protocol::UnixMs;
 use idem_wal::recovery::{self, LogReport, NullSink, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
-use crate::destination::{Destination, open_params};
-use crate::exit::{Context, Error, Exit, Result};
-use crate::output::{Output, note, object};
-use crate::output_guard;
-use crate::source::Source;
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Exit, Result};
+use crate::terminal::output::{Output, note, object};
+use crate::write::destination::{Destination, open_params};
+use crate::write::output_guard;
 
 const HELP: &str = "\
 A server whose auto-init is off never begins a log, because its empty directory may be a volume that is not mounted. \

@@ -1,11 +1,13 @@
 //! One module per command. Each has its options (`Args`) and a `run` function.
 
 pub(crate) mod bootstrap;
+pub(crate) mod cli;
 pub(crate) mod diff;
 pub(crate) mod dump;
 pub(crate) mod fetch;
 pub(crate) mod history;
 pub(crate) mod init;
+mod login;
 pub(crate) mod merge;
 pub(crate) mod pending;
 pub(crate) mod prune;

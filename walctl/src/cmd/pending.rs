@@ -9,13 +9,13 @@ use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use serde::Serialize;
 
-use crate::exit::{Exit, Result};
-use crate::line::{deadline_text, hold_text};
-use crate::log::Log;
-use crate::output::{Output, note};
-use crate::parse::{self, Bytes};
-use crate::source::Source;
-use crate::state::{self, State, Target, idem_record};
+use crate::read::line::{deadline_text, hold_text};
+use crate::read::log::Log;
+use crate::read::source::Source;
+use crate::read::state::{self, State, Target, idem_record};
+use crate::terminal::exit::{Exit, Result};
+use crate::terminal::output::{Output, note};
+use crate::terminal::parse::{self, Bytes};
 
 const HELP: &str = "\
 Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner, end of the hold. Keys and tokens are \

@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use idem_wal::recovery::cut_file_time;
 use idem_wal::storage::{Dir, Storage};
 
-use crate::destination::Destination;
-use crate::exit::{Context, Error, Exit, Result};
-use crate::output::{Output, confirm, note, object};
-use crate::source::Source;
-use crate::{marker, verdict};
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Exit, Result};
+use crate::terminal::output::{Output, confirm, note, object};
+use crate::write::destination::Destination;
+use crate::{read::marker, read::verdict};
 
 const HELP: &str = "\
 A server and walctl repair keep what they replace or truncate, in diverged/ and in wal/cut-*.bin. No server needs these \

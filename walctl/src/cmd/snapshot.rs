@@ -11,12 +11,12 @@ use idem_wal::reader::snapshot::read_file;
 use idem_wal::reader::{HeaderPage, SnapshotProblem};
 use idem_wal::storage::StorageFile;
 
-use crate::exit::{Context, Error, Exit, Result};
-use crate::line::Line;
-use crate::log::Part;
-use crate::output::{Object, Output, object};
-use crate::progress;
-use crate::source::SourceFile;
+use crate::read::line::Line;
+use crate::read::log::Part;
+use crate::read::source::SourceFile;
+use crate::terminal::exit::{Context, Error, Exit, Result};
+use crate::terminal::output::{Object, Output, object};
+use crate::terminal::progress;
 
 const HELP: &str = "\
 This command checks the file on its own. Use walctl verify to check that a snapshot matches its log. Completed records with a \

@@ -11,11 +11,11 @@ use idem_protocol::wal::Opcode;
 use idem_protocol::{Lsn, UnixMs};
 use serde::Serialize;
 
-use crate::exit::{Exit, Result};
-use crate::log::{Entry, Event, Log};
-use crate::output::{Object, Output, note, object};
-use crate::source::Source;
-use crate::verdict::GapPolicy;
+use crate::read::log::{Entry, Event, Log};
+use crate::read::source::Source;
+use crate::read::verdict::GapPolicy;
+use crate::terminal::exit::{Exit, Result};
+use crate::terminal::output::{Object, Output, note, object};
 
 /// The time histogram doubles its step until it has at most this many rows.
 const TIME_ROWS_MAX: usize = 24;

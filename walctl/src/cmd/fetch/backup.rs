@@ -17,11 +17,11 @@ use idem_wal::recovery::{self, NullSink, Verdict, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
 use super::nodes::Link;
-use crate::destination::open_params;
-use crate::exit::{Context, Error, Exit, Result};
-use crate::output::note;
-use crate::source::Source;
-use crate::{marker, output_guard};
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Exit, Result};
+use crate::terminal::output::note;
+use crate::write::destination::open_params;
+use crate::{read::marker, write::output_guard};
 
 /// A locked directory with an open log.
 pub(super) struct Backup {

@@ -15,8 +15,8 @@ use idem_wal::results::{self, marks};
 use idem_wal::scrub;
 use idem_wal::storage::DiskStorage;
 
-use crate::exit::{Context, Exit, Result};
-use crate::output::note;
+use crate::terminal::exit::{Context, Exit, Result};
+use crate::terminal::output::note;
 
 /// A running check. Dropping it ends the check after the current file.
 pub(super) struct LateCheck {

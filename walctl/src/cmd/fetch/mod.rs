@@ -26,10 +26,10 @@ use self::nodes::Nodes;
 use self::renewal::{Damage, Renewal};
 use self::status::Status;
 use self::uploads::{UploadArgs, Uploads};
-use crate::exit::{Context, Error, Exit, Result};
-use crate::login::WatchedLogin;
-use crate::output::{Output, note, object};
-use crate::{output_guard, parse, progress};
+use crate::cmd::login::WatchedLogin;
+use crate::terminal::exit::{Context, Error, Exit, Result};
+use crate::terminal::output::{Output, note, object};
+use crate::{terminal::parse, terminal::progress, write::output_guard};
 
 const HELP: &str = "\
 The first run copies the newest snapshot, its result files and the log after it. A later run resumes at the end of DIR. \

@@ -26,11 +26,11 @@ use idem_wal::lock::{DirLock, LOCK_WAIT};
 use jiff::Timestamp;
 
 use super::renewal::check_renamable;
-use crate::exit::{Context, Error, Result};
-use crate::generations::GENERATIONS;
-use crate::output_guard::publish;
-use crate::source::Source;
-use crate::{marker, presence};
+use crate::read::generations::GENERATIONS;
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Result};
+use crate::write::output_guard::publish;
+use crate::{read::marker, read::presence};
 
 /// The name of a log: `CLUSTER_ID`, or `CLUSTER_ID:EPOCH` for a branch of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,8 +12,8 @@ use idem_replica::receiver::Receiver;
 use idem_replica::{Address, LinkError, LinkHandle, NodeList};
 use idem_transport::Dialer;
 
-use crate::exit::{Error, Exit, Result};
-use crate::output::note;
+use crate::terminal::exit::{Error, Exit, Result};
+use crate::terminal::output::note;
 
 /// A fetch that has worked outlasts this much rejection. A password file or a host name can change a moment after its node.
 const REJECTED_FOR_MAX: Duration = Duration::from_secs(5);

@@ -37,13 +37,13 @@ use idem_wal::storage::{Dir, DiskStorage, Storage};
 use super::backup::{Backup, copy_into, copy_params};
 use super::late_check::LateCheck;
 use super::nodes::{Link, Nodes};
-use crate::exit::{Context, Error, Result};
-use crate::generations::{GENERATIONS, is_amid_renewal};
-use crate::marker;
-use crate::output::note;
-use crate::output_guard::{file_id, publish};
-use crate::presence::exists;
-use crate::source::Source;
+use crate::read::generations::{GENERATIONS, is_amid_renewal};
+use crate::read::marker;
+use crate::read::presence::exists;
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Result};
+use crate::terminal::output::note;
+use crate::write::output_guard::{file_id, publish};
 
 const RETRY_AFTER_MS: u64 = 600_000;
 

@@ -11,9 +11,9 @@ use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 
 use super::uploads::Uploads;
-use crate::exit::{Context, Result};
-use crate::login::WatchedLogin;
-use crate::output::note;
+use crate::cmd::login::WatchedLogin;
+use crate::terminal::exit::{Context, Result};
+use crate::terminal::output::note;
 
 const SETTINGS: Settings = Settings {
     connections_max: 64,

@@ -12,9 +12,9 @@ use idem_cli::text::Escaped;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::exit::{Context, Error, Result};
-use crate::output::Output;
-use crate::output_guard;
+use crate::terminal::exit::{Context, Error, Result};
+use crate::terminal::output::Output;
+use crate::write::output_guard;
 
 /// One attempt of an operation.
 #[derive(Clone, Copy)]

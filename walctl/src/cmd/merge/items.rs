@@ -11,9 +11,9 @@ use idem_wal::storage::durable::read_exact_or_end;
 use idem_wal::storage::{Dir, Storage};
 
 use super::replay::Replay;
-use crate::exit::{Context, Error, Result};
-use crate::log::{Entry, Gap, Log, Part};
-use crate::source::Source;
+use crate::read::log::{Entry, Gap, Log, Part};
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Result};
 
 /// A result without its bytes.
 #[derive(Clone, Copy)]

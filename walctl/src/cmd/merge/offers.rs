@@ -12,10 +12,10 @@ use idem_protocol::{ClusterId, Deadline, DeploymentId, Epoch, Lsn, UnixMs, clock
 use super::history::History;
 use super::items::{self, Item};
 use super::replay::{self, Reason, Replay};
-use crate::exit::{Error, Result};
-use crate::progress;
-use crate::source::Source;
-use crate::state::{idem_record, string};
+use crate::read::source::Source;
+use crate::read::state::{idem_record, string};
+use crate::terminal::exit::{Error, Result};
+use crate::terminal::progress;
 
 /// One sync of the server covers a batch. Other clients' writes wait for that sync too, so a batch stays small.
 const BATCH_OFFERS_MAX: usize = 512;

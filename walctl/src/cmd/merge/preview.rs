@@ -8,8 +8,8 @@ use idem_protocol::{DeploymentId, UnixMs};
 use super::connection::Failure;
 use super::offers::{Counts, Offers};
 use super::target::Target;
-use crate::exit::{Error, Exit, Result};
-use crate::output::note;
+use crate::terminal::exit::{Error, Exit, Result};
+use crate::terminal::output::note;
 
 pub(super) struct Preview {
     counts: Counts,

@@ -9,8 +9,8 @@ use idem_protocol::wal::{DeleteReason, Record};
 use idem_protocol::{Lsn, UnixMs};
 
 use super::history::History;
-use crate::exit::{Error, Result};
-use crate::log::{Entry, Log};
+use crate::read::log::{Entry, Log};
+use crate::terminal::exit::{Error, Result};
 
 #[derive(Default)]
 pub(super) struct RemainingRemovals {

@@ -15,11 +15,11 @@ use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
 use idem_wal::storage::{Dir, Storage};
 
 use super::history::{Generation, History};
-use crate::exit::Result;
-use crate::log::{Entry, Log, Part};
-use crate::output::note;
-use crate::source::{Source, UNKNOWN_END};
-use crate::state::{State, Target, Unusable, idem_record, load_snapshot};
+use crate::read::log::{Entry, Log, Part};
+use crate::read::source::{Source, UNKNOWN_END};
+use crate::read::state::{State, Target, Unusable, idem_record, load_snapshot};
+use crate::terminal::exit::Result;
+use crate::terminal::output::note;
 
 /// A stretch of one generation after its replay.
 pub(super) struct Replay {

@@ -13,8 +13,8 @@ use super::audit::{Attempt, Audit, Finding};
 use super::connection::{Failure, put_command};
 use super::offers::Offer;
 use super::target::Target;
-use crate::exit::{Error, Result};
-use crate::output::{Output, object};
+use crate::terminal::exit::{Error, Result};
+use crate::terminal::output::{Output, object};
 
 #[derive(Default)]
 pub(super) struct Totals {

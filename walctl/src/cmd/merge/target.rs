@@ -11,9 +11,9 @@ use idem_transport::Dialer;
 
 use super::connection::{Connection, Failure};
 use super::offers::SystemTime;
-use crate::exit::{Error, Result};
-use crate::login;
-use crate::output::note;
+use crate::cmd::login;
+use crate::terminal::exit::{Error, Result};
+use crate::terminal::output::note;
 
 /// A failover takes seconds. After this time without a primary, an operator must look.
 const UNAVAILABLE_FOR_MAX: Duration = Duration::from_secs(60);

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::destination::argument;
+use crate::write::destination::argument;
 
 const HELP: &str = "\
 Repair first tries without loss. It writes each damaged segment and result file again, from the readable records of DIR \

@@ -22,12 +22,12 @@ use idem_wal::recovery::{LogReport, Verdict};
 pub(crate) use self::args::Args;
 use self::results::{Search, Unmended};
 use self::site::Site;
-use crate::exit::{Error, Exit, Result};
-use crate::new_directory::report;
-use crate::output::{Output, note, object};
-use crate::source::Source;
-use crate::state::{self, Target};
-use crate::{generations, marker, verdict};
+use crate::read::source::Source;
+use crate::read::state::{self, Target};
+use crate::terminal::exit::{Error, Exit, Result};
+use crate::terminal::output::{Output, note, object};
+use crate::write::new_directory::report;
+use crate::{read::generations, read::marker, read::verdict};
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     check_kind(args)?;
@@ -107,7 +107,7 @@ fn check_kind(args: &Args) -> Result<()> {
             "{dir} is a backup; walctl restore makes a data directory from it, and walctl fetch a new backup"
         )));
     }
-    if crate::presence::exists(&args.dir.join(NEXT_NAME).join(CONTROL_NAME))? {
+    if crate::read::presence::exists(&args.dir.join(NEXT_NAME).join(CONTROL_NAME))? {
         return Err(Error::usage(format!(
             "{dir} has a complete copy in next/; start the server once, so that it installs the copy"
         )));

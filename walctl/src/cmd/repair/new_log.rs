@@ -12,12 +12,12 @@ use idem_wal::storage::{Dir, Storage};
 
 use super::args::Args;
 use super::site::Site;
-use crate::exit::{Context, Error, Exit, Result};
-use crate::new_directory::report::{self, NextSteps};
-use crate::new_directory::{Request, count_keys, fill, prepare};
-use crate::output::{Output, confirm, note, object};
-use crate::source::Source;
-use crate::state::{State, Target};
+use crate::read::source::Source;
+use crate::read::state::{State, Target};
+use crate::terminal::exit::{Context, Error, Exit, Result};
+use crate::terminal::output::{Output, confirm, note, object};
+use crate::write::new_directory::report::{self, NextSteps};
+use crate::write::new_directory::{Request, count_keys, fill, prepare};
 
 /// Previews the loss, asks, and replaces the log. `damaged` are the result files without an intact copy.
 pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Output) -> Result<Exit> {

@@ -8,9 +8,9 @@ use idem_protocol::control::Role;
 use idem_protocol::{Epoch, HistoryEntry, Lsn};
 use idem_wal::recovery::LogReport;
 
-use crate::exit::{Error, Result};
-use crate::log::{Cause, Log};
-use crate::source::Source;
+use crate::read::log::{Cause, Log};
+use crate::read::source::Source;
+use crate::terminal::exit::{Error, Result};
 
 /// Only a primary can be behind, because other nodes get their missing records from it.
 pub(super) fn is_behind(report: &LogReport, backups: &[Source]) -> Result<bool> {

@@ -11,11 +11,11 @@ use idem_wal::results::{are_present, is_lost, marks};
 use idem_wal::storage::Dir;
 
 use super::site::Site;
-use crate::exit::{Context, Error, Result};
-use crate::log::Log;
-use crate::new_directory::plan::total_bytes;
-use crate::source::Source;
-use crate::{progress, verdict};
+use crate::read::log::Log;
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Result};
+use crate::write::new_directory::plan::total_bytes;
+use crate::{read::verdict, terminal::progress};
 
 /// The memory holds only the filters of the indexes that serve this many files.
 const FILES_PER_INSPECTION: usize = 1024;

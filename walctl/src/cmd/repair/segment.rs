@@ -31,9 +31,9 @@ use idem_wal::recovery::LogReport;
 use idem_wal::storage::Dir;
 
 use super::site::Site;
-use crate::exit::{Context, Error, Result};
-use crate::log::{Entry, Event, Log};
-use crate::source::Source;
+use crate::read::log::{Entry, Event, Log};
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Result};
 
 /// Why a segment has no replacement.
 type Obstacle = String;

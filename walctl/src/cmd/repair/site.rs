@@ -9,11 +9,11 @@ use idem_wal::storage::{Dir, DiskStorage, Staged, Storage, StorageFile};
 use jiff::Timestamp;
 
 use super::args::Args;
-use crate::destination::Destination;
-use crate::exit::{Context, Error, Result};
-use crate::file_writer::FileWriter;
-use crate::output::note;
-use crate::source::Source;
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Result};
+use crate::terminal::output::note;
+use crate::write::destination::Destination;
+use crate::write::file_writer::FileWriter;
 
 const BUFFER_BYTES: usize = 1 << 20;
 

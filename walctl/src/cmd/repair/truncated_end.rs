@@ -14,9 +14,9 @@ use idem_wal::recovery::advice::has_other_nodes;
 
 use super::args::Args;
 use super::site::Site;
-use crate::exit::{Context, Result};
-use crate::output::{confirm, note};
-use crate::state::{self, Target};
+use crate::read::state::{self, Target};
+use crate::terminal::exit::{Context, Result};
+use crate::terminal::output::{confirm, note};
 
 /// Whether the log may continue in this way. The lost records of a shard could have moved a slot, so it needs a new id.
 pub(super) fn can_accept(args: &Args, site: &Site, report: &LogReport) -> Result<bool> {

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use idem_wal::recovery::advice::shell_quote;
 
-use crate::destination::argument;
-use crate::new_directory::Request;
-use crate::source::is_url;
-use crate::state::{Point, Target};
+use crate::read::source::is_url;
+use crate::read::state::{Point, Target};
+use crate::write::destination::argument;
+use crate::write::new_directory::Request;
 
 /// The backup that a restore from a URL downloads, inside the new directory.
 pub(super) const DOWNLOAD_NAME: &str = "download";

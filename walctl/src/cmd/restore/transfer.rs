@@ -14,14 +14,14 @@ use idem_wal::results::{self, are_present};
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
 use super::args::Args;
-use crate::destination::Destination;
-use crate::exit::{Context, Error, Result};
-use crate::file_writer::FileWriter;
-use crate::new_directory::Prepared;
-use crate::new_directory::plan::total_bytes;
-use crate::output::note;
-use crate::progress;
-use crate::source::Source;
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Result};
+use crate::terminal::output::note;
+use crate::terminal::progress;
+use crate::write::destination::Destination;
+use crate::write::file_writer::FileWriter;
+use crate::write::new_directory::Prepared;
+use crate::write::new_directory::plan::total_bytes;
 
 const PARTIAL_NAME: &str = "partial.tmp";
 

@@ -13,9 +13,9 @@ use rustix::process::geteuid;
 
 use super::args::{Args, DOWNLOAD_NAME};
 use crate::bucket::Download;
-use crate::destination::{Destination, argument};
-use crate::exit::{Context, Error, Exit, Result};
-use crate::source::Source;
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Error, Exit, Result};
+use crate::write::destination::{Destination, argument};
 
 pub(super) fn download(args: &Args, copy: &Download<'_>, destination: &Destination) -> Result<Source> {
     let into = &destination.path;

@@ -15,12 +15,12 @@ use idem_protocol::{Deadline, Lsn};
 use idem_wal::storage::Dir;
 
 use super::transition;
-use crate::exit::Result;
-use crate::log::{Cause, Entry, Gap, Log};
-use crate::output::{Object, note, object};
-use crate::progress;
-use crate::source::Source;
-use crate::state::{State, Target, load_snapshot};
+use crate::read::log::{Cause, Entry, Gap, Log};
+use crate::read::source::Source;
+use crate::read::state::{State, Target, load_snapshot};
+use crate::terminal::exit::Result;
+use crate::terminal::output::{Object, note, object};
+use crate::terminal::progress;
 
 /// Further findings are only counted.
 const LISTED_MAX: usize = 100;

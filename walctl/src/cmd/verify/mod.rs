@@ -11,10 +11,10 @@ use idem_wal::recovery::{Finding, FindingKind, Verdict, VerifyOptions, unfinishe
 use idem_wal::storage::Storage;
 
 use self::results::ResultsReport;
-use crate::exit::{Error, Exit, Result};
-use crate::output::{Output, note};
-use crate::source::Source;
-use crate::{marker, parse, verdict};
+use crate::read::source::Source;
+use crate::terminal::exit::{Error, Exit, Result};
+use crate::terminal::output::{Output, note};
+use crate::{read::marker, read::verdict, terminal::parse};
 
 const HELP: &str = "\
 Verdicts and exit codes:

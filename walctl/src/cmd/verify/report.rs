@@ -9,10 +9,10 @@ use idem_wal::storage::Dir;
 
 use super::deep::DeepReport;
 use super::results::ResultsReport;
-use crate::exit::Result;
-use crate::output::{Object, Output, object};
-use crate::source::Source;
-use crate::verdict::next_step;
+use crate::read::source::Source;
+use crate::read::verdict::next_step;
+use crate::terminal::exit::Result;
+use crate::terminal::output::{Object, Output, object};
 
 fn only_deep_fails(report: &LogReport, deep: Option<&DeepReport>) -> bool {
     !report.row.refuses() && deep.is_some_and(|deep| !deep.findings.is_empty())

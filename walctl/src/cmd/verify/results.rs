@@ -12,10 +12,10 @@ use idem_wal::recovery::{Finding, LogReport, Row};
 use idem_wal::results;
 use idem_wal::storage::{Dir, Storage};
 
-use crate::exit::{Context, Result};
-use crate::output::{Output, note, object};
-use crate::source::Source;
-use crate::{progress, verdict};
+use crate::read::source::Source;
+use crate::terminal::exit::{Context, Result};
+use crate::terminal::output::{Output, note, object};
+use crate::{read::verdict, terminal::progress};
 
 /// Refuses the directory as a start does, if a live file has neither readable keys nor an index.
 pub(super) fn check_keys(source: &Source, report: &mut LogReport) {

@@ -12,9 +12,9 @@ use idem_protocol::slot::slot;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
 
-use crate::extension::is_extension;
-use crate::log::Part;
-use crate::state::{State, idem_record};
+use crate::read::extension::is_extension;
+use crate::read::log::Part;
+use crate::read::state::{State, idem_record};
 
 pub(super) struct InvalidTransition {
     /// A fixed word for scripts.
