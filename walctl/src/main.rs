@@ -39,7 +39,7 @@ mod write;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::FromArgMatches;
 
 use cmd::cli::{Cli, Command};
 use terminal::exit::{Error, Exit, Result};
@@ -48,7 +48,10 @@ use terminal::progress;
 
 fn main() -> ExitCode {
     idem_cli::exit_on_signals_as_process_1();
-    let cli = match Cli::try_parse().map_err(idem_options::without_secrets) {
+    let parsed = cmd::cli::command()
+        .try_get_matches()
+        .and_then(|matches| Cli::from_arg_matches(&matches));
+    let cli = match parsed.map_err(idem_options::without_secrets) {
         Ok(cli) => cli,
         Err(error) => {
             // clap would exit with 2, which here means a torn tail.
@@ -72,7 +75,7 @@ fn main() -> ExitCode {
 fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
     if let Some(what) = &cli.generate {
         let unknown = || Error::usage(format!("cannot generate `{what}`; see walctl --help"));
-        out.text(idem_options::generate(Cli::command(), what).ok_or_else(unknown)?)?;
+        out.text(idem_options::generate(cmd::cli::command(), what).ok_or_else(unknown)?)?;
         return Ok(Exit::Clean);
     }
     match &cli.command {

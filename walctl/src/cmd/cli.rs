@@ -1,6 +1,8 @@
 //! The command line. Help, man pages and completions are generated from these definitions.
 
-use clap::{Parser, Subcommand};
+use std::fmt::Write;
+
+use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::cmd;
 
@@ -20,6 +22,39 @@ Exit codes:
   4  corrupt data                9  read error
   5  a file or range is missing 10  no current and complete backup
                                 11  operations may have run twice";
+
+/// The commands as the help lists them.
+const GROUPS: [(&str, &[&str]); 3] = [
+    (
+        "Read",
+        &[
+            "verify", "dump", "history", "pending", "stat", "snapshot", "replay", "diff",
+        ],
+    ),
+    ("Back up", &["fetch"]),
+    (
+        "Recover",
+        &["restore", "repair", "merge", "prune", "init", "bootstrap"],
+    ),
+];
+
+/// The definition of the command line. clap has no headings for subcommands, so its template gets our own list.
+pub(crate) fn command() -> clap::Command {
+    let command = Cli::command();
+    let mut list = String::new();
+    for (heading, names) in GROUPS {
+        list += &format!("{heading}:\n");
+        for name in names {
+            let about = command.find_subcommand(name).and_then(clap::Command::get_about);
+            let about = about.expect("each listed command has a description");
+            writeln!(list, "  {name:<9}  {about}").expect("a string takes any text");
+        }
+        list.push('\n');
+    }
+    command.help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}Options:\n{{options}}{{after-help}}"
+    ))
+}
 
 /// Inspect, back up and restore idemd data directories.
 #[derive(Debug, Parser)]
@@ -57,7 +92,7 @@ pub(crate) enum Command {
     Bootstrap(cmd::bootstrap::Args),
     /// Add the IDEM records of a directory or a backup to running servers.
     Merge(cmd::merge::Args),
-    /// Mend the damaged directory of a stopped server, or begin a new cluster with its last directory.
+    /// Repair a stopped server's directory, or begin a new cluster with its last directory.
     Repair(cmd::repair::Args),
     /// Remove the old records that a stopped server has put aside.
     Prune(cmd::prune::Args),
@@ -67,4 +102,19 @@ pub(crate) enum Command {
     Diff(cmd::diff::Args),
     /// Keep a continuous backup of a server, a cluster or a shard.
     Fetch(cmd::fetch::Args),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GROUPS, command};
+
+    #[test]
+    fn the_help_lists_each_command_in_one_group() {
+        let command = command();
+        let mut all = Vec::from_iter(command.get_subcommands().map(clap::Command::get_name));
+        let mut listed = GROUPS.map(|(_, names)| names).concat();
+        all.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, all);
+    }
 }
