@@ -34,7 +34,7 @@ mod shutdown;
 mod timing;
 
 use idem_engine::{AuditedWrite, Host, Log, Node, Request, Retry, Session};
-use idem_protocol::command::{self, CommandId, SubcommandId, docs, errors};
+use idem_protocol::command::{self, CommandId, docs, errors};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs};

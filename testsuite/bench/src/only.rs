@@ -7,7 +7,7 @@ use super::load::Shape;
 use super::wire::Phase;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 28] = [
+const WORDS: [(&str, Kind); 26] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),

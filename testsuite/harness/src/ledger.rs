@@ -49,7 +49,7 @@ fn exchange(connection: &mut Client, client: u64, commands: Vec<Command>) -> Vec
         ClientError::Timeout => Outcome::TimedOut,
         ClientError::Protocol(error) => panic!("the server has sent a malformed reply: {error}"),
     };
-    let node = connection.server_address();
+    let node = Some(connection.server_address());
     let sent = Instant::now();
     // The commands may take effect even if the send fails.
     let mut lost = connection.send_raw(&bytes).err().map(failure);

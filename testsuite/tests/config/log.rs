@@ -1,9 +1,7 @@
 //! CONFIG SET of the WAL, sync, snapshot and logging options, and CONFIG RESETSTAT.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use idem_testsuite::faults::Fixture;
 use idem_testsuite::process::{Client, Idemd};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;

@@ -3,7 +3,7 @@
 use idem_testsuite::process::Idemd;
 use idem_testsuite::{files, walctl};
 
-use crate::replication::fixture::{Node, options, pair, stop_and_compare};
+use crate::replication::fixture::{Node, pair, stop_and_compare};
 
 /// A primary that runs on a copy without the key `late`, and its replica, which has that key.
 fn pair_on_an_old_copy(is_live_copy: bool) -> (Node, Node) {

@@ -5,7 +5,7 @@
 //! at least this prefix.
 
 use idem_engine::Log;
-use idem_protocol::{Lsn, UnixMs};
+use idem_protocol::Lsn;
 use proptest::prelude::*;
 
 use crate::support::{World, check_in, parse, seeded};

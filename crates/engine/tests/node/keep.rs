@@ -163,7 +163,7 @@ fn a_repeated_raise_writes_nothing() {
 
 #[test]
 fn the_age_counts_from_the_first_attempt_across_a_release() {
-    let world = &mut World::new(Durability::Always);
+    let world = &mut World::new();
     for (script, created_ms) in [
         (
             r#"

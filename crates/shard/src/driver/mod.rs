@@ -229,7 +229,7 @@ impl Shard {
             self.own.shard = inputs.hint.shard;
             self.is_dirty = true;
         }
-        self.observe(node, inputs.time);
+        self.observe(node);
         self.check_transfer(node, inputs.now);
         self.serve_requests(node, log, &inputs);
         self.begin_export(node);
@@ -255,7 +255,7 @@ impl Shard {
         self.check_outage(inputs.now);
     }
 
-    fn observe(&mut self, node: &Node, time: UnixMs) {
+    fn observe(&mut self, node: &Node) {
         // A former primary redirects the commands that have waited.
         if self.machine.is_primary() && node.is_replica() {
             self.effects.push_back(Effect::ResumeClients);
@@ -289,7 +289,7 @@ impl Shard {
             None
         };
         // This also ends the transfer of a `Moving` record that was not appended.
-        self.observe(node, inputs.time);
+        self.observe(node);
         if end.is_some()
             && let Some(record) = self.machine.record()
         {

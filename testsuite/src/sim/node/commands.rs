@@ -101,7 +101,7 @@ impl Process {
     }
 
     /// Like a real connection, this ignores the role. A reply that a former primary has not dropped leaves here.
-    pub(super) fn release_replies(&mut self, env: &Env<'_>) {
+    pub(super) fn release_replies(&mut self) {
         let (barrier, confirmed) = (self.engine.barrier(), self.role.confirmed_read_index());
         let is_released = |reply: &mut Reply| reply.depends_on <= barrier && reply.read_index <= confirmed;
         self.released.extend(self.waiting.extract_if(.., is_released));

@@ -292,7 +292,7 @@ impl Process {
         self.advance_store(env);
         self.run_senders(env)?;
         self.run_receiver(env)?;
-        self.release_replies(env);
+        self.release_replies();
         self.check_effects();
         Ok(())
     }

@@ -58,7 +58,7 @@ fn summary(node: &Node, client: &mut Client, commands: &str) -> Vec<String> {
     lines.iter().map(sum).collect()
 }
 
-const READS: [&str; 13] = [
+const READS: [&str; 11] = [
     "acl dryrun admin ping",
     "acl getuser app",
     "acl list",
@@ -73,7 +73,7 @@ const READS: [&str; 13] = [
 ];
 
 /// The calls that a single server accepts, in this order.
-const CHANGES: [&str; 22] = [
+const CHANGES: [&str; 21] = [
     "acl setuser u",
     "acl deluser u",
     "acl load",

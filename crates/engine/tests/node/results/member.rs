@@ -253,7 +253,6 @@ impl Member {
         let config = NodeConfig {
             databases: 16,
             hash_seed: [self.random.next_u64(), 2, 3, 4],
-            policy: world.policy,
             bulk_bytes_max: 16 << 20,
             is_shard: self.setup.is_shard,
         };
