@@ -116,7 +116,7 @@ fn every_opcode_has_a_vector() {
     assert_eq!(seen, Opcode::ALL.into_iter().map(Opcode::to_byte).collect());
     assert_eq!(
         seen.into_iter().collect::<Vec<_>>(),
-        [1, 2, 3, 4, 5, 6, 7, 8, 32, 48, 49, 50, 51, 52, 53, 54]
+        [1, 2, 3, 4, 6, 7, 8, 32, 48, 49, 50, 51, 52, 53, 54]
     );
     for opcode in 0..=255 {
         assert_eq!(

@@ -150,7 +150,7 @@ fn validates_the_sub_records_of_a_transaction() {
         );
     }
     assert_eq!(read(&|bytes| bytes[28] = 55), Err(BodyError::UnknownOpcode(55)));
-    assert_eq!(read(&|bytes| bytes[24] = 6), Err(BodyError::TrailingBytes));
+    assert_eq!(read(&|bytes| bytes[24] = 5), Err(BodyError::TrailingBytes));
     assert_eq!(read(&|bytes| bytes[24] = 0), Err(BodyError::EmptyList));
 }
 

@@ -92,7 +92,7 @@ pub(crate) enum Command {
     Bootstrap(cmd::bootstrap::Args),
     /// Add the IDEM records of a directory or a backup to running servers.
     Merge(cmd::merge::Args),
-    /// Repair a stopped server's directory, or begin a new cluster with its last directory.
+    /// Repair a stopped server's damaged directory, or begin a new cluster with its last one.
     Repair(cmd::repair::Args),
     /// Remove the old records that a stopped server has put aside.
     Prune(cmd::prune::Args),

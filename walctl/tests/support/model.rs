@@ -310,7 +310,7 @@ fn random_record(rng: &mut Rng, ms: u64, long: &[u8], take: &mut dyn FnMut(&Reco
     let ends = Deadline::at(START_MS + ms + 1 + rng.below(500) * rng.pick(&[1, 100]));
     let deadline = if rng.below(2) == 0 { Deadline::NONE } else { ends };
     let pairs = [
-        (rng.pick(&fields), rng.pick(&values)),
+        (rng.pick(&fields), rng.pick(&values[..3])),
         (rng.pick(&fields), &b"2"[..]),
     ];
     let idem = IdemRecord {

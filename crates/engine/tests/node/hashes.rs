@@ -19,7 +19,7 @@ fn a_write_beyond_the_limit_fails_and_changes_nothing() {
         format!("HSET h f {largest}v"),
         format!("HSET other f {largest}v"),
         "HSET h g v".to_owned(),
-        format!("HSET h{}", " f v".repeat(100_000)),
+        format!("HSET h{}", " f v".repeat(10_000)),
     ] {
         let result = world.line(&command);
         assert!(result.text().starts_with(TOO_LARGE), "{}", result.text());

@@ -173,17 +173,10 @@ fn one_reservation_for_one_command() {
         DEL a b x c => 3 ~ all of (delete a, delete b, delete c)
         "#,
     );
-    let value = vec![b'v'; 32 << 20];
-    let fields: Vec<Vec<u8>> = (0..17).map(|index: u32| index.to_string().into_bytes()).collect();
-    let mut arguments: Vec<&[u8]> = vec![b"HSET", b"h"];
-    arguments.extend(
-        fields
-            .iter()
-            .flat_map(|field| [field.as_slice(), value.as_slice()]),
-    );
-    let result = world.run(&arguments);
+    let half = vec![0; 256 << 20];
+    let result = world.run(&[b"SET", &half, &half]);
     assert!(
-        result.text().starts_with("-ERR the command needs 570425"),
+        result.text().starts_with("-ERR the command needs 536870952"),
         "{}",
         result.text()
     );

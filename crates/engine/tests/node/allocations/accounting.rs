@@ -88,7 +88,7 @@ const FILLS: &[Fill] = &[
         (0..40).for_each(|key| string(keyspace, key, 300_000 + 10_000 * key as usize));
     }),
     ("hashes", |keyspace| {
-        (0..20_000).for_each(|key| hash(keyspace, key, 11 * (key as usize % 9)));
+        (0..20_000).for_each(|key| hash(keyspace, key, 111 * (key as usize % 9)));
     }),
 ];
 
