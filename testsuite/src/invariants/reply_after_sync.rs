@@ -1,4 +1,4 @@
-//! With `always`, no reply leaves before the record that it reveals is synced.
+//! No reply leaves before the record that it reveals is synced.
 //!
 //! SIGKILL cannot reveal an early reply, because the kernel keeps written data. The check therefore uses the system
 //! calls of a run with one sequential client. At each send, every frame written so far must be synced successfully.

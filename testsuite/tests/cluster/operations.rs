@@ -100,8 +100,7 @@ fn a_rolling_restart_loses_nothing() {
     let previous = std::env::var_os("IDEM_PREVIOUS_IDEMD").map(|path| options().binary(path));
     let is_upgrade = previous.is_some();
     let mut cluster = Cluster::three(&previous.unwrap_or_else(options));
-    // 0.3.0 does not know IDEMMERGE.
-    let writers = Writers::on(&cluster.nodes, &[Keys::Timeless, Keys::Jobs]);
+    let writers = Writers::start(&cluster);
     for index in 0..3 {
         // The last primary gets SIGTERM without a switchover.
         cluster.switch_to(2);

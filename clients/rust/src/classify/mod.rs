@@ -187,7 +187,7 @@ fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> 
     }
     match (kind, reply) {
         (ErrorKind::Unsupported, _) => {
-            "the server does not support the command; check that it is a current idemd".to_owned()
+            "the server does not support the command; check that it is idemd".to_owned()
         }
         (ErrorKind::Protocol, _) => "unexpected reply from the server".to_owned(),
         (_, Some(reply)) => {

@@ -173,8 +173,6 @@ fn local_errors_are_classified() {
     };
     for (error, kind) in [
         (io(io::ErrorKind::ConnectionRefused), Connection),
-        // A Unix socket that does not exist yet.
-        (io(io::ErrorKind::NotFound), Connection),
         (io(io::ErrorKind::TimedOut), Timeout),
         (io(io::ErrorKind::ConnectionReset), Connection),
         (local(redis::ErrorKind::Parse), Protocol),

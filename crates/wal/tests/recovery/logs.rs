@@ -9,7 +9,7 @@ use idem_wal::recovery::Row;
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimDisk;
 
-/// A log of several segments, written under `always`. `clean` adds a clean shutdown.
+/// A log of several segments. `clean` adds a clean shutdown.
 pub(crate) fn log(clean: bool) -> (SimDisk, Model) {
     let disk = SimDisk::new();
     let mut model = Model::default();

@@ -1,4 +1,4 @@
-//! Starts with missing or dead result files, and with a log in an older format.
+//! Starts with missing or dead result files, and with a log in another format.
 
 use idem_protocol::control::Role;
 use idem_protocol::results::{Bucket, FileId, ListedFile, Place};
@@ -195,7 +195,7 @@ fn a_cluster_node_removes_only_files_whose_death_is_committed() {
 }
 
 #[test]
-fn an_older_log_is_foreign() {
+fn a_log_of_another_format_is_foreign() {
     let (disk, ..) = history();
     let set_format = |bytes: &mut Vec<u8>, length: usize| {
         bytes[8] = 1;
