@@ -70,7 +70,7 @@ type Config struct {
 	// ReplayMarker names the header that marks a replay. The default is "Idempotent-Replayed", and "-" turns it off.
 	ReplayMarker string
 	// ReplayHeaders are stored in addition to Content-Type, Content-Language, ETag, Last-Modified and a redirect's Location.
-	// Cookies, credentials and hop-by-hop headers are refused.
+	// Cookies, credentials, hop-by-hop headers and names that begin with "idemd-" are refused.
 	ReplayHeaders []string
 	// Decoders undo a Content-Encoding other than gzip and deflate, by its lowercase name.
 	// Only a handler that ignores "Accept-Encoding: identity" needs one. The middleware closes each reader.
@@ -144,7 +144,7 @@ func (c *Config) setDefaults() {
 
 func (c *Config) check() error {
 	for _, name := range c.ReplayHeaders {
-		if !isStorable(name) || strings.EqualFold(name, c.ReplayMarker) {
+		if !isStorable(name) || isReserved(name) || strings.EqualFold(name, c.ReplayMarker) {
 			return fmt.Errorf("the header %q cannot be replayed; remove it from ReplayHeaders", name)
 		}
 	}
@@ -165,7 +165,7 @@ func (c *Config) check() error {
 		return errors.New("KeyPrefix must be 1 to 128 printable ASCII characters without a space, { or }")
 	case !namePattern.MatchString(strings.ToLower(c.KeyHeader)):
 		return errors.New("KeyHeader must be a header name")
-	case !isStorable(marker) || marker == "location" || slices.Contains(numberedHeaders, marker):
+	case !isStorable(marker) || isReserved(marker) || marker == "location" || slices.Contains(numberedHeaders, marker):
 		return errors.New("ReplayMarker must be a header name without another meaning")
 	case cleanValue(c.Challenge) != c.Challenge:
 		return errors.New("the Challenge must have no control characters")

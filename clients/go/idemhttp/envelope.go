@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // An envelope is the stored form of a response. Numbers are big-endian.
@@ -33,6 +34,9 @@ var (
 func isStorable(name string) bool {
 	return namePattern.MatchString(name) && !slices.Contains(refusedHeaders, name)
 }
+
+// isReserved finds the names with which the Node package marks a stored error. The mark must not reach a client.
+func isReserved(name string) bool { return strings.HasPrefix(strings.ToLower(name), "idemd-") }
 
 // cleanValue replaces control characters, which would make the envelope unreadable.
 func cleanValue(value string) string {

@@ -249,7 +249,7 @@ func (r *response) send(w http.ResponseWriter, marker string) {
 	}
 	for name, values := range r.header {
 		canonical := http.CanonicalHeaderKey(name)
-		if canonical != "Content-Length" && !slices.Contains(outerHeaders, canonical) && !strings.EqualFold(name, marker) {
+		if canonical != "Content-Length" && !slices.Contains(outerHeaders, canonical) && !isReserved(name) && !strings.EqualFold(name, marker) {
 			header[name] = values
 		}
 	}

@@ -106,7 +106,7 @@ func TestWrongOptionsAreNamed(t *testing.T) {
 	for _, prefix := range []string{"a b", "a{", "a}", "é", strings.Repeat("x", 129)} {
 		check("KeyPrefix", Config{KeyPrefix: prefix})
 	}
-	for _, name := range h.Vector[[]string]("replay_headers", "refused") {
+	for _, name := range append(h.Vector[[]string]("replay_headers", "refused"), "Idemd-Note") {
 		check("ReplayHeaders", Config{ReplayHeaders: []string{name}})
 	}
 }

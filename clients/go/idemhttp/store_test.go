@@ -191,12 +191,17 @@ func TestEnvelopesEqualTheVectors(t *testing.T) {
 	}
 }
 
-func TestEnvelopeOfAnotherVersionIsRefused(t *testing.T) {
-	a := new(app).build(t)
-	fingerprint := hashFields(append([]any{"POST", "/pay/1", nil, nil, "ok"}, callerFields("shop", ada, "acme")...)...)
-	h.Must(idemd.Run(t.Context(), a.once.executor, a.once.callKey(ada, "acme", "k"), fingerprint,
-		func(context.Context) (idemd.Raw, error) { return []byte{formatVersion + 1}, nil }))
-	a.expectProblem(500, envelopeVersion)
+func TestRecordsOfOtherLibraries(t *testing.T) {
+	planted := func(envelope []byte) *app {
+		a := new(app).build(t)
+		fingerprint := hashFields(append([]any{"POST", "/pay/1", nil, nil, "ok"}, callerFields("shop", ada, "acme")...)...)
+		h.Must(idemd.Run(t.Context(), a.once.executor, a.once.callKey(ada, "acme", "k"), fingerprint,
+			func(context.Context) (idemd.Raw, error) { return envelope, nil }))
+		return a
+	}
+	planted([]byte{formatVersion + 1}).expectProblem(500, envelopeVersion)
+	marked := h.Must((&response{status: 200, header: http.Header{"Idemd-Error": {"1"}}}).encode([]string{"idemd-error"}))
+	h.Equal(t, planted(marked).expect("200 replay ").Header.Get("Idemd-Error"), "")
 }
 
 type failingRing struct {

@@ -24,6 +24,7 @@ from support import PATIENCE, ROOT, VECTORS, example, lose_command, never, until
 from idemd import Completed, InvalidError, MemoryStore, RunAgain
 from idemd._http._keys import hash_fields
 from idemd._http._problems import _TITLES, Problem
+from idemd._http._response import Response as Stored
 from idemd.asgi import IdempotencyMiddleware, OperationKey, Principal, operation_key, storage_key
 
 
@@ -120,7 +121,7 @@ def test_invalid_options(server):
     for errors in (OSError, [OSError()], ["OSError"]):
         with pytest.raises(InvalidError, match="no_effect_for"):
             policy(server, no_effect_for=errors)
-    for name in VECTORS["replay_headers"]["refused"]:
+    for name in [*VECTORS["replay_headers"]["refused"], "idemd-error"]:
         with pytest.raises(ValueError, match=f"replay_headers contains {name.upper()!r}"):
             policy(server, replay_headers=[name.upper()])
     with pytest.raises(ValueError, match="x-again"):
@@ -362,6 +363,14 @@ def test_a_middleware_inside_runs_once_and_its_error_is_a_result(server):
     ]
     app = Starlette(routes=[Route("/payments", lambda _: Response(), methods=["POST"], middleware=middleware)])
     assert ([call(app).status for _ in range(2)], len(runs)) == ([402, 402], 1)
+
+
+def test_the_marks_of_other_libraries_are_not_replayed(server):
+    server.abandon(KEY, FINGERPRINT)
+    headers = {b"idemd-error": b"1", b"x-a": b"1"}
+    envelope = Stored(200, list(headers.items())).encode(headers)
+    server.redis.execute_command("IDEM", KEY, "COMPLETE", FINGERPRINT, "dead", envelope)
+    assert set(call(layer(server, never)).headers) == {"x-a", "idempotent-replayed", "content-length"}
 
 
 def test_a_response_is_not_sent_unless_it_is_stored(server, proxy, caplog, monkeypatch):

@@ -20,7 +20,7 @@ from ._keys import FIELD_BYTES_MAX, OPERATION, AbandonedRequest, OperationKey, P
 from ._policy import RESOLVER_SECONDS_MAX, BasePolicy
 from ._problems import METHODS, OVERFLOWS, Problem, ProblemError
 from ._request import Head
-from ._response import Response
+from ._response import RESERVED, Response
 
 Buffer = Callable[[Any], Awaitable[Response]]
 """Reads a response of the framework. Raises `ProblemError`."""
@@ -211,7 +211,7 @@ class Exchange:
         return response.decompressed(self._policy.max_response_bytes).encode(self._policy._extra_names)
 
     def _replay(self, stored: Response) -> Response:
-        headers = stored.headers
+        headers = [each for each in stored.headers if not each[0].startswith(RESERVED)]
         if marker := self._policy._marker:
             headers = [*(each for each in headers if each[0] != marker), (marker, b"true")]
         self._end("replayed")

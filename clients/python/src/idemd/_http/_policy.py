@@ -17,7 +17,7 @@ from .._runtime import Blocking, Runtime
 from ._keys import FIELD_BYTES_MAX, KEY_PREFIX, AbandonedRequest, Principal
 from ._log import FailureLog
 from ._problems import KEY_HEADER, METHODS, Problem
-from ._response import BODY_BYTES_MAX, TOKEN, Response, is_replayable
+from ._response import BODY_BYTES_MAX, RESERVED, TOKEN, Response, is_replayable
 
 T = TypeVar("T")
 MaybeAwaitable: TypeAlias = T | Awaitable[T]
@@ -29,7 +29,7 @@ RESOLVER_SECONDS_MAX = 30
 
 # An adapter would set such a header to `true` on replays, and remove it from first responses.
 _RESERVED_HEADERS = re.compile(
-    r"(access-control|content|proxy)-.*|accept-ranges|age|allow|cache-control|connection|date|etag|expires"
+    r"(access-control|content|idemd|proxy)-.*|accept-ranges|age|allow|cache-control|connection|date|etag|expires"
     r"|idempotency-key|keep-alive|last-modified|link|location|pragma|referrer-policy|refresh|retry-after|server"
     r"|set-cookie|strict-transport-security|te|trailer|transfer-encoding|upgrade|vary|via|warning|www-authenticate"
     r"|x-content-type-options|x-frame-options|x-xss-protection"
@@ -66,8 +66,8 @@ class BasePolicy:
         key_header: The header that has the key.
         key_required: With `False`, a request without that header runs unprotected, and derives random ids.
         replay_header: Marks a replay. `None` turns it off.
-        replay_headers: Further response headers to store, such as `["Location"]`. Cookies, credentials and hop-by-hop
-            headers are rejected.
+        replay_headers: Further response headers to store, such as `["Location"]`. Cookies, credentials, hop-by-hop
+            headers and the prefix `idemd-` are rejected.
         retry_after_seconds: The value of `Retry-After`.
         challenge: The value of `WWW-Authenticate` in a 401.
         problem_base: The prefix of problem types.
@@ -190,7 +190,8 @@ class BasePolicy:
             raise InvalidError("replay_headers must be a list of names")
         markers = (REPLAY_HEADER.lower(), (self.replay_header or "").lower())
         for name in self.replay_headers:
-            if not name.isascii() or not is_replayable(name.lower()) or name.lower() in markers:
+            is_reserved = name.lower() in markers or name.lower().startswith(RESERVED.decode())
+            if not name.isascii() or not is_replayable(name.lower()) or is_reserved:
                 raise InvalidError(f"replay_headers contains {name!r}, which cannot be replayed; remove it")
 
     def _problem_response(self, problem: Problem) -> Response:

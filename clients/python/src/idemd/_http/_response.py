@@ -22,6 +22,8 @@ VERSION = 1
 EXTRA = 5
 BODY_BYTES_MAX = 1024 * 1024
 STORED_HEADERS = (b"content-type", b"content-language", b"etag", b"last-modified")
+# The Node package marks a stored error with such a name. The mark must not reach a client.
+RESERVED = b"idemd-"
 NO_BODY = (204, 205, 304)
 TOKEN = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,255}")
 

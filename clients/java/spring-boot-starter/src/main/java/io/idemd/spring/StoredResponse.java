@@ -71,9 +71,10 @@ record StoredResponse(int status, List<Header> headers, byte[] body) {
         return status != 204 && status != 205 && status != 304;
     }
 
-    /** Returns the response to a retry. */
+    /** Returns the response to a retry. The Node package marks a stored error with a header named idemd-*. */
     StoredResponse asReplay() {
         var replayed = new ArrayList<>(headers);
+        replayed.removeIf(header -> header.name.startsWith("idemd-"));
         replayed.add(new Header("Idempotent-Replayed", "true"));
         return new StoredResponse(status, replayed, body);
     }

@@ -12,6 +12,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.HexFormat;
+import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -47,5 +48,11 @@ class StoredResponseTest {
         for (JsonNode malformed : vectors.get("malformed")) {
             assertThatThrownBy(() -> StoredResponse.decode(HexFormat.of().parseHex(malformed.asText())));
         }
+    }
+
+    @Test
+    void aReplayOmitsTheMarksOfOtherLibraries() {
+        var stored = new StoredResponse(200, List.of(new Header("idemd-error", "1")), new byte[0]);
+        assertThat(stored.asReplay().headers()).extracting(Header::name).containsExactly("Idempotent-Replayed");
     }
 }
