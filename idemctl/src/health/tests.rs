@@ -8,7 +8,7 @@ use idem_harness::docs::check_table;
 use super::Status;
 use crate::survey::{Answer, Failure, FailureKind, Info, Survey, Voter};
 
-const SERVER: &str = "server_name:idemd idemd_version:0.2.0 server_time_usec:1800000000000000 loading:0 used_memory:734003200 \
+const SERVER: &str = "server_name:idemd idemd_version:0.4.0 server_time_usec:1800000000000000 loading:0 used_memory:734003200 \
                       maxmemory:3221225472 disk_available_bytes:64424509440 disk_size_bytes:107374182400 idem_records:1200 \
                       idem_pending_records:52 master_repl_offset:9000 role:slave";
 const CLUSTER: &str =

@@ -2,7 +2,6 @@
 
 use idem_testsuite::cluster::{Cluster, Writers};
 use idem_testsuite::ledger::Ledger;
-use idem_testsuite::model::Keys;
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::binaries;
 use idem_testsuite::wait::wait_until;
