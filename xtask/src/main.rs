@@ -29,7 +29,7 @@ use failure::Failure;
 const EXAMPLES: &str = "\
 Examples:
   cargo xtask demo
-  cargo xtask bench --only rates,always
+  cargo xtask bench --only rates,insert
   cargo xtask package --only deb,python
   cargo xtask docs
   cargo xtask tidy

@@ -1,5 +1,5 @@
-//! Record types. Opcodes are never renumbered. A reader stops at an unknown opcode with "newer format" and never skips
-//! it.
+//! Record types. Opcodes are never renumbered, and the numbers in between are free. A reader stops at an unknown opcode with
+//! "newer format" and never skips it.
 
 /// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -24,11 +24,11 @@ pub enum WalEvent {
         written: Lsn,
         /// The end lsn of the durable data.
         synced: Lsn,
-        /// The group's buffer, for reuse. `None` if the event reports only a sync.
+        /// The group's buffer, for reuse. `None` if the event reports only positions.
         buffer: Option<Vec<u8>>,
         /// The duration of the sync in microseconds, if there was one.
         sync_usec: Option<u64>,
-        /// The number of records in the group; 0 if the event reports only a sync.
+        /// The number of records in the group; 0 if the event reports only positions.
         records: u32,
     },
     /// A proof frame is on disk.
