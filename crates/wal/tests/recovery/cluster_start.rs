@@ -5,7 +5,7 @@ use idem_protocol::{Lsn, UnixMs};
 use idem_wal::recovery::{OpenParams, Row, create_cluster_log};
 use idem_wal::storage::sim::SimDisk;
 
-use crate::node::{Node, Policy, Recovered, SEGMENT_BYTES, entropy, verify_disk};
+use crate::node::{Node, Recovered, SEGMENT_BYTES, Syncs, entropy, verify_disk};
 
 #[test]
 fn a_new_log_is_empty_or_absent_after_a_crash() {
@@ -20,7 +20,7 @@ fn a_new_log_is_empty_or_absent_after_a_crash() {
         let is_created = create_cluster_log(&disk.storage(), params, |_| ()).is_ok();
         disk.power_loss_seeded(operations);
         if is_created || verify_disk(&disk, &mut Recovered::default()).row != Row::New {
-            let node = Node::start(&disk, Policy::Always, 2).unwrap();
+            let node = Node::start(&disk, Syncs::EachGroup, 2).unwrap();
             assert_eq!(
                 (node.control.read().role, node.batch.appended()),
                 (Role::ClusterNode, Lsn::ZERO)

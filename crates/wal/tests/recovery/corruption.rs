@@ -4,7 +4,7 @@
 //! of the unsynced pages. A sample of the damaged logs also goes through three restarts.
 
 use crate::node::{
-    Model, Node, Policy, Recovered, begin, begin_key, complete, provably_durable_lsn, verify_disk,
+    Model, Node, Recovered, Syncs, begin, begin_key, complete, provably_durable_lsn, verify_disk,
 };
 
 use idem_protocol::control::{ControlCopy, SLOT_BYTES};
@@ -14,10 +14,10 @@ use idem_wal::storage::Dir;
 use idem_wal::storage::sim::{Image, SimDisk, Unsynced};
 
 /// A log of `groups` groups, just before a crash.
-fn log(policy: Policy, proven: bool, groups: u64) -> (SimDisk, Model) {
+fn log(syncs: Syncs, proven: bool, groups: u64) -> (SimDisk, Model) {
     let disk = SimDisk::with_page_bytes(512);
     let mut model = Model::default();
-    let mut node = Node::start(&disk, policy, 7).unwrap();
+    let mut node = Node::start(&disk, syncs, 7).unwrap();
     node.note_start(&mut model, &disk);
     for number in 0..groups {
         let key = begin_key(number, 40);
@@ -79,7 +79,7 @@ fn check_restarts(what: &dyn Fn() -> String, disk: &SimDisk, model: &Model) {
     let mut model = model.clone();
     for round in 0..3u64 {
         let before = disk.contents();
-        let mut node = match Node::start(disk, Policy::Always, round) {
+        let mut node = match Node::start(disk, Syncs::EachGroup, round) {
             Ok(node) => node,
             Err(_) => {
                 assert_eq!(round, 0, "{}: refused after it had started", what());
@@ -133,15 +133,15 @@ fn each(
 
 fn logs() -> Vec<(String, SimDisk, Model)> {
     let mut all = Vec::new();
-    for (policy, proven) in [
-        (Policy::Always, false),
-        (Policy::Always, true),
-        (Policy::No, false),
+    for (syncs, proven) in [
+        (Syncs::EachGroup, false),
+        (Syncs::EachGroup, true),
+        (Syncs::AtRotation, false),
     ] {
-        let (disk, model) = log(policy, proven, 7);
+        let (disk, model) = log(syncs, proven, 7);
         disk.settle();
         disk.kill();
-        all.push((format!("{policy:?}, proven {proven}:"), disk, model));
+        all.push((format!("{syncs:?}, proven {proven}:"), disk, model));
     }
     all
 }
@@ -338,7 +338,7 @@ fn extreme_lengths_in_records_and_frames() {
 #[test]
 fn every_subset_of_the_unsynced_pages() {
     for groups in 1..6 {
-        let (disk, model) = log(Policy::No, false, groups);
+        let (disk, model) = log(Syncs::AtRotation, false, groups);
         let pages = disk.unsynced().len().min(10);
         let image = disk.image();
         for subset in 0..1usize << pages {
@@ -383,7 +383,7 @@ fn sizes_around_a_segment() {
     ] {
         let disk = SimDisk::new();
         let mut model = Model::default();
-        let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+        let mut node = Node::start(&disk, Syncs::EachGroup, 7).unwrap();
         node.note_start(&mut model, &disk);
         for number in 0..3 {
             let key = begin_key(number, 0);
@@ -409,7 +409,7 @@ fn sizes_around_a_segment() {
 #[test]
 fn a_crash_during_recovery_is_recoverable() {
     // The first start truncates a tail, and crashes after each possible number of operations.
-    let (disk, model) = log(Policy::No, false, 7);
+    let (disk, model) = log(Syncs::AtRotation, false, 7);
     disk.settle();
     disk.kill();
     let name = newest(&disk);
@@ -421,7 +421,7 @@ fn a_crash_during_recovery_is_recoverable() {
             let disk = SimDisk::from_image(&image);
             let end = verify_disk(&disk, &mut Recovered::default()).end_lsn;
             disk.crash_after(operations);
-            let crashed = Node::start(&disk, Policy::Always, 3).is_err();
+            let crashed = Node::start(&disk, Syncs::EachGroup, 3).is_err();
             disk.power_loss(&mut |_| keep);
             let mut read = Recovered::default();
             let report = verify_disk(&disk, &mut read);

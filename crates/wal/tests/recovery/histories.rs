@@ -5,7 +5,7 @@
 //! and steps.
 
 use crate::node::{
-    Model, Node, Policy, Recovered, StepError, begin, begin_key, complete, provably_durable_lsn, verify_disk,
+    Model, Node, Recovered, StepError, Syncs, begin, begin_key, complete, provably_durable_lsn, verify_disk,
 };
 use idem_protocol::Lsn;
 use idem_protocol::wal::Opcode;
@@ -31,7 +31,7 @@ struct History {
     model: Model,
     rng: SplitMix,
     steps: Vec<String>,
-    policy: Policy,
+    syncs: Syncs,
     sync_failed: bool,
     rows: Vec<char>,
     /// The lsns at which a start may have written an EpochStart.
@@ -41,13 +41,13 @@ struct History {
 impl History {
     fn new(seed: u64) -> History {
         let mut rng = SplitMix(seed);
-        let policy = [Policy::Always, Policy::Deferred, Policy::No][rng.below(3)];
+        let syncs = [Syncs::EachGroup, Syncs::Shared, Syncs::AtRotation][rng.below(3)];
         History {
             disk: SimDisk::with_page_bytes(PAGE_BYTES),
             model: Model::default(),
             rng,
-            steps: vec![format!("{policy:?}")],
-            policy,
+            steps: vec![format!("{syncs:?}")],
+            syncs,
             sync_failed: false,
             rows: Vec::new(),
             starts: std::collections::BTreeSet::new(),
@@ -61,7 +61,7 @@ impl History {
     /// Runs one process, from its start until it stops or fails.
     fn run_process(&mut self) -> Result<(), StepError> {
         let seed = self.rng.next_u64();
-        let mut node = Node::start(&self.disk, self.policy, seed)?;
+        let mut node = Node::start(&self.disk, self.syncs, seed)?;
         self.note(format!("serving at {}", node.batch.appended()));
         node.note_start(&mut self.model, &self.disk);
         let steps = [8, 16, 40][self.rng.below(3)];
@@ -95,7 +95,7 @@ impl History {
                     node.write_proof(&mut self.model)?;
                     self.note("proof");
                 }
-                68..80 if self.policy == Policy::Deferred => {
+                68..80 if self.syncs == Syncs::Shared => {
                     node.sync(&mut self.model)?;
                     self.note(format!("synced {}", node.writer.synced()));
                 }

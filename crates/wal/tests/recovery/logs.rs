@@ -1,6 +1,6 @@
 //! Small logs, helpers to inspect and damage them, and the shared check of a verdict.
 
-use crate::node::{Model, Node, Policy, Recovered, begin, begin_key, verify_disk};
+use crate::node::{Model, Node, Recovered, Syncs, begin, begin_key, verify_disk};
 use idem_protocol::Lsn;
 use idem_protocol::UnixMs;
 use idem_protocol::control::Control;
@@ -13,7 +13,7 @@ use idem_wal::storage::sim::SimDisk;
 pub(crate) fn log(clean: bool) -> (SimDisk, Model) {
     let disk = SimDisk::new();
     let mut model = Model::default();
-    let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+    let mut node = Node::start(&disk, Syncs::EachGroup, 7).unwrap();
     node.note_start(&mut model, &disk);
     for number in 0..45 {
         let key = begin_key(number, 10);
@@ -32,7 +32,7 @@ pub(crate) fn log(clean: bool) -> (SimDisk, Model) {
 pub(crate) fn log_with_snapshots() -> (SimDisk, Model) {
     let disk = SimDisk::new();
     let mut model = Model::default();
-    let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+    let mut node = Node::start(&disk, Syncs::EachGroup, 7).unwrap();
     node.note_start(&mut model, &disk);
     for number in 0..45 {
         node.time += 1;
@@ -134,7 +134,7 @@ pub(crate) fn expect(what: &str, disk: &SimDisk, model: &Model, row: Row) {
     if row.refuses() || row.truncates() {
         assert!(report.reasons().next().is_some(), "{what}: no reason is given");
     }
-    let started = Node::start(disk, Policy::Always, 99);
+    let started = Node::start(disk, Syncs::EachGroup, 99);
     assert_eq!(started.is_ok(), !row.refuses(), "{what}");
     if row.refuses() {
         assert_eq!(disk.contents(), before, "{what}: a refusal changed something");

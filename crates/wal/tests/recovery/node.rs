@@ -66,12 +66,12 @@ impl Model {
 
 /// When the test node syncs. The server syncs at once unless further groups are queued, but recovery must not rely on that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Policy {
-    Always,
+pub(crate) enum Syncs {
+    EachGroup,
     /// Several groups share one sync.
-    Deferred,
+    Shared,
     /// No sync between rotations. It leaves the longest unsynced tails.
-    No,
+    AtRotation,
 }
 
 /// Why a step failed.
@@ -101,7 +101,7 @@ pub(crate) struct Node {
     pub(crate) batch: Batch,
     pub(crate) control: ControlFile<SimStorage>,
     pub(crate) housekeeper: Housekeeper<SimStorage>,
-    pub(crate) policy: Policy,
+    pub(crate) syncs: Syncs,
     pub(crate) report: LogReport,
     pub(crate) time: u64,
     storage: SimStorage,
@@ -130,7 +130,7 @@ pub(crate) fn verify_disk(disk: &SimDisk, read: &mut Recovered) -> LogReport {
 }
 
 impl Node {
-    pub(crate) fn start(disk: &SimDisk, policy: Policy, seed: u64) -> Result<Node, StepError> {
+    pub(crate) fn start(disk: &SimDisk, syncs: Syncs, seed: u64) -> Result<Node, StepError> {
         let storage = disk.storage();
         let mut read = Recovered::default();
         let options = VerifyOptions {
@@ -175,7 +175,7 @@ impl Node {
             batch,
             control,
             housekeeper,
-            policy,
+            syncs,
             report,
             time: log_time.get(),
             storage,
@@ -227,7 +227,7 @@ impl Node {
         Ok(())
     }
 
-    /// Writes one group and acknowledges it according to the policy.
+    /// Writes one group and acknowledges it when it is synced.
     pub(crate) fn group(&mut self, model: &mut Model, records: &[Record<'_>]) -> Result<(), StepError> {
         let bytes = records.iter().map(Record::encoded_len).sum();
         self.make_room(bytes)?;
@@ -240,7 +240,7 @@ impl Node {
         }
         let mut group = self.batch.take(Vec::new()).expect("records were appended");
         self.write(&mut group)?;
-        if self.policy == Policy::Always {
+        if self.syncs == Syncs::EachGroup {
             self.sync(model)?;
         }
         model.survives_kill = self.writer.written();
@@ -271,12 +271,12 @@ impl Node {
             .map_or(Ok(()), |bytes| self.fetch_spare(bytes))
     }
 
-    /// Writes a proof frame if the policy has idle proof frames.
+    /// Writes a proof frame unless the node syncs only at a rotation.
     pub(crate) fn write_proof(&mut self, model: &mut Model) -> Result<(), StepError> {
-        match self.policy {
-            Policy::No => return Ok(()),
-            Policy::Deferred => self.sync(model)?,
-            Policy::Always => {}
+        match self.syncs {
+            Syncs::AtRotation => return Ok(()),
+            Syncs::Shared => self.sync(model)?,
+            Syncs::EachGroup => {}
         }
         if self.batch.take_proof() {
             self.writer.write_proof().map_err(step_error)?;

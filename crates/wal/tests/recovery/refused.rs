@@ -1,6 +1,6 @@
 //! The rows that refuse a start: F, G, H, I, J.
 
-use crate::node::{Node, Policy, Recovered, verify_disk};
+use crate::node::{Node, Recovered, Syncs, verify_disk};
 use idem_protocol::Lsn;
 use idem_protocol::control::{ControlCopy, SLOT_BYTES};
 use idem_protocol::snapshot::SNAPSHOT_HEADER_BYTES;
@@ -279,7 +279,7 @@ fn i_a_read_fails() {
         let report = verify_disk(&disk, &mut Recovered::default());
         assert_eq!(report.row, Row::ReadFailed, "{name}: {:#?}", report.findings);
         assert_eq!(report.verdict, Verdict::IoError);
-        assert!(Node::start(&disk, Policy::Always, 1).is_err());
+        assert!(Node::start(&disk, Syncs::EachGroup, 1).is_err());
     };
     unreadable(Dir::Root, |_| "control".to_owned());
     unreadable(Dir::Wal, newest);

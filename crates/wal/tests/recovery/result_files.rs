@@ -11,7 +11,7 @@ use idem_wal::snapshot::SnapshotWriter;
 use idem_wal::storage::sim::SimDisk;
 use idem_wal::storage::{Dir, Storage};
 
-use crate::node::{Model, Node, Policy, Recovered, begin, begin_key, verify_disk};
+use crate::node::{Model, Node, Recovered, Syncs, begin, begin_key, verify_disk};
 
 fn verify(disk: &SimDisk) -> LogReport {
     verify_disk(disk, &mut Recovered::default())
@@ -55,7 +55,7 @@ fn snapshot(disk: &SimDisk, node: &Node, files: &[ListedFile], first: Option<Sna
 /// Four files, each followed by a snapshot. Unsynced records then drop file 0, and let file 1 expire.
 fn history() -> (SimDisk, Node, Vec<ListedFile>, Vec<Lsn>) {
     let disk = SimDisk::with_page_bytes(512);
-    let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+    let mut node = Node::start(&disk, Syncs::EachGroup, 7).unwrap();
     let mut files = Vec::new();
     let mut starts = Vec::new();
     disk.storage().create_dir(Dir::Results).unwrap();
@@ -76,7 +76,7 @@ fn history() -> (SimDisk, Node, Vec<ListedFile>, Vec<Lsn>) {
         starts.push(snapshot(&disk, &node, &files, None));
     }
     disk.settle();
-    node.policy = Policy::No;
+    node.syncs = Syncs::AtRotation;
     append(&mut node, Record::DropFile { file: files[0].id });
     node.time = 2000;
     append(&mut node, Record::Clock);
@@ -158,7 +158,7 @@ fn a_full_disk_loses_its_dead_files_only_after_their_proof_is_durable() {
         disk.kill();
         disk.set_space(Some(0));
         disk.crash_after(operations);
-        let started = Node::start(&disk, Policy::Always, 8).map(drop);
+        let started = Node::start(&disk, Syncs::EachGroup, 8).map(drop);
         let left = disk.names(Dir::Results);
         if !disk.is_crashed() {
             started.unwrap();

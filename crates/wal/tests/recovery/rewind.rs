@@ -14,7 +14,7 @@ use idem_wal::storage::sim::{Image, SimDisk, Unsynced};
 use idem_wal::storage::{Dir, Storage};
 
 use crate::logs::{end, log_with_snapshots, segments, set_control, snapshots};
-use crate::node::{Model, Node, Policy, Recovered, begin, begin_key, verify_disk};
+use crate::node::{Model, Node, Recovered, Syncs, begin, begin_key, verify_disk};
 
 /// A closed log with two epochs, several segments, frames of up to three records, proof frames and a fuzzy snapshot.
 struct Original {
@@ -29,7 +29,7 @@ impl Original {
         let disk = SimDisk::with_page_bytes(1024);
         let mut model = Model::default();
         for epoch in 1..=2 {
-            let mut node = Node::start(&disk, Policy::Always, epoch).unwrap();
+            let mut node = Node::start(&disk, Syncs::EachGroup, epoch).unwrap();
             node.note_start(&mut model, &disk);
             for count in [1, 3, 2] {
                 node.time += 1;
@@ -207,7 +207,7 @@ fn the_log_continues_at_every_boundary_and_can_be_truncated_there_again() {
         truncate(&disk, lsn).unwrap();
         assert!(original.check_recovery(&disk, lsn));
         model.truncate(lsn);
-        let mut node = Node::start(&disk, Policy::Always, 9).unwrap();
+        let mut node = Node::start(&disk, Syncs::EachGroup, 9).unwrap();
         let last = model
             .records
             .values()

@@ -12,7 +12,7 @@ use idem_wal::scrub::{self, DataFile, Finding, LogRepair, Pace, Plan};
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimDisk;
 
-use crate::node::{Model, Node, Policy, Recovered, StepError, begin, begin_key, verify_disk};
+use crate::node::{Model, Node, Recovered, StepError, Syncs, begin, begin_key, verify_disk};
 
 struct Running {
     disk: SimDisk,
@@ -26,7 +26,7 @@ impl Running {
     /// Several segments and two snapshots.
     fn new() -> Running {
         let disk = SimDisk::with_page_bytes(512);
-        let node = Node::start(&disk, Policy::Always, 7).unwrap();
+        let node = Node::start(&disk, Syncs::EachGroup, 7).unwrap();
         let mut running = Running {
             disk,
             node,

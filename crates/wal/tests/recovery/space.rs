@@ -2,7 +2,7 @@
 //!
 //! A start without enough space must report the bytes it needs and leave the log unchanged.
 
-use crate::node::{Model, Node, Policy, Recovered, begin, begin_key, entropy, verify_disk};
+use crate::node::{Model, Node, Recovered, Syncs, begin, begin_key, entropy, verify_disk};
 use idem_protocol::UnixMs;
 use idem_wal::batch::COMPLETION_BYTES;
 use idem_wal::recovery::{NullSink, OpenError, OpenParams, Row, Verdict, VerifyOptions, open, verify_log};
@@ -13,7 +13,7 @@ use idem_wal::storage::{Dir, DiskStorage};
 fn full_log(junk: usize) -> SimDisk {
     let disk = SimDisk::new();
     let mut model = Model::default();
-    let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+    let mut node = Node::start(&disk, Syncs::EachGroup, 7).unwrap();
     node.note_start(&mut model, &disk);
     // After this record, another EpochStart does not fit the segment.
     let key = begin_key(1, 1_750);
@@ -94,7 +94,7 @@ fn a_start_on_a_full_disk_reuses_its_spares() {
         disk.put(Dir::Wal, "spare-8", &dirty);
         disk.set_space(Some(0));
         disk.start_trace();
-        let mut node = Node::start(&disk, Policy::Always, 5).unwrap();
+        let mut node = Node::start(&disk, Syncs::EachGroup, 5).unwrap();
         assert!(
             !disk
                 .trace()
@@ -169,7 +169,7 @@ fn a_start_gives_up_the_completion_spare_last() {
         disk.put(Dir::Wal, name, &vec![0xA5; usize::try_from(bytes).unwrap()]);
     }
     disk.set_space(Some(0));
-    let node = Node::start(&disk, Policy::Always, 5).unwrap();
+    let node = Node::start(&disk, Syncs::EachGroup, 5).unwrap();
     assert_eq!(
         (node.batch.spares(), node.batch.wants_completion_spare()),
         (1, None)
@@ -193,7 +193,7 @@ fn a_new_directory_without_space_reports_the_bytes() {
 fn a_live_verdict_ends_at_the_newest_synced_mark() {
     let disk = SimDisk::new();
     let mut model = Model::default();
-    let mut node = Node::start(&disk, Policy::No, 7).unwrap();
+    let mut node = Node::start(&disk, Syncs::AtRotation, 7).unwrap();
     node.note_start(&mut model, &disk);
     let options = VerifyOptions {
         live: true,

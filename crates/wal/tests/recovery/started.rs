@@ -1,6 +1,6 @@
 //! The rows that allow a start: A to E, an uninitialized newest segment (K), and a new directory.
 
-use crate::node::{Model, Node, Policy, begin_key, complete};
+use crate::node::{Model, Node, Syncs, begin_key, complete};
 use idem_protocol::wal::{FrameHeader, Salt, segment_name};
 use idem_wal::reader::{LogReader, LogStep, Resync};
 use idem_wal::recovery::Row;
@@ -91,7 +91,7 @@ fn d_later_frames_do_not_prove_a_loss() {
     // The groups are unsynced, so the last frame's synced mark does not cover the torn one.
     let disk = SimDisk::new();
     let mut model = Model::default();
-    let mut node = Node::start(&disk, Policy::No, 7).unwrap();
+    let mut node = Node::start(&disk, Syncs::AtRotation, 7).unwrap();
     node.note_start(&mut model, &disk);
     for number in 0..3 {
         let key = begin_key(number, 10);

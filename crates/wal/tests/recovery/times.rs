@@ -1,6 +1,6 @@
 //! `log_time` in a report is the time at `end_lsn`, also for damaged and live logs.
 
-use crate::node::{Model, Node, Policy, begin, begin_key};
+use crate::node::{Model, Node, Syncs, begin, begin_key};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::{LogReader, LogStep, frame_records};
 use idem_wal::recovery::{LogReport, NullSink, VerifyOptions, verify_log};
@@ -56,7 +56,7 @@ fn log_time_is_the_time_of_the_last_record_before_the_damage() {
 fn log_time_of_a_live_directory_excludes_unsynced_records() {
     let disk = SimDisk::new();
     let mut model = Model::default();
-    let mut node = Node::start(&disk, Policy::No, 7).unwrap();
+    let mut node = Node::start(&disk, Syncs::AtRotation, 7).unwrap();
     node.note_start(&mut model, &disk);
     let options = VerifyOptions {
         live: true,

@@ -1,6 +1,6 @@
 //! Problems that do not change the verdict: damaged snapshots and redundant copies, leftovers, and cut files.
 
-use crate::node::{Model, Node, Policy, Recovered, begin, begin_key, verify_disk};
+use crate::node::{Model, Node, Recovered, Syncs, begin, begin_key, verify_disk};
 use idem_protocol::Epoch;
 use idem_protocol::control::{Control, SLOT_BYTES};
 use idem_wal::recovery::{FindingKind, Row};
@@ -75,7 +75,7 @@ fn a_snapshot_of_another_history_is_not_used() {
 fn a_gap_below_the_snapshot_causes_a_warning() {
     let disk = SimDisk::new();
     let mut model = Model::default();
-    let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+    let mut node = Node::start(&disk, Syncs::EachGroup, 7).unwrap();
     node.note_start(&mut model, &disk);
     for number in 0..80 {
         let key = begin_key(number, 10);
