@@ -51,3 +51,11 @@ pub enum BodyError {
     #[error("invalid Ownership record: {0}")]
     Ownership(#[from] ShardError),
 }
+
+/// Reads the length of a list that must not be empty.
+pub(super) fn nonzero_count(cursor: &mut crate::cursor::Cursor<'_>) -> Result<u32, BodyError> {
+    match cursor.u32()? {
+        0 => Err(BodyError::EmptyList),
+        count => Ok(count),
+    }
+}

@@ -4,7 +4,7 @@
 //! A hash exists so that IDEM has another type to fail closed on. It is therefore small, and is always written as a whole.
 
 use crate::cursor::{Cursor, put_string};
-use crate::wal::body_error::BodyError;
+use crate::wal::body_error::{BodyError, nonzero_count};
 
 /// The largest packed hash, in bytes. A pair takes 8 bytes beside its field and its value, and the count takes 4.
 pub const HASH_BYTES_MAX: usize = 4096;
@@ -68,12 +68,5 @@ impl<'a> PackedHash<'a> {
         self.iter()
             .find(|(name, _)| *name == field)
             .map(|(_, value)| value)
-    }
-}
-
-pub(super) fn nonzero_count(cursor: &mut Cursor<'_>) -> Result<u32, BodyError> {
-    match cursor.u32()? {
-        0 => Err(BodyError::EmptyList),
-        count => Ok(count),
     }
 }

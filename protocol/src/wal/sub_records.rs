@@ -2,8 +2,7 @@
 
 use crate::cursor::Cursor;
 use crate::wal::Opcode;
-use crate::wal::body_error::BodyError;
-use crate::wal::packed_hash::nonzero_count;
+use crate::wal::body_error::{BodyError, nonzero_count};
 use crate::wal::record::{Record, SubRecords};
 
 /// The header size of a sub-record in a transaction: opcode, database, length.

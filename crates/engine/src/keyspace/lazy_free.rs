@@ -58,8 +58,7 @@ impl FlushedDatabase {
     /// Frees memory within the budget and returns true when done.
     fn free(&mut self, budget: &mut usize) -> bool {
         while *budget > 0 {
-            let pages = &mut 1;
-            if !self.arena.discard(pages) || self.table.discard_partition() {
+            if self.arena.discard_page() || self.table.discard_partition() {
                 *budget = budget.saturating_sub(COST_PER_PAGE);
             } else if self.wheel.discard(budget) {
                 return true;

@@ -277,12 +277,9 @@ impl Arena {
         self.held_bytes + self.metadata_bytes()
     }
 
-    /// Frees up to `budget` pages of an arena that is being dropped. Returns true when done.
-    pub(super) fn discard(&mut self, budget: &mut usize) -> bool {
-        while *budget > 0 && self.pages.pop().is_some() {
-            *budget -= 1;
-        }
-        self.pages.is_empty()
+    /// Frees one page of an arena that is being dropped. Returns false if none was left.
+    pub(super) fn discard_page(&mut self) -> bool {
+        self.pages.pop().is_some()
     }
 
     fn metadata_bytes(&self) -> usize {
