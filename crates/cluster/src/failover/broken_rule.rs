@@ -17,7 +17,7 @@ pub enum BrokenRule {
     PromoteNonMember,
     /// The new primary is the only member after a failover.
     FailoverAlone,
-    /// The members may become fewer than the minimum.
+    /// The node decides as if the minimum were one member, so the members may become too few. Replies still need the true minimum.
     RemoveBelowMinimum,
     /// Like `RemoveBelowMinimum`, and replies still leave.
     IgnoreMinimum,

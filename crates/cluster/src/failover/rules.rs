@@ -2,6 +2,10 @@
 //!
 //! The invariant: every member of the register has every committed record on disk. Any member can therefore become the
 //! primary. A replaced primary commits nothing, because its successor is a member that no longer acknowledges.
+//!
+//! The rules have the numbers of `docs/internals/failover.md`. This file has those that the primary applies to its replies
+//! and proposals. The register compares the versions (rule 1), the links append and truncate (rules 2 and 8), and a start
+//! chooses the node's id (rule 9).
 
 #[cfg(feature = "sabotage")]
 pub(super) mod sabotage;
@@ -74,7 +78,8 @@ impl Rules {
         (epoch > 0 && epoch == self.epoch && primary != self.id).then_some(Fence { epoch, primary })
     }
 
-    /// Takes a committed register of any age. Without `may_lead`, the node leaves an epoch that names it unused.
+    /// Takes a committed register of any age. If `may_lead` is false, the node does not act as the primary, even if
+    /// the register names it.
     ///
     /// Returns true for a new epoch. The caller must then close all links, drop the replies that still wait, and store
     /// [`Rules::epoch`] on disk, before it does anything else. A primary then appends EpochStart.
@@ -150,6 +155,10 @@ impl Rules {
         self.register.minimum
     }
 
+    /// Rule 4: commits what the primary and all awaited nodes have acknowledged, because any member can become the primary.
+    ///
+    /// Nothing commits below the minimum of members, because one lost disk could then lose a record. Nothing commits before
+    /// they all have the EpochStart either, because until then their acks do not prove that they have this primary's log.
     fn commit(&mut self) {
         let acks = self.awaited().map(|node| self.acknowledged(node));
         let shared = acks.fold(self.acknowledged(self.id), Progress::lowest);

@@ -2,8 +2,11 @@
 //!
 //! A search proves that a rule is needed only if it breaks the product's code, and not a copy that could differ from it. But
 //! branches for bugs would obscure that code. [`SabotagedRules`] therefore wraps the real [`Rules`], and takes their name in
-//! builds with this feature. It has no rule of its own: each method calls the real one, and a bug only falsifies the state
-//! before that call, or the result after it. Without a bug, the wrapper changes nothing.
+//! builds with this feature. It has no rule of its own: a bug only skips a call of the real rules, or falsifies their state
+//! before it or their result after it. Without a bug, the wrapper changes nothing.
+//!
+//! A call within [`Rules`] never reaches the wrapper. To lower the minimum for such a call, the wrapper therefore swaps it in
+//! the real register, and restores it afterwards.
 
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
