@@ -20,7 +20,7 @@
 //!
 //! # Invariants
 //!
-//! * Only `repair` writes into a directory that has data, and it holds the server's lock.
+//! * Only `repair` and `prune` change a directory that has data, and they hold the server's lock.
 //!   [`read::source::Source`] cannot write, and [`write::output_guard`] checks every output path.
 //! * Data goes to stdout, everything else to stderr. A closed pipe is not an error.
 //! * Reading the log needs memory only for its largest frame. A [`read::state`] keeps no older completed record in memory.

@@ -23,11 +23,12 @@ use super::manifest::{
 };
 use super::store::Store;
 use super::{check_url, in_parallel, prune};
+use crate::read::generations;
 use crate::read::log::{Event, Log};
+use crate::read::marker;
 use crate::read::source::{Source, SourceFile};
 use crate::terminal::exit::{Context, Error, Exit, Result};
 use crate::terminal::output::note;
-use crate::{read::generations, read::marker};
 
 pub(crate) struct Uploader {
     store: Store,

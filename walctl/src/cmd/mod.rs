@@ -1,4 +1,5 @@
-//! One module per command. Each has its options (`Args`) and a `run` function.
+//! The commands. Each has its options (`Args`) and a `run` function. [`cli`] lists them, and `login` has the options of those
+//! that connect to a server.
 
 pub(crate) mod bootstrap;
 pub(crate) mod cli;

@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use idem_wal::recovery::cut_file_time;
 use idem_wal::storage::{Dir, Storage};
 
+use crate::read::marker;
 use crate::read::source::Source;
+use crate::read::verdict;
 use crate::terminal::exit::{Context, Error, Exit, Result};
 use crate::terminal::output::{Output, confirm, note, object};
 use crate::write::destination::Destination;
-use crate::{read::marker, read::verdict};
 
 const HELP: &str = "\
 A server and walctl repair keep what they replace or truncate, in diverged/ and in wal/cut-*.bin. No server needs these \

@@ -10,12 +10,13 @@ use idem_cli::text::{Escaped, Time};
 use idem_protocol::Lsn;
 
 use crate::read::log::Log;
+use crate::read::presence;
 use crate::read::source::Source;
 use crate::read::state::{self, Point, State, Target, Totals};
 use crate::terminal::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::terminal::output::{Output, note, object};
 use crate::terminal::parse::{self, Bytes};
-use crate::{read::presence, write::output_guard};
+use crate::write::output_guard;
 
 const HELP: &str = "\
 Replay loads a snapshot and applies the log after it, as the server does. Keys expire by the log's time. The digest \

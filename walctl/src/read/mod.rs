@@ -1,7 +1,7 @@
 //! Reads a data directory or a backup. Nothing here writes to one.
 //!
 //! [`generations`] finds the copies behind a path, and [`source`] opens one. [`log`] iterates over its records, [`verdict`] judges
-//! it as a server's start would, and [`state`] replays it.
+//! it as a server's start would, and [`state`] replays it. [`line`](mod@line) is a record as the commands print it.
 
 pub(crate) mod extension;
 pub(crate) mod generations;

@@ -5,5 +5,6 @@
 
 pub(crate) mod destination;
 pub(crate) mod file_writer;
+pub(crate) mod marker;
 pub(crate) mod new_directory;
 pub(crate) mod output_guard;

@@ -21,7 +21,8 @@ use crate::read::source::Source;
 use crate::terminal::exit::{Context, Error, Exit, Result};
 use crate::terminal::output::note;
 use crate::write::destination::open_params;
-use crate::{read::marker, write::output_guard};
+use crate::write::marker;
+use crate::write::output_guard;
 
 /// A locked directory with an open log.
 pub(super) struct Backup {

@@ -29,7 +29,9 @@ use self::uploads::{UploadArgs, Uploads};
 use crate::cmd::login::WatchedLogin;
 use crate::terminal::exit::{Context, Error, Exit, Result};
 use crate::terminal::output::{Output, note, object};
-use crate::{terminal::parse, terminal::progress, write::output_guard};
+use crate::terminal::parse;
+use crate::terminal::progress;
+use crate::write::output_guard;
 
 const HELP: &str = "\
 The first run copies the newest snapshot, its result files and the log after it. A later run resumes at the end of DIR. \

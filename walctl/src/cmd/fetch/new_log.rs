@@ -27,10 +27,11 @@ use jiff::Timestamp;
 
 use super::renewal::check_renamable;
 use crate::read::generations::GENERATIONS;
+use crate::read::marker;
+use crate::read::presence;
 use crate::read::source::Source;
 use crate::terminal::exit::{Context, Error, Result};
 use crate::write::output_guard::publish;
-use crate::{read::marker, read::presence};
 
 /// The name of a log: `CLUSTER_ID`, or `CLUSTER_ID:EPOCH` for a branch of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -43,6 +43,7 @@ use crate::read::presence::exists;
 use crate::read::source::Source;
 use crate::terminal::exit::{Context, Error, Result};
 use crate::terminal::output::note;
+use crate::write::marker::raise_current_at;
 use crate::write::output_guard::{file_id, publish};
 
 const RETRY_AFTER_MS: u64 = 600_000;
@@ -194,7 +195,7 @@ impl Renewal {
     pub(super) fn replace(&self, old: Backup, mut new: Backup) -> Result<Backup> {
         remove_backup(&self.previous)?;
         let current_at_ms = marker::modified_ms(&self.dir.join(BACKUP_MARKER));
-        marker::raise_current_at(&self.new, current_at_ms.unwrap_or(marker::UNKNOWN))?;
+        raise_current_at(&self.new, current_at_ms.unwrap_or(marker::UNKNOWN))?;
         old.close()?;
         publish(&self.dir, &self.previous).context(self.previous.display())?;
         new.rename(&self.dir)?;

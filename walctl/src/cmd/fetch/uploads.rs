@@ -13,9 +13,10 @@ use idem_replica::BACKUP_MARKER;
 use idem_wal::control::CONTROL_NAME;
 
 use crate::bucket::Uploader;
+use crate::read::marker;
 use crate::terminal::exit::Result;
 use crate::terminal::output::note;
-use crate::{read::marker, terminal::parse};
+use crate::terminal::parse;
 
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 const START_POLL: Duration = Duration::from_millis(100);

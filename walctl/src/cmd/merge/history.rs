@@ -5,10 +5,11 @@ use std::path::Path;
 use idem_protocol::{ClusterId, Lsn};
 use idem_wal::recovery::Verdict;
 
+use crate::read::generations;
 use crate::read::log::{Cause, Gap, Log};
 use crate::read::source::Source;
+use crate::read::verdict;
 use crate::terminal::exit::{Error, Exit, Result, retry_if_overtaken};
-use crate::{read::generations, read::verdict};
 
 /// A data directory, or the generations of a backup.
 pub(super) struct History {

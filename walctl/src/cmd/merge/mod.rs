@@ -78,9 +78,11 @@ use self::preview::Preview;
 use self::removed::RemainingRemovals;
 use self::sender::{Sender, Totals};
 use self::target::Target;
+use crate::read::generations;
 use crate::terminal::exit::{Exit, Result};
 use crate::terminal::output::{Output, confirm, note, object};
-use crate::{read::generations, terminal::parse, write::output_guard};
+use crate::terminal::parse;
+use crate::write::output_guard;
 
 const HELP: &str = "\
 The source offers each key's last IDEM record, if it is pending or completed and has not expired. A result outranks a pending \

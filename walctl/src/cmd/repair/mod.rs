@@ -22,12 +22,14 @@ use idem_wal::recovery::{LogReport, Verdict};
 pub(crate) use self::args::Args;
 use self::results::{Search, Unmended};
 use self::site::Site;
+use crate::read::generations;
+use crate::read::marker;
 use crate::read::source::Source;
 use crate::read::state::{self, Target};
+use crate::read::verdict;
 use crate::terminal::exit::{Error, Exit, Result};
 use crate::terminal::output::{Output, note, object};
 use crate::write::new_directory::report;
-use crate::{read::generations, read::marker, read::verdict};
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     check_kind(args)?;

@@ -13,9 +13,10 @@ use idem_wal::storage::Dir;
 use super::site::Site;
 use crate::read::log::Log;
 use crate::read::source::Source;
+use crate::read::verdict;
 use crate::terminal::exit::{Context, Error, Result};
+use crate::terminal::progress;
 use crate::write::new_directory::plan::total_bytes;
-use crate::{read::verdict, terminal::progress};
 
 /// The memory holds only the filters of the indexes that serve this many files.
 const FILES_PER_INSPECTION: usize = 1024;

@@ -21,13 +21,15 @@ use idem_wal::storage::{Dir, DiskStorage};
 pub(crate) use self::args::Args;
 use self::transfer::Transfer;
 use crate::bucket::Download;
+use crate::read::generations;
+use crate::read::presence;
 use crate::read::source::Source;
 use crate::terminal::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::terminal::output::{Output, confirm, note, object};
 use crate::write::destination::{self, Destination};
 use crate::write::new_directory::report::{self, NextSteps};
 use crate::write::new_directory::{Prepared, count_keys, fill, prepare};
-use crate::{read::generations, read::presence, write::output_guard};
+use crate::write::output_guard;
 
 const DRY_RUN_NEXT: &str = "Next: repeat the command without --dry-run.";
 /// A download is a valid backup of its moment, so nothing in it tells that the bucket has a later one.

@@ -11,10 +11,12 @@ use idem_wal::recovery::{Finding, FindingKind, Verdict, VerifyOptions, unfinishe
 use idem_wal::storage::Storage;
 
 use self::results::ResultsReport;
+use crate::read::marker;
 use crate::read::source::Source;
+use crate::read::verdict;
 use crate::terminal::exit::{Error, Exit, Result};
 use crate::terminal::output::{Output, note};
-use crate::{read::marker, read::verdict, terminal::parse};
+use crate::terminal::parse;
 
 const HELP: &str = "\
 Verdicts and exit codes:

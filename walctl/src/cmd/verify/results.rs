@@ -13,9 +13,10 @@ use idem_wal::results;
 use idem_wal::storage::{Dir, Storage};
 
 use crate::read::source::Source;
+use crate::read::verdict;
 use crate::terminal::exit::{Context, Result};
 use crate::terminal::output::{Output, note, object};
-use crate::{read::verdict, terminal::progress};
+use crate::terminal::progress;
 
 /// Refuses the directory as a start does, if a live file has neither readable keys nor an index.
 pub(super) fn check_keys(source: &Source, report: &mut LogReport) {
