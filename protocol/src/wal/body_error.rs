@@ -1,6 +1,6 @@
 //! The error of decoding a record body, a snapshot trailer or the control state.
 
-use crate::cursor::Short;
+use crate::cursor::{Cursor, Short};
 use crate::idem::IdemError;
 use crate::shard::ShardError;
 use crate::wal::Opcode;
@@ -53,7 +53,7 @@ pub enum BodyError {
 }
 
 /// Reads the length of a list that must not be empty.
-pub(super) fn nonzero_count(cursor: &mut crate::cursor::Cursor<'_>) -> Result<u32, BodyError> {
+pub(super) fn nonzero_count(cursor: &mut Cursor<'_>) -> Result<u32, BodyError> {
     match cursor.u32()? {
         0 => Err(BodyError::EmptyList),
         count => Ok(count),

@@ -158,7 +158,7 @@ impl Rules {
     /// Rule 4: commits what the primary and all awaited nodes have acknowledged, because any member can become the primary.
     ///
     /// Nothing commits below the minimum of members, because one lost disk could then lose a record. Nothing commits before
-    /// they all have the EpochStart either, because until then their acks do not prove that they have this primary's log.
+    /// they all have the EpochStart either, because only that record proves that a node has this primary's log.
     fn commit(&mut self) {
         let acks = self.awaited().map(|node| self.acknowledged(node));
         let shared = acks.fold(self.acknowledged(self.id), Progress::lowest);

@@ -227,7 +227,7 @@ impl Node {
         Ok(())
     }
 
-    /// Writes one group and acknowledges it when it is synced.
+    /// Writes one group, and syncs it if the schedule says so.
     pub(crate) fn group(&mut self, model: &mut Model, records: &[Record<'_>]) -> Result<(), StepError> {
         let bytes = records.iter().map(Record::encoded_len).sum();
         self.make_room(bytes)?;
