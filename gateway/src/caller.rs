@@ -198,7 +198,9 @@ fn scope_of(host: &Authority) -> String {
 fn answered(answer: &HeaderMap, name: &HeaderName) -> Option<String> {
     let value = text(answer, name);
     if value.is_none() {
-        tracing::warn!("the auth-url has accepted a request, but its answer lacks one {name} header");
+        tracing::warn!(
+            "the auth-url has accepted a request, but its answer does not have exactly one {name} header"
+        );
     }
     value
 }

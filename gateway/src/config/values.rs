@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use http::header::{AUTHORIZATION, COOKIE};
+use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION, SET_COOKIE};
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use idem_client::DeploymentId;
 use ipnet::IpNet;
@@ -60,7 +60,7 @@ pub(super) fn scope(text: &str) -> Result<Scope, String> {
 /// A header that names the principal or the scope. Its value is a part of the stored key, so a retry must have the same one.
 pub(super) fn identity_header(name: &str) -> Result<HeaderName, String> {
     let name: HeaderName = name.parse().map_err(|_| "expected a header name".to_owned())?;
-    if name == AUTHORIZATION || name == COOKIE {
+    if [AUTHORIZATION, PROXY_AUTHORIZATION, COOKIE, SET_COOKIE].contains(&name) {
         return Err(
             "a retry with a refreshed token or cookie would run again, and charge twice; let --principal auth-url=URL \
              or a trusted proxy check the login, and name a header with a stable id, such as X-Principal"

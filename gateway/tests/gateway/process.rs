@@ -130,6 +130,8 @@ fn a_token_or_a_cookie_cannot_name_the_principal_or_the_scope() {
         "AUTHORIZATION",
         "Cookie",
         "cOOKIE",
+        "Proxy-Authorization",
+        "Set-Cookie",
     ] {
         for identity in [
             format!("--scope host --principal header={name}"),
