@@ -231,3 +231,14 @@ fn model_without(all: &[Logged], lost: Range<u64>) -> Model {
     }
     model
 }
+
+/// Such a backup is not damaged, and this version cannot restore it.
+#[test]
+fn a_backup_of_another_format_needs_its_own_version() {
+    let sandbox = Sandbox::new("newer-format");
+    std::fs::write(sandbox.path("data/backup.txt"), "a marker").unwrap();
+    assert_contains(
+        &stdout(&sandbox.run("verify data", 6)),
+        "Next: use the version that wrote this backup",
+    );
+}

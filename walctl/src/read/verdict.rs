@@ -87,6 +87,9 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
                 restore_command(source.path())
             )
         }
+        Verdict::Foreign if source.is_backup() => {
+            "Next: use the version that wrote this backup, and check the mounts.".to_owned()
+        }
         _ if source.is_backup() => format!(
             "Next: this backup is damaged, so begin a new one. To get its readable records:\n  {}",
             restore_command(source.path())
