@@ -99,6 +99,20 @@ chargesOnce("the next worker replays the charge, and ships", async () => {
   assert.equal(await run(code), "ch_1");
 });
 
+chargesOnce("the resolver finds the shipment of a worker that has died", async () => {
+  const example = severalEffects.replaceAll("1001", "1002").replace('prefix: "shipments:",', "$& holdMs: 1000,");
+  const code = `
+    const createdAt = ${Date.now()};
+    const ship = () => process.kill(process.pid, 9);
+    const findShipment = (key) => (console.log(key), { tracking: "t_1" });
+    ${example}`;
+  await assert.rejects(run(code), { signal: "SIGKILL" });
+  const isPending = (error) => assert.match(error.stderr, /PendingError/);
+  let output;
+  while (!output) output = await run(code).catch(isPending);
+  assert.equal(output, "1002");
+});
+
 test("the stores of the example accept their options", async () => {
   await run(`const [ca, password] = ["", "p/w"]; ${stores}`);
 });

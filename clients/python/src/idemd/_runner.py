@@ -135,7 +135,9 @@ def value_of(outcome: Outcome[T]) -> T:
                 outcome,
             )
         case Abandoned():
-            raise AbandonedError("an earlier call left no result; check its effect in resolve_abandoned", outcome)
+            raise AbandonedError(
+                "an earlier call left no result; a resolver (resolve_abandoned) or idemctl resolve must decide", outcome
+            )
         case Conflict():
             raise ConflictError(
                 "the key was used with another fingerprint or key ring, and that operation may have run; "
