@@ -4,7 +4,7 @@
 
 mod support;
 
-mod archive;
+mod backups;
 mod cli;
 mod cluster_directories;
 mod deep;
