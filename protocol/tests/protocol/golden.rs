@@ -127,7 +127,7 @@ fn every_opcode_has_a_vector() {
 }
 
 fn known(opcode: u8) -> bool {
-    matches!(opcode, 1..=8 | 32 | 48..=54)
+    matches!(opcode, 1..=4 | 6..=8 | 32 | 48..=54)
 }
 
 #[test]

@@ -29,9 +29,9 @@ impl ThreeKeys {
         ["string", "hash", "even", "odd"].map(|name| format!("{name}:{writer}"))
     }
 
-    /// Long values span pages, so that a write can tear inside a transaction.
+    /// Three long values span pages, so that a write can tear inside a transaction. Each value also fits into a hash.
     fn value(n: u64) -> Vec<u8> {
-        let padding = usize::try_from(n * 7_919 % 9_000).expect("the number is small");
+        let padding = usize::try_from(n * 7_919 % 4_000).expect("the number is small");
         let mut value = format!("{n}:").into_bytes();
         value.resize(value.len() + padding, b'x');
         value

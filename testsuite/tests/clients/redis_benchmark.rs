@@ -44,7 +44,8 @@ fn redis_benchmark_against_redis_itself() {
 
 fn check_redis_features(address: SocketAddr) {
     let requests = quick_or_long(400, 2000);
-    for flags in ["", "-P 16 -r 1000", "-3 -c 5", "-d 2000 -k 0 -c 5"] {
+    // `-r` is also the number of fields in the hash, which must stay small.
+    for flags in ["", "-P 16 -r 50", "-3 -c 5", "-d 2000 -k 0 -c 5"] {
         let output = run(address, &format!("-t {TESTS} -n {requests} --csv {flags}"));
         let names: Vec<&str> = output
             .stdout

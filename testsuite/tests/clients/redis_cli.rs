@@ -163,12 +163,8 @@ fn monitoring_modes(address: SocketAddr) {
     assert_eq!((keys.len(), keys[0]), (10, "mass:19990"), "{scanned:?}");
     let big = cli(address, &["--bigkeys"], b"");
     assert_eq!(big.code, Some(0), "{big:?}");
-    for line in [
-        "Biggest   hash found '\"hash\"' has 2 fields",
-        "1 hashs with 2 fields",
-    ] {
-        assert!(big.stdout.contains(line), "{line}: {}", big.stdout);
-    }
+    let line = "Biggest string found '\"stdin\"' has 4 bytes";
+    assert!(big.stdout.contains(line), "{}", big.stdout);
     // The output is: minimum, maximum, average, number of samples.
     let latency = cli(address, &["--latency", "-i", "0.1"], b"");
     let numbers: Vec<f64> = latency

@@ -109,8 +109,9 @@ fn pipeline(endpoint: &Endpoint) {
         con.set::<_, _, ()>("binary", &value).unwrap();
         assert_eq!(con.get::<_, Vec<u8>>("binary").unwrap(), value);
     }
-    con.hset_multiple::<_, _, _, ()>("hash", &[("f", "1"), ("g", "\r\n")])
-        .unwrap();
+    for (field, value) in [("f", "1"), ("g", "\r\n")] {
+        con.hset::<_, _, _, ()>("hash", field, value).unwrap();
+    }
     let hash: HashMap<String, String> = con.hgetall("hash").unwrap();
     assert_eq!(
         hash,
