@@ -100,8 +100,11 @@ fn run_again_can_meet_a_second_abandoned(scene: &mut Scene) {
 }
 
 fn endless_abandoned_replies_end_the_call(scene: &mut Scene) {
-    let reply = "*3\r\n$9\r\nabandoned\r\n$14\r\ndead-forgotten\r\n$1\r\n1\r\n";
-    scene.proxy.always("BEGIN", Fault::Reply(reply.to_owned()));
+    // Each reply has another owner, so no library can recognize an attempt that it has already resolved.
+    for owner in 0..10 {
+        let reply = format!("*3\r\n$9\r\nabandoned\r\n$11\r\n{owner}-forgotten\r\n$1\r\n1\r\n");
+        scene.proxy.once("BEGIN", Fault::Reply(reply));
+    }
     let mut call = scene.open(json!({"resolver": true})).run("k");
     for _ in 0..2 {
         call.tell("run_again").expect("resolving");

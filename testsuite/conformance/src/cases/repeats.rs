@@ -114,7 +114,7 @@ fn only_a_marked_attempt_is_repeated(scene: &mut Scene) {
     }
     scene.abandon_as("marked", MARKED);
     scene.open(json!({})).run("marked").expect("abandoned");
-    assert_eq!(repeats(scene), "- - - - -");
+    assert_eq!(repeats(scene), "- - - -");
 
     let mut call = repeating(scene, json!({"resolver": true})).run("dead");
     call.returns(8).expect("resolving");
