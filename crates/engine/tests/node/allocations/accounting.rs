@@ -44,7 +44,7 @@ fn string(keyspace: &mut Keyspace, key: u32, bytes: usize) {
 
 fn hash(keyspace: &mut Keyspace, key: u32, bytes: usize) {
     let value = vec![b'v'; bytes];
-    let packed = PackedHash::pack([(&b"field"[..], &value[..])]).unwrap();
+    let packed = PackedHash::pack([(&b"field"[..], &value[..])]).expect("the hash is small");
     keyspace.apply(
         Lsn::ZERO,
         NOW,
@@ -52,7 +52,7 @@ fn hash(keyspace: &mut Keyspace, key: u32, bytes: usize) {
         &Record::HashPut {
             key: &key.to_be_bytes(),
             deadline: Deadline::NONE,
-            fields: PackedHash::decode(&packed).unwrap(),
+            fields: PackedHash::decode(&packed).expect("the hash is valid"),
         },
     );
 }
