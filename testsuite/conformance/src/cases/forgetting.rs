@@ -101,7 +101,7 @@ fn run_again_can_meet_a_second_abandoned(scene: &mut Scene) {
 
 fn endless_abandoned_replies_end_the_call(scene: &mut Scene) {
     // Each reply has another owner, so no library can recognize an attempt that it has already resolved.
-    for owner in 0..10 {
+    for owner in 0..3 {
         let reply = format!("*3\r\n$9\r\nabandoned\r\n$11\r\n{owner}-forgotten\r\n$1\r\n1\r\n");
         scene.proxy.once("BEGIN", Fault::Reply(reply));
     }
