@@ -290,15 +290,18 @@ fn one_server_ends_nothing_a_second_early_and_its_tokens_show_its_time() {
 
 #[test]
 fn a_grant_after_an_ended_hold_has_a_higher_token() {
-    // A lagging clock could still be within the hold, so INSPECT must show the server's time, which is 100,000.
-    let ended = "[state pending fingerprint f owner a deadline_ms :281474976710655 ttl_ms :281474976610655 \
-                 result_bytes :0 hold_until_ms :91000 created_ms :81000]";
-    let lines = [
-        (0, 0, kept("a"), "[acquired 5]"),
-        (19, 19, Action::Inspect, ended),
-        (20, 20, Action::Abort(of("a")), ":1"),
-    ];
-    check(&lines, (21, 21, kept("b")), &["[acquired 6]"], &["[acquired 5]"]);
+    // The server's time is 100,000. The successor has the first attempt's age, which proves that ABORT came after the hold.
+    let inherited = "[state pending fingerprint f owner b deadline_ms :281474976710655 ttl_ms :281474976610655 \
+                     result_bytes :0 hold_until_ms :110000 created_ms :79000]";
+    for (grant, expected) in [("[acquired 6]", true), ("[acquired 5]", false)] {
+        let lines = [
+            (0, 0, kept("a"), "[acquired 5]"),
+            (20, 20, Action::Abort(of("a")), ":1"),
+            (21, 21, kept("b"), grant),
+            (21, 21, Action::Inspect, inherited),
+        ];
+        assert_eq!(is_legal(Clocks::Lagging, &lines), expected, "{grant}");
+    }
 }
 
 #[test]
