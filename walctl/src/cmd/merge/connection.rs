@@ -76,9 +76,7 @@ impl Connection {
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
         if connection.info("clock_offset_ms").is_none() {
-            return Err(Failure::Rejected(format!(
-                "{address} cannot merge; it is no idemd, or older than this walctl"
-            )));
+            return Err(Failure::Rejected(format!("{address} is not idemd; check --to")));
         }
         Ok(connection)
     }
