@@ -56,3 +56,29 @@ fn a_backup_with_a_gap_is_readable_on_both_sides() {
     sandbox.run("replay backup --to-lsn 2857", 0);
     sandbox.run("replay backup --to-lsn 5565", 5);
 }
+
+/// The guides name the folder of a backup, and not its generation.
+#[test]
+fn each_reading_command_accepts_the_folder_of_a_backup() {
+    let sandbox = Sandbox::new("two-snapshots");
+    fixtures::copy("two-snapshots", &sandbox.path("folder/current"));
+    fs::write(sandbox.path("folder/current/backup.txt"), "a marker").unwrap();
+    for command in [
+        "verify PATH",
+        "verify PATH --max-age 5m",
+        "dump PATH",
+        "history PATH key",
+        "pending PATH",
+        "stat PATH",
+        "replay PATH",
+        "diff PATH data",
+        "diff data PATH",
+    ] {
+        let [folder, named] =
+            ["folder", "folder/current"].map(|path| sandbox.run(&command.replace("PATH", path), 0));
+        assert_eq!(stdout(&folder), stdout(&named), "{command}");
+        assert_contains(&stderr(&folder), "reading folder/current\n");
+    }
+    sandbox.remove(&sandbox.list("folder/current/wal")[5]);
+    sandbox.run("verify folder", 5);
+}

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use idem_protocol::Lsn;
 
+use crate::read::generations;
 use crate::read::line::Line;
 use crate::read::log::{Cause, Entry, Gap, Log, Part};
 use crate::read::source::Source;
@@ -36,7 +37,8 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let (a, b) = (Source::at(&args.a)?, Source::at(&args.b)?);
+    let a = Source::at(&generations::newest(&args.a)?)?;
+    let b = Source::at(&generations::newest(&args.b)?)?;
     let path = |side: &str| if side == "A" { a.path() } else { b.path() }.display();
     let comparison = match retry_if_overtaken(|| compare(&a, &b))? {
         Comparison::Equal {

@@ -7,6 +7,7 @@ use idem_cli::text::now_ms;
 use idem_protocol::wal::{FrameHeader, Opcode};
 use idem_protocol::{Lsn, UnixMs};
 
+use crate::read::generations;
 use crate::read::line::Line;
 use crate::read::log::{Entry, Event, FrameInfo, Log, Part};
 use crate::read::source::Source;
@@ -92,8 +93,8 @@ impl Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let source = Source::at(&args.dir)?;
-    let directory_id = file_id(&args.dir);
+    let source = Source::at(&generations::newest(&args.dir)?)?;
+    let directory_id = file_id(source.path());
     let (from, to) = (
         args.from_lsn.unwrap_or(Lsn::ZERO),
         args.to_lsn.unwrap_or(Lsn::MAX),
@@ -123,7 +124,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 }
                 progress::finish();
                 out.sleep(FOLLOW_POLL);
-                if file_id(&args.dir) != directory_id {
+                if file_id(source.path()) != directory_id {
                     return Err(Error::usage(
                         "the directory was moved or replaced; run the command again",
                     ));

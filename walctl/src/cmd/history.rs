@@ -12,6 +12,7 @@ use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::snapshot;
 
 use crate::read::extension::is_extension;
+use crate::read::generations;
 use crate::read::line::Line;
 use crate::read::log::{Log, Part};
 use crate::read::source::Source;
@@ -62,7 +63,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let source = Source::at(&args.dir)?;
+    let source = Source::at(&generations::newest(&args.dir)?)?;
     let first = source.first_lsn()?;
     let mut gaps = GapPolicy::new(&source, args.past_damage);
     let mut log = Log::open(&source, first..Lsn::MAX)?.salvage(gaps.skips);

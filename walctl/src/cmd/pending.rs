@@ -9,6 +9,7 @@ use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use serde::Serialize;
 
+use crate::read::generations;
 use crate::read::line::{deadline_text, hold_text};
 use crate::read::log::Log;
 use crate::read::source::Source;
@@ -90,7 +91,7 @@ fn quoted(bytes: Escaped<'_>) -> String {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let source = Source::directory(&args.dir)?;
+    let source = Source::directory(&generations::newest(&args.dir)?)?;
     let state = state::build(&source, Target::End)?.state;
     let mut operations = pending_operations(&state, args.prefix.as_ref().map_or(&[], |prefix| &prefix.0));
     find_begins(&source, state.lsn, &mut operations)?;

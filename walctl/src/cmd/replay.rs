@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use idem_cli::text::{Escaped, Time};
 use idem_protocol::Lsn;
 
+use crate::read::generations;
 use crate::read::log::Log;
 use crate::read::presence;
 use crate::read::source::Source;
@@ -57,11 +58,12 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let source = Source::directory(&args.dir)?;
+    let target = args.point.target().unwrap_or(Target::End);
+    let (source, _) = generations::pick(&args.dir, target)?;
     let export_path = args
         .export
         .as_ref()
-        .map(|path| output_guard::check(path, &args.dir))
+        .map(|path| output_guard::check(path, source.path()))
         .transpose()?;
     if let Some(path) = &export_path
         && presence::exists(path)?
@@ -72,7 +74,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         )));
     }
     let is_complete = retry_if_overtaken(|| {
-        let state = state::build(&source, args.point.target().unwrap_or(Target::End))?.state;
+        let state = state::build(&source, target)?.state;
         if let Some(key) = &args.key {
             return print_key(args, &source, &state, &key.0, out);
         }

@@ -11,6 +11,7 @@ use idem_protocol::wal::Opcode;
 use idem_protocol::{Lsn, UnixMs};
 use serde::Serialize;
 
+use crate::read::generations;
 use crate::read::log::{Entry, Event, Log};
 use crate::read::source::Source;
 use crate::read::verdict::GapPolicy;
@@ -54,7 +55,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let source = Source::at(&args.dir)?;
+    let source = Source::at(&generations::newest(&args.dir)?)?;
     let mut gaps = GapPolicy::new(&source, false);
     let mut log = Log::open(&source, source.first_lsn()?..Lsn::MAX)?.salvage(gaps.skips);
     let mut stats = Stats {

@@ -36,6 +36,18 @@ pub(crate) fn open_all(path: &Path) -> Result<Vec<Source>> {
     Ok(sources)
 }
 
+/// The directory that a command reads if it needs only one: the newest that [`open_all`] would open. A file stands for itself.
+pub(crate) fn newest(path: &Path) -> Result<PathBuf> {
+    if path.is_file() {
+        return Ok(path.to_owned());
+    }
+    let newest = paths(path)?.swap_remove(0);
+    if newest != path {
+        note!("reading {}", newest.display());
+    }
+    Ok(newest)
+}
+
 /// Opens the newest generation from which a replay can reach `target`. If none can, the oldest one explains best why.
 ///
 /// If that is not the newest generation, this also returns the path of the newest, which has later records.

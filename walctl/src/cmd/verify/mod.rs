@@ -11,6 +11,7 @@ use idem_wal::recovery::{Finding, FindingKind, Verdict, VerifyOptions, unfinishe
 use idem_wal::storage::Storage;
 
 use self::results::ResultsReport;
+use crate::read::generations;
 use crate::read::marker;
 use crate::read::source::Source;
 use crate::read::verdict;
@@ -68,14 +69,15 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             args.dir.display()
         )));
     }
-    let source = Source::of_any_version(&args.dir)?;
+    let dir = generations::newest(&args.dir)?;
+    let source = Source::of_any_version(&dir)?;
     if let Some(reason) = unfinished::refusal(&source) {
         return report::print_unfinished(&source, &reason, out).map(|()| Exit::Hole);
     }
     // The age comes first, because the check of a large backup takes long.
     let staleness = args
         .max_age
-        .and_then(|max_age_ms| marker::check_age(&args.dir, max_age_ms).err());
+        .and_then(|max_age_ms| marker::check_age(&dir, max_age_ms).err());
     let mut report = verdict::check_with(
         &source,
         VerifyOptions {
@@ -112,7 +114,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         if let Some(problem) = staleness.or(incomplete) {
             return Err(Error::Failed(
                 Exit::BadBackup,
-                format!("{} {problem}", args.dir.display()),
+                format!("{} {problem}", dir.display()),
             ));
         }
     }
