@@ -14,7 +14,7 @@
 use idem_protocol::command::CommandId;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::Record;
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::Node;
 use super::host::{AuditedWrite, Host};
@@ -24,6 +24,13 @@ use crate::session::Session;
 use crate::view::{Found, View};
 
 impl Node {
+    /// The lsn of the last record with which an ordinary command has destroyed an operation, since this process began.
+    ///
+    /// A copy of the log that ends at or before it cannot undo that loss. A replica runs no commands, so it notes none.
+    pub fn last_destruction(&self) -> Option<Lsn> {
+        self.last_destruction
+    }
+
     /// Reports the record of `effects`, unless it is a worker's.
     #[inline(always)]
     pub(super) fn audit(
@@ -84,6 +91,9 @@ impl Node {
             }
         }
         self.counters.idem_destroyed += destroyed_total;
+        if destroyed_total > 0 {
+            self.last_destruction = Some(self.appended());
+        }
     }
 }
 

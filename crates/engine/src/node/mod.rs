@@ -107,6 +107,8 @@ pub struct Node {
     recovered_time: UnixMs,
     /// The end and time of the last Clock record that a tick wrote.
     last_clock_record: (Lsn, UnixMs),
+    /// See [`Node::last_destruction`].
+    last_destruction: Option<Lsn>,
     watches: WatchTable,
     /// The running copy of a move's source.
     export: Option<Box<Export>>,
@@ -150,6 +152,7 @@ impl Node {
             recovered_end: Lsn::ZERO,
             recovered_time: UnixMs::ZERO,
             last_clock_record: (Lsn::ZERO, UnixMs::ZERO),
+            last_destruction: None,
             watches: WatchTable::default(),
             export: None,
             move_loads: Loads::default(),

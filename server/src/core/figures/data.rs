@@ -226,6 +226,8 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
         let ends = state.stats.ended_epochs().chain([(node.epoch(), end)]);
         Vec::from_iter(ends.map(|(epoch, end)| format!("{epoch}={end}"))).join(",")
     });
+    let last_destruction = node.last_destruction().map(|lsn| lsn.get().cast_signed());
+    page.field("wal_last_destruction_lsn", last_destruction.unwrap_or(-1));
     page.field("wal_epoch_is_own", u8::from(state.role.has_begun(node.epoch())));
     page.lazy("wal_position", || super::log_position(node));
     page.field("wal_time_ms", node.log_time());
