@@ -2,7 +2,7 @@
 
 use idem_testsuite::nodes::{Node, options, with_shifted_clock};
 
-use super::support::{assert_stored, assert_valid_log, consent, merge};
+use super::support::{INCOMPLETE, assert_stored, assert_valid_log, consent, merge};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -75,7 +75,7 @@ fn the_preview_counts_what_has_expired_since_the_end_of_the_source() {
         source.resume();
         idem_testsuite::wait::wait_until("the record has expired", || target.ask("EXISTS timer") == ":0");
         let report = merge(&copy, &target, &flag);
-        assert_stored(&report, 0, 0, 0);
+        assert_stored(&report, INCOMPLETE, 0, 0);
         // On a busy machine, the record can expire before the copy ends.
         report.stderr.contains("1 expired since").then_some(())
     });

@@ -3,7 +3,7 @@
 use idem_testsuite::nodes::{Node, options, reserve_port};
 use idem_testsuite::{files, walctl};
 
-use super::support::{assert_stored, consent, merge, writes};
+use super::support::{INCOMPLETE, assert_stored, consent, merge, writes};
 
 #[test]
 fn each_refusal_names_the_way_on_and_changes_nothing() {
@@ -36,7 +36,7 @@ fn each_refusal_names_the_way_on_and_changes_nothing() {
         (
             &source.data,
             format!("{flag} --prefix k*"),
-            0,
+            INCOMPLETE,
             "Next: the source offers no record",
         ),
         (&empty, flag.clone(), 1, "contains no log"),

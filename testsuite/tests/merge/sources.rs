@@ -9,7 +9,9 @@ use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use super::support::{Backup, LISTED, assert_stored, assert_valid_log, consent, listed, merge, writes};
+use super::support::{
+    Backup, INCOMPLETE, LISTED, assert_stored, assert_valid_log, consent, listed, merge, writes,
+};
 use crate::results::support::{HOUR_MS, all_on_disk, assert_replays, complete, fill, fill_file, result};
 
 #[test]
@@ -56,7 +58,7 @@ fn an_older_copy_of_the_same_history_sets_no_horizon() {
     files::copy(&node.data, &copy);
     node.start();
     node.ask("IDEM k COMPLETE f a done; IDEM aborted ABORT f a");
-    assert_stored(&merge(&copy, &node, ""), 0, 0, 1);
+    assert_stored(&merge(&copy, &node, ""), INCOMPLETE, 0, 1);
     assert_eq!(node.ask("HORIZON; IDEM k BEGIN f b 1"), "nil; [completed done]");
 }
 
@@ -157,7 +159,6 @@ fn a_damaged_source_gives_what_is_readable_and_names_the_rest() {
     let target = Node::primary(options());
     let report = merge(&source.data, &target, &flag);
     assert_stored(&report, 4, 308, 1);
-    assert!(!report.stderr.contains("can continue"), "{report:?}");
     let named = Vec::from_iter(report.lines.iter().filter_map(|line| line["unreadable"].as_str())).join("\n");
     for words in ["key op:100", "up to 10 keys", "corrupt record"] {
         assert!(named.contains(words), "{named}");
@@ -232,14 +233,13 @@ fn the_copies_beside_a_backup_are_named_and_do_not_stop_its_merge() {
     fs::remove_dir_all(folder.join("current.previous/wal")).unwrap();
 
     let report = merge(&folder, &target, &consent(&source));
-    assert_stored(&report, 0, 10, 0);
+    assert_stored(&report, INCOMPLETE, 10, 0);
     for words in [
         "Next: an older generation is unusable",
         "140500Z is the backup of an earlier log",
     ] {
         assert!(report.stderr.contains(words), "{report:?}");
     }
-    assert!(!report.stderr.contains("can continue"), "{report:?}");
 }
 
 #[test]

@@ -13,6 +13,9 @@ use idem_testsuite::walctl::{self, Output};
 /// The exit code for operations that may have run twice.
 pub(crate) const LISTED: i32 = 11;
 
+/// The exit code for records that may still be missing.
+pub(crate) const INCOMPLETE: i32 = 12;
+
 /// Merges into the servers of `target`, whose test directory gets the list.
 pub(crate) fn merge(source: &Path, target: &Node, flags: &str) -> Output {
     let arguments = arguments(target, flags);

@@ -1,13 +1,14 @@
 //! A flush or a DEL is undone, and the later operations stay.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use idem_testsuite::nodes::{Node, options, outrun_the_log};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
 use super::support::{
-    Backup, LISTED, assert_stored, assert_valid_log, listed, merge, undelete_from_now, writes,
+    Backup, INCOMPLETE, LISTED, assert_stored, assert_valid_log, listed, merge, undelete_from_now, writes,
 };
 use crate::results::support::{all_on_disk, assert_replays, fill, save_twice};
 
@@ -36,7 +37,7 @@ fn a_flush_is_undone_from_the_live_directory_and_a_second_run_writes_nothing() {
         .split(" to bring")
         .next()
         .unwrap();
-    assert_stored(&merge(&node.data, &node, "--no-undelete"), 0, 0, 0);
+    assert_stored(&merge(&node.data, &node, "--no-undelete"), INCOMPLETE, 0, 0);
     assert_eq!(writes(&node), before);
 
     let report = merge(&node.data, &node, advice);
@@ -79,7 +80,7 @@ fn only_the_deletions_since_the_time_and_within_the_prefix_are_undone() {
     let since = undelete_from_now(&node);
     let nothing = merge(&node.data, &node, &since);
     assert!(
-        nothing.code == 1 && nothing.stderr.contains("no DEL or flush"),
+        nothing.code == INCOMPLETE && nothing.stderr.contains("no DEL or flush"),
         "{nothing:?}"
     );
 
@@ -92,7 +93,7 @@ fn only_the_deletions_since_the_time_and_within_the_prefix_are_undone() {
     );
     let deleted_ms = walctl::dump(&node.data, &["--opcode", "Delete"]).last()["time_ms"].to_string();
     assert_stored(
-        &merge(&node.data, &node, &format!("{since} --prefix op:")),
+        &merge(&node.data, &node, &format!("{since} --no-undelete --prefix op:")),
         0,
         58,
         1,
@@ -123,7 +124,7 @@ fn a_flush_of_one_database_brings_back_only_its_records() {
     let since = undelete_from_now(&node);
     node.ask("IDEM stays BEGIN f a 600000; IDEM stays COMPLETE f a zero");
     node.ask("SELECT 1; FLUSHDB; IDEM later BEGIN f a 600000; FLUSHDB");
-    let report = merge(&node.data, &node, &since);
+    let report = merge(&node.data, &node, &format!("{since} --no-undelete"));
     assert_stored(&report, 0, 1, 1);
     assert!(report.stderr.contains("had removed 2 of them"), "{report:?}");
     assert_eq!(
@@ -151,7 +152,7 @@ fn a_backup_supplies_a_flush_from_its_previous_generation() {
 
     let own = merge(&node.data, &node, &since);
     assert!(
-        own.code == 1 && own.stderr.contains("no snapshot from before"),
+        own.code == 4 && own.stderr.contains("no snapshot from before"),
         "{own:?}"
     );
 
@@ -181,18 +182,77 @@ fn a_merge_names_the_deletions_that_it_leaves_out() {
     let mut advice = String::new();
     for (flags, stored, left_out) in [("", 0, 4), (&since, 1, 3)] {
         let report = merge(&node.data, &node, flags);
-        assert_stored(&report, 0, stored, 0);
+        assert_stored(&report, INCOMPLETE, stored, 0);
         let text = report.stderr;
         assert!(
-            text.contains(&format!("DEL has removed {left_out} operations"))
-                && !text.contains("can continue"),
+            text.contains(&format!("DEL has removed {left_out} operations")),
             "{text}"
         );
-        advice = text[text.rfind("--undelete").unwrap()..text.rfind(" brings").unwrap()].to_owned();
+        let before = &text[..text.rfind(" brings").unwrap()];
+        advice = before[before.rfind("--undelete").unwrap()..].to_owned();
     }
-    let report = merge(&node.data, &node, &advice);
-    assert_stored(&report, 0, 2, 1);
-    assert!(report.stderr.contains("can continue"), "{report:?}");
+    assert_stored(&merge(&node.data, &node, &advice), 0, 2, 1);
+}
+
+/// The backup stops before the orders, before their removal, or in the middle of it. A restart hides that from the server.
+#[test]
+fn a_stopped_backup_gives_no_all_clear_and_names_a_source_that_does() {
+    let delete = |node: &Node, orders: Range<usize>| {
+        let keys = Vec::from_iter(orders.map(|n| format!("op:{n}")));
+        assert_eq!(
+            node.ask(&format!("DEL {}", keys.join(" "))),
+            format!(":{}", keys.len())
+        );
+    };
+    for (stops_at, restarts) in [(0, false), (1, false), (2, false), (2, true)] {
+        let mut node = Node::primary(options());
+        fill(&node, 0..10);
+        let since = undelete_from_now(&node);
+        let mut backup = Some(Backup::start(std::slice::from_ref(&node), ""));
+        let folder = backup.as_ref().unwrap().folder.clone();
+        for step in 0..3 {
+            if let Some(backup) = backup.take_if(|_| step == stops_at) {
+                backup.catch_up(&node);
+            }
+            match step {
+                0 => fill(&node, 10..30),
+                1 => delete(&node, 5..20),
+                _ => delete(&node, 20..30),
+            }
+        }
+        if restarts {
+            node.kill_and_start();
+        }
+        for flags in ["", &since] {
+            let report = merge(&folder, &node, flags);
+            assert_eq!(report.code, INCOMPLETE, "{stops_at} {flags}: {report:?}");
+            assert!(
+                report.stderr.contains("merge the primary's own directory"),
+                "{report:?}"
+            );
+        }
+        // The merge has stored what the backup had.
+        assert_replays(&node, 0..10);
+        let report = merge(&node.data, &node, &since);
+        assert_eq!(report.code, 0, "{report:?}");
+        assert_replays(&node, 0..30);
+    }
+}
+
+/// The servers keep working, so every backup ends before their log does.
+#[test]
+fn a_stopped_backup_is_enough_if_it_has_the_last_removal() {
+    let node = Node::primary(options());
+    fill(&node, 0..10);
+    let backup = Backup::start(std::slice::from_ref(&node), "");
+    let (folder, since) = (backup.folder.clone(), undelete_from_now(&node));
+    node.ask("DEL op:0 op:1");
+    backup.catch_up(&node);
+    drop(backup);
+    fill(&node, 10..20);
+    node.ask("SET other 1; DEL other");
+    assert_stored(&merge(&folder, &node, &since), 0, 2, 0);
+    assert_replays(&node, 0..20);
 }
 
 /// The guide restores to the printed lsn, and merges only what follows the last flush.

@@ -21,6 +21,8 @@ pub(crate) enum Exit {
     BadBackup = 10,
     /// `merge` has found a second attempt of an operation.
     MayHaveRunTwice = 11,
+    /// `merge` knows of records that it has left out, or that its source cannot have.
+    Incomplete = 12,
 }
 
 impl From<Verdict> for Exit {

@@ -112,6 +112,21 @@ impl Connection {
             .is_some_and(|end| Lsn::new(end) >= lsn)
     }
 
+    /// Whether a command can have destroyed an operation after `lsn` of `epoch`, which the node's log has.
+    ///
+    /// A node knows only of its own commands, and each start or promotion begins an epoch. So it can answer no only for its
+    /// present epoch.
+    pub(super) fn may_have_destroyed_after(&self, epoch: Epoch, lsn: Lsn) -> bool {
+        let present = self
+            .info("wal_epoch_ends")
+            .and_then(|ends| ends.rsplit(',').next());
+        let is_present = present.is_some_and(|entry| entry.starts_with(&format!("{epoch}=")));
+        let last = self
+            .info("wal_last_destruction_lsn")
+            .and_then(|last| last.parse().ok());
+        !is_present || last.is_some_and(|last| Lsn::new(last) >= lsn)
+    }
+
     /// Sends one command. An error reply is a failure.
     pub(super) fn call(&mut self, words: &[&str]) -> Result<Value, Failure> {
         let mut request = Vec::new();

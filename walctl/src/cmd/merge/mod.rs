@@ -21,7 +21,7 @@
 //!    deadline or KEEP, and has not expired. Forgotten and released records stay behind, as do all keys that are not IDEM
 //!    records. A DEL or a flush in the source's log hides a record too, so `--undelete-since` adds what those have removed.
 //!    Without that flag, the merge of a flushed log would succeed and look like a repair. walctl therefore refuses a log that
-//!    still has the flush, unless it gets `--no-undelete`. A DEL can be intended, so it only causes a warning ([`removed`]).
+//!    still has the flush, unless it gets `--no-undelete`. A DEL can be intended, so it is only an omission ([`removed`]).
 //! 3. **Preview and ask** ([`preview`]). A source of another deployment needs `--source-deployment`, because its keys may
 //!    name other operations. Nothing is written before this point.
 //! 4. **Raise the horizon,** on each primary that will get offers. A merge can take hours, and a retry can arrive before its
@@ -43,6 +43,15 @@
 //! offer with `SUPERSEDE owner`. If yet another attempt has the key by then, the owner does not match, and that attempt is
 //! listed too. The replaced worker may still run, and its COMPLETE then gets 0. An unfinished list is named after the source's
 //! cluster and the target's deployment, so the run after a kill continues it, if it has the same `--list-dir`.
+//!
+//! # Omissions
+//!
+//! An operator takes exit code 0 for an all-clear, although walctl sees only its source. So each reason to believe that records
+//! are still missing is an *omission*, which names the next step. The merge stores what it can, and then exits with 12.
+//!
+//! The least obvious one is a source that is an earlier part of the servers' own log, such as a backup that has stopped. It
+//! lacks the operations after its end, and cannot show their loss. It is enough only for an undelete, and only if the primary
+//! confirms that no command has destroyed an operation after that end.
 //!
 //! # What a merge cannot do
 //!
@@ -93,12 +102,14 @@ If the servers have another attempt of an operation, that operation may have run
 merge-TIME.jsonl, and prints it.
 
 Exit codes:
+  0   walctl knows of no omission
   4   parts of the source are unreadable; the rest is merged
   6   the source belongs to another deployment
   11  operations may have run twice; everything readable is merged
+  12  records may still be missing; the last lines name a better source or flag
 
 Examples:
-  walctl merge /var/backups/idemd/payments --to 10.0.0.1:6379 --undelete-since 2026-01-31T14:05:00Z
+  walctl merge /var/lib/idemd --to 10.0.0.1:6379 --undelete-since 2026-01-31T14:05:00Z
   walctl merge /var/lib/idemd/diverged/3-81920 --to 10.0.0.1:6379";
 
 #[derive(Debug, clap::Args)]
@@ -115,8 +126,8 @@ pub(crate) struct Args {
     /// Also offer what a DEL or a flush has removed from this time on (RFC 3339 with offset, or Unix milliseconds).
     #[arg(long, value_name = "TIME", value_parser = parse::time)]
     undelete_since: Option<UnixMs>,
-    /// Accept a source with a flush, and leave out the records that it has removed.
-    #[arg(long, conflicts_with = "undelete_since")]
+    /// Leave out on purpose what a DEL or a flush has removed; with --undelete-since, only before that time.
+    #[arg(long)]
     no_undelete: bool,
     /// Accept a source from this other deployment, such as the one before a restore.
     #[arg(long, value_name = "ID")]
@@ -150,16 +161,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         ));
     }
     let preview = Preview::make(&offers, &mut target, args.undelete_since, args.source_deployment)?;
-    if preview.is_empty() {
-        omissions.push(
-            "the source offers no record; check its path, and that --prefix is not a pattern".to_owned(),
-        );
-    }
+    omissions.extend_from_slice(&preview.omissions);
     omissions.iter().for_each(|omission| note!("{omission}"));
     preview.print(&offers, &target);
     if args.dry_run {
         note!("Next: repeat the command without --dry-run.");
-        return Ok(Exit::Clean);
+        return Ok(exit(false, !offers.unreadable().is_empty(), &omissions));
     }
     if !args.yes {
         confirm("merge these records")?;
@@ -190,9 +197,10 @@ fn omissions(args: &Args, history: &History, prefix: &[u8]) -> Result<Vec<String
     omissions.extend_from_slice(&history.unusable);
     if source.list(Dir::Diverged).is_ok_and(|names| !names.is_empty()) {
         let logs = source.describe(Dir::Diverged, "");
-        omissions.push(format!(
-            "the logs in {logs} are not included; merge each one by itself"
-        ));
+        // This is no omission, because an ordinary failover leaves unacknowledged records there.
+        note!(
+            "the logs in {logs} are not included; after a forced failover or a promotion, merge each one by itself"
+        );
     }
     if !args.no_undelete {
         let removals = RemainingRemovals::find(history, prefix, args.undelete_since)?;
@@ -223,6 +231,7 @@ fn report(
         listed: listed,
         list: list.as_ref().map(|path| path.display().to_string()),
         unreadable_parts: unreadable.len(),
+        omissions: omissions.len(),
     })?;
     out.flush()?;
 
@@ -244,14 +253,17 @@ fn report(
     for omission in omissions {
         note!("Next: {omission}.");
     }
-    if omissions.is_empty() && unreadable.is_empty() {
-        note!("Next: callers that you have stopped can continue.");
-    }
-    Ok(if list.is_some() {
+    Ok(exit(list.is_some(), !unreadable.is_empty(), omissions))
+}
+
+fn exit(has_list: bool, has_unreadable: bool, omissions: &[String]) -> Exit {
+    if has_list {
         Exit::MayHaveRunTwice
-    } else if !unreadable.is_empty() {
+    } else if has_unreadable {
         Exit::Rot
+    } else if !omissions.is_empty() {
+        Exit::Incomplete
     } else {
         Exit::Clean
-    })
+    }
 }

@@ -16,6 +16,8 @@ pub(super) struct Preview {
     /// The servers may lack operations from before this time of the source's clock.
     horizon: Option<UnixMs>,
     primaries: BTreeSet<String>,
+    /// The reasons why the source cannot have what the servers lack.
+    pub(super) omissions: Vec<String>,
 }
 
 impl Preview {
@@ -29,10 +31,14 @@ impl Preview {
         let end = offers.end();
         let mut primaries = BTreeSet::new();
         let mut has_source_log = false;
+        let mut may_miss_removals = false;
         let mut is_own_cluster = false;
         target.each_primary(&counts.slots, |primary| {
             primaries.insert(primary.address.to_string());
-            has_source_log |= primary.has_log_up_to(end.epoch, end.lsn);
+            if primary.has_log_up_to(end.epoch, end.lsn) {
+                has_source_log = true;
+                may_miss_removals |= primary.may_have_destroyed_after(end.epoch, end.lsn);
+            }
             // A shard's log in diverged/ may lack the record that names its deployment.
             is_own_cluster |= primary.info("master_replid").is_some_and(|id| id.starts_with(&offers.cluster().to_string()));
             for db in &counts.databases {
@@ -65,27 +71,34 @@ impl Preview {
                 ),
             ));
         }
-        if let Some(since) = undelete_since.filter(|_| counts.undeleted == 0) {
-            offers
-                .unreadable()
-                .iter()
-                .for_each(|part| note!("unreadable: {part}"));
-            return Err(Error::usage(format!(
-                "the source shows no DEL or flush since {} that has removed an unexpired record; nothing was changed. Check \
-                 the time and --prefix, or use a backup",
+        let mut omissions = Vec::new();
+        if counts.slots.is_empty() {
+            omissions.push(
+                "the source offers no record; check its path, and that --prefix is not a pattern".to_owned(),
+            );
+        }
+        // The servers had every record of such a source, so it helps only by showing what they have removed.
+        if has_source_log && (undelete_since.is_none() || may_miss_removals) {
+            omissions.push(format!(
+                "the source is only an earlier part of the servers' own log, so it cannot show a loss after its end at {}. After a \
+                 DEL or a flush, merge the primary's own directory with --undelete-since. After a promotion, a failover or a \
+                 restore, merge the directory that had the lost writes, or each log in its diverged/",
+                Time::from(end.time)
+            ));
+        } else if let Some(since) = undelete_since.filter(|_| counts.undeleted == 0) {
+            omissions.push(format!(
+                "the source shows no DEL or flush since {} that has removed an unexpired record; check the time and --prefix, or \
+                 merge a backup that reaches further back",
                 Time::from(since)
-            )));
+            ));
         }
         let other_history_end = (!has_source_log && !counts.slots.is_empty()).then_some(end.time);
         Ok(Preview {
             horizon: counts.last_removal.max(other_history_end),
             counts,
             primaries,
+            omissions,
         })
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.counts.slots.is_empty()
     }
 
     pub(super) fn print(&self, offers: &Offers<'_>, target: &Target) {
