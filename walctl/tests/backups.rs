@@ -82,3 +82,26 @@ fn each_reading_command_accepts_the_folder_of_a_backup() {
     sandbox.remove(&sandbox.list("folder/current/wal")[5]);
     sandbox.run("verify folder", 5);
 }
+
+/// The older generation lacks the later records, so its state would pass for that of the backup.
+#[test]
+fn a_damaged_backup_is_not_replaced_by_its_older_generation() {
+    let sandbox = Sandbox::new("new-empty");
+    for (name, fixture) in [
+        ("current", "begins-above-zero"),
+        ("current.previous", "two-snapshots"),
+    ] {
+        let generation = sandbox.path("folder").join(name);
+        fixtures::copy(fixture, &generation);
+        fs::write(generation.join("backup.txt"), "a marker").unwrap();
+    }
+    for snapshot in sandbox.list("folder/current/snap") {
+        sandbox.edit(&snapshot, |bytes| bytes[100] ^= 1);
+    }
+    for command in ["replay", "pending"] {
+        for path in ["folder", "folder/current"] {
+            sandbox.expect(&format!("{command} {path}"), 5, "no usable snapshot");
+        }
+    }
+    sandbox.run("replay folder/current.previous", 0);
+}

@@ -58,8 +58,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let target = args.point.target().unwrap_or(Target::End);
-    let (source, _) = generations::pick(&args.dir, target)?;
+    let source = Source::directory(&generations::newest(&args.dir)?)?;
     let export_path = args
         .export
         .as_ref()
@@ -74,7 +73,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         )));
     }
     let is_complete = retry_if_overtaken(|| {
-        let state = state::build(&source, target)?.state;
+        let state = state::build(&source, args.point.target().unwrap_or(Target::End))?.state;
         if let Some(key) = &args.key {
             return print_key(args, &source, &state, &key.0, out);
         }
