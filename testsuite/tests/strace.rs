@@ -54,41 +54,41 @@ fn fail_one_sync(mut fixture: Fixture, call: &str, when: u32, result_bytes: usiz
     assert_eq!(status.code(), Some(1), "{}", server.stderr());
     let stderr = server.stderr();
     let calls = trace::read(&strace.finish());
-    let failed = calls
-        .iter()
-        .find(|call| call.is_sync() && !call.succeeded() && call.end.is_some());
-    let failed = failed.expect("the injected failure is in the trace");
-    // strace counts per thread, so two threads can fail before the process exits.
-    let failures = calls
+    // strace counts per thread, so the wal thread and the spill thread can both fail, and either can report first.
+    let failures: Vec<&trace::Call> = calls
         .iter()
         .filter(|call| call.is_sync() && call.result == Some(-1))
-        .count();
+        .collect();
+    assert!(!failures.is_empty(), "the injected failure is in the trace");
     let fatal: Vec<&str> = stderr.lines().filter(|line| line.contains("FATAL")).collect();
     assert!(
-        (1..=failures).contains(&fatal.len()),
+        (1..=failures.len()).contains(&fatal.len()),
         "expected one FATAL line:\n{stderr}"
     );
-    let directory = failed
-        .file()
-        .and_then(|file| Path::new(file).parent())
-        .expect("a sync has a file argument");
-    // The spill thread can notice the failure and end the process first.
-    assert!(
-        fatal[0].contains(&*directory.to_string_lossy()) || fatal[0].contains("an earlier sync failed: "),
-        "the line names the file: {}",
-        fatal[0]
-    );
-    // Several threads sync directories. A directory sync by another thread is not a retry.
-    let is_segment = failed.file().is_some_and(|file| file.ends_with(".wal"));
-    let is_retry = |call: &&trace::Call| {
-        let same = call.file() == failed.file() && (is_segment || call.thread == failed.thread);
-        call.is_sync() && same && Some(call.begin) > failed.end
-    };
-    assert_eq!(
-        calls.iter().find(is_retry),
-        None,
-        "a failed sync is never retried"
-    );
+    for line in fatal {
+        let names_directory_of = |failed: &&trace::Call| {
+            let file = Path::new(failed.file().expect("a sync has a file argument"));
+            line.contains(&*file.parent().unwrap().to_string_lossy())
+        };
+        // A thread can also notice the failure of another one, and end the process first.
+        assert!(
+            failures.iter().any(names_directory_of) || line.contains("an earlier sync failed: "),
+            "the line names the file: {line}"
+        );
+    }
+    for failed in failures {
+        // Several threads sync directories. A directory sync by another thread is not a retry.
+        let is_segment = failed.file().is_some_and(|file| file.ends_with(".wal"));
+        let is_retry = |call: &&trace::Call| {
+            let same = call.file() == failed.file() && (is_segment || call.thread == failed.thread);
+            call.is_sync() && same && Some(call.begin) > failed.end
+        };
+        assert_eq!(
+            calls.iter().find(is_retry),
+            None,
+            "a failed sync is never retried"
+        );
+    }
     assert_eq!(reply_after_sync::check(&calls), Vec::<String>::new());
     fixture.check_after_restart();
     took
