@@ -24,6 +24,10 @@
 //! evidence, so the caller must first have noted the other attempt, and name its owner. Until then, the reply is `contested`.
 //!
 //! One pending record never replaces another. The server's attempt may still run, and its COMPLETE must find its record.
+//!
+//! A command such as EXPIRE can shorten the life of a record. To undo that, the caller names the offer's own owner. The server
+//! then gives its record of that attempt the [later deadline](prolonged), where the table says *unchanged*. It does not do so
+//! unasked, because a [`Shift`] can move all deadlines of a copy, and the server would then write each record again.
 
 use super::keep::{FORGOTTEN_SUFFIX, completed_deadline};
 use super::{IdemRecord, IdemState, Kept, Origin};
@@ -141,6 +145,22 @@ pub fn decide(existing: Existing<'_>, offer: IdemRecord<'_>) -> Merge {
     } else {
         Merge::Differs
     }
+}
+
+/// The server's record with the deadline of the offer, if both are of one attempt and that deadline is later.
+///
+/// COMPLETE passes on the deadline of a pending record, so such an offer also prolongs its result. The deadline of a kept
+/// record stands for no time, and means nothing to any other record.
+pub fn prolonged<'a>(existing: Timed<'a>, offer: Timed<'_>) -> Option<Timed<'a>> {
+    let (found, offered) = (existing.record, offer.record);
+    let is_same_attempt = (found.fingerprint, found.owner) == (offered.fingerprint, offered.owner);
+    let is_comparable =
+        is_offered(found.state) && found.state.kept().is_some() == offered.state.kept().is_some();
+    // A missing deadline is the lowest, and IDEM refuses such a record.
+    (is_same_attempt && is_comparable && existing.deadline < offer.deadline).then_some(Timed {
+        deadline: offer.deadline,
+        ..existing
+    })
 }
 
 /// The record that [`Merge::Store`] and [`Merge::Supersede`] write at the time `now`.

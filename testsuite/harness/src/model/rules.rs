@@ -327,6 +327,14 @@ fn merge(
             _ if record.attempt.fingerprint != offered.fingerprint => return describe("differs"),
             (Phase::Pending(_), Some(_)) if is_same_owner || supersede == Some(&record.attempt.owner) => {}
             (Phase::Pending(_), Some(_)) => return describe("contested"),
+            (Phase::Completed(_), Some(_))
+                if is_same_owner
+                    && supersede == Some(&offered.owner)
+                    && !record.deadline.is_some_and(Moment::is_distant) =>
+            {
+                record.deadline = Some(Moment::distant(FAR_FUTURE_MS, false));
+                return Expected::words(&["stored"]);
+            }
             _ if is_same_owner => return unchanged,
             (Phase::Completed(_), _) if record.attempt.owner.ends_with(FORGOTTEN_SUFFIX) => return unchanged,
             _ => return describe("differs"),

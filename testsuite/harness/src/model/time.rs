@@ -102,6 +102,11 @@ impl Moment {
         }
     }
 
+    /// Whether this is the deadline of a merged result, which is beyond every TTL.
+    pub(super) fn is_distant(self) -> bool {
+        self.span.min > YEAR_MS / 2
+    }
+
     pub(super) fn later(self, other: Moment) -> Moment {
         self.combine(other, i64::max)
     }
