@@ -20,9 +20,10 @@
 //! | 8 | committed floor |
 //! | 1 | cause of a horizon that is due; 0 = none |
 //! | 8 | [`Control::expired_until`] |
+//! | 4, … | the number of [`Control::ancestors`], and 16 bytes for each |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
 
-use crate::cursor::{Cursor, put_epoch, put_string, u32_at};
+use crate::cursor::{Cursor, put_ancestors, put_epoch, put_string, read_ancestors, u32_at};
 use crate::horizon::HorizonCause;
 use crate::snapshot::{put_history, read_history};
 use crate::wal::{BodyError, FORMAT_VERSION, HeaderError};
@@ -167,6 +168,9 @@ pub struct Control {
     /// A full replica has removed result files that had expired by this time of its primary. Its log can end earlier, and a
     /// start would otherwise take those files for lost ones.
     pub expired_until: UnixMs,
+    /// The cluster ids of the logs from which a restore or a repair has made this one, the nearest first. They have served
+    /// the same callers, so `walctl merge` accepts them. They never change for one cluster id, and a copy takes them with that id.
+    pub ancestors: Vec<ClusterId>,
 }
 
 /// One of the two copies in the file.
@@ -182,7 +186,7 @@ impl Control {
     /// Encodes a whole new file: two copies with sequence number 1, each padded with zeros to [`SLOT_BYTES`].
     ///
     /// # Panics
-    /// If a copy exceeds [`SLOT_BYTES`]. A slot has room for about 1600 history entries.
+    /// If a copy exceeds [`SLOT_BYTES`]. A slot has room for about 1500 history entries.
     pub fn encode(&self) -> Vec<u8> {
         let control = self.clone();
         let mut slot = ControlCopy { sequence: 1, control }.encode();
@@ -232,6 +236,7 @@ impl ControlCopy {
         body.extend_from_slice(&control.committed.get().to_le_bytes());
         body.push(HorizonCause::encode(control.horizon_due));
         body.extend_from_slice(&control.expired_until.get().to_le_bytes());
+        put_ancestors(&mut body, &control.ancestors);
 
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
@@ -283,6 +288,7 @@ impl ControlCopy {
             committed: cursor.lsn()?,
             horizon_due: HorizonCause::decode(cursor.u8()?)?,
             expired_until: read_time(&mut cursor)?,
+            ancestors: read_ancestors(&mut cursor)?,
         };
         if cursor.is_at_end() {
             Ok(ControlCopy { sequence, control })

@@ -1,6 +1,6 @@
 //! A bounds-checked reader for untrusted bytes. Its errors carry the offset of the failed read.
 
-use crate::{Epoch, Lsn, NodeId, UnixMs};
+use crate::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
 
 /// The maximum size of a peer's text. The longest one is the address of a cluster node with those of its voters.
 pub const TEXT_BYTES_MAX: usize = 5 << 10;
@@ -161,4 +161,17 @@ pub(crate) fn put_string(out: &mut Vec<u8>, bytes: &[u8]) {
 pub(crate) fn put_epoch(out: &mut Vec<u8>, epoch: Epoch) {
     out.extend_from_slice(&epoch.number.to_le_bytes());
     out.extend_from_slice(&epoch.nonce.to_le_bytes());
+}
+
+/// Appends a count, and each id.
+pub(crate) fn put_ancestors(out: &mut Vec<u8>, ancestors: &[ClusterId]) {
+    let count = u32::try_from(ancestors.len()).expect("a restore bounds the ancestors");
+    out.extend_from_slice(&count.to_le_bytes());
+    out.extend(ancestors.iter().flat_map(|id| id.0));
+}
+
+/// The count is untrusted, so the vector is not preallocated.
+pub(crate) fn read_ancestors(cursor: &mut Cursor<'_>) -> Result<Vec<ClusterId>, Short> {
+    let count = cursor.u32()?;
+    (0..count).map(|_| cursor.array().map(ClusterId)).collect()
 }

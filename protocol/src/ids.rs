@@ -35,7 +35,13 @@ pub struct HistoryEntry {
     pub node: NodeId,
     /// The lsn of its EpochStart record.
     pub first_lsn: crate::Lsn,
+    /// An operator has begun the epoch with a restore, a repair, a promotion or a forced failover. Such an epoch may
+    /// drop records of the previous one on purpose. Any other epoch that does so has begun on an old copy of the log.
+    pub is_recovery: bool,
 }
+
+/// A log remembers this many [ancestors](crate::control::Control::ancestors).
+pub const ANCESTORS_MAX: usize = 256;
 
 /// An id is written as 32 hexadecimal digits, also in the JSON of the Raft file.
 macro_rules! hexadecimal {

@@ -46,6 +46,6 @@ pub mod time;
 pub mod wal;
 
 pub use address::{Address, NodeAddress};
-pub use ids::{ClusterId, DeploymentId, Epoch, HistoryEntry, NodeId};
+pub use ids::{ANCESTORS_MAX, ClusterId, DeploymentId, Epoch, HistoryEntry, NodeId};
 pub use lsn::Lsn;
 pub use time::{Deadline, UnixMs};

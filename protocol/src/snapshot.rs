@@ -205,7 +205,7 @@ impl SnapshotTrailer {
     }
 }
 
-/// Appends a history: count, then epoch, nonce, node id and first lsn of each.
+/// Appends a history: count, then epoch, nonce, node id, first lsn and mark of a recovery of each.
 pub(crate) fn put_history(out: &mut Vec<u8>, history: &[HistoryEntry]) {
     let count = u32::try_from(history.len()).expect("a history has fewer than 2^32 epochs");
     out.extend_from_slice(&count.to_le_bytes());
@@ -213,6 +213,7 @@ pub(crate) fn put_history(out: &mut Vec<u8>, history: &[HistoryEntry]) {
         put_epoch(out, entry.epoch);
         out.extend_from_slice(&entry.node.0);
         out.extend_from_slice(&entry.first_lsn.get().to_le_bytes());
+        out.push(entry.is_recovery.into());
     }
 }
 
@@ -225,6 +226,11 @@ pub(crate) fn read_history(cursor: &mut Cursor<'_>) -> Result<Vec<HistoryEntry>,
             epoch: cursor.epoch()?,
             node: cursor.node()?,
             first_lsn: cursor.lsn()?,
+            is_recovery: match cursor.u8()? {
+                0 => false,
+                1 => true,
+                other => return Err(BodyError::Reason(other)),
+            },
         });
     }
     Ok(history)

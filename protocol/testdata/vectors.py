@@ -290,13 +290,21 @@ def segments():
 
 def history(entries):
     rows = u32(len(entries), "history count")
-    for value, node, first in entries:
+    for value, node, first, recovery in entries:
         rows += epoch(value, "history: epoch") + raw(node, "history: node id")
-        rows += u64(first, "history: lsn of its EpochStart")
+        rows += u64(first, "history: lsn of its EpochStart") + u8(recovery, "history: 1 if a recovery began it")
     return rows
 
 
-HISTORY = [(BEFORE, NODE_B, 0), (EPOCH, NODE_A, 4_000_000_000)]
+def ancestors(ids):
+    rows = u32(len(ids), "ancestor count")
+    for value in ids:
+        rows += raw(value, "ancestor: cluster id")
+    return rows
+
+
+HISTORY = [(BEFORE, NODE_B, 0, 0), (EPOCH, NODE_A, 4_000_000_000, 1)]
+ANCESTORS = [bytes(range(0x50, 0x60)), bytes(range(0x60, 0x70))]
 
 
 def snapshot(start, items, end, value, end_crc, log_time, entries, databases):
@@ -372,7 +380,7 @@ def results():
     return [("file", file), ("snapshot", rows), ("list-of-three-blocks", large)]
 
 
-def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, floor=0, horizon=0, expired=0):
+def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, floor=0, horizon=0, expired=0, ids=()):
     """One of the two copies in a control file, without its padding."""
     body = u64(sequence, "sequence number") + raw(NODE_A, "node id") + raw(CLUSTER, "cluster id")
     body += u8(role, "role: " + ["primary", "replica", "cluster node"][role]) + string(address, "primary's address")
@@ -386,7 +394,7 @@ def control(sequence, role, address, newest, clock_offset, entries, snapshot_at,
     ]:
         body += u64(value, what + (" (none)" if value == NONE else ""))
     body += pending + u64(floor, "committed floor") + u8(horizon, "cause of a horizon that is due")
-    body += u64(expired, "result files are removed up to this time, Unix ms")
+    body += u64(expired, "result files are removed up to this time, Unix ms") + ancestors(ids)
     rows = raw(b"IDEMCTL2", "magic") + u32(FORMAT, f"format {FORMAT}") + u32(len(join(body)), "body length") + body
     return rows + u32(crc(join(rows)), "CRC-32 of all bytes before it")
 
@@ -400,7 +408,7 @@ def controls():
     restore = u8(4, "pending change: restore") + u64(TIME, "time of the restore, Unix ms")
     return [
         ("new-primary", control(1, 0, *new, none)),
-        ("replica", control(42, 1, *full, install, expired=TIME)),
+        ("replica", control(42, 1, *full, install, expired=TIME, ids=ANCESTORS)),
         ("cluster-node", control(2, 2, *new, none)),
         ("committed-floor", control(3, 2, *new, rewind, floor=6000)),
         ("horizon-due", control(4, 0, *new, restore, horizon=2)),
@@ -417,15 +425,16 @@ def message(kind, name, body):
 
 def link_history():
     rows = u32(len(HISTORY), "history count")
-    for value, _, first in HISTORY:
+    for value, _, first, recovery in HISTORY:
         rows += epoch(value, "history: epoch") + u64(first, "history: lsn of its EpochStart")
+        rows += u8(recovery, "history: 1 if a recovery began it")
     return rows
 
 
 def hello(kind, word, entries):
     rows = raw(NODE_B, "node id") + raw(CLUSTER, "cluster id") + string(b"10.0.0.2:6379", "address")
     rows += u8(kind, f"kind: {word}") + u32(3, "format version") + entries
-    return rows + u64(7000, "durable end lsn") + u32(0xCAFEF00D, "CRC of the record that ends there")
+    return rows + u64(7000, "durable end lsn") + u32(0xCAFEF00D, "CRC of the record that ends there") + ancestors(ANCESTORS)
 
 
 def links():

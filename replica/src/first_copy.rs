@@ -132,6 +132,7 @@ fn receive_files(
         // A new id also separates a replica from the directory that it was cloned from.
         node: NodeId((params.open.entropy)()),
         cluster: receiver.primary().cluster,
+        ancestors: receiver.primary().ancestors.clone(),
         role: Role::Replica,
         primary_address: NodeList::of(receiver.primary()).join(&params.primary),
         newest_epoch: newest_epoch(receiver.primary()),

@@ -7,7 +7,7 @@
 //!
 //! The follower does not trust the primary's choice. It compares the histories itself before it continues or resyncs.
 
-use idem_protocol::repl::{self, Hello, HelloEpoch, LinkKind, Message};
+use idem_protocol::repl::{self, Hello, LinkKind, Message};
 use idem_protocol::results::FileId;
 use idem_protocol::wal::{FORMAT_VERSION, RawRecord, Record, RecordError};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
@@ -411,7 +411,10 @@ impl Follower {
     fn fits_history(&self, epoch: Epoch, first_lsn: Lsn) -> bool {
         let history = &self.primary.history;
         let is_before_history = history.first().is_some_and(|oldest| first_lsn < oldest.first_lsn);
-        is_before_history || history.contains(&HelloEpoch { epoch, first_lsn })
+        is_before_history
+            || history
+                .iter()
+                .any(|entry| (entry.epoch, entry.first_lsn) == (epoch, first_lsn))
     }
 
     fn invalid_record(&self, reason: impl std::fmt::Display) -> LinkError {

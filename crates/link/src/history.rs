@@ -48,6 +48,14 @@ pub fn common_prefix(replica: &Hello, primary: &Hello) -> Option<Lsn> {
     })
 }
 
+/// Whether the primary's log has the replica's newest epoch, and has left it by a [recovery](HelloEpoch::is_recovery).
+///
+/// The nonce identifies the epoch, so the cluster ids may differ, as they do after a restore.
+pub fn is_recovered_from(replica: &Hello, primary: &Hello) -> bool {
+    let is_left = |pair: &[HelloEpoch]| replica.history.last() == Some(&pair[0]) && pair[1].is_recovery;
+    primary.history.windows(2).any(is_left)
+}
+
 /// Fails if the primary lacks any of the replica's records below `committed`.
 pub fn check_committed(replica: &Hello, primary: &Hello, committed: Lsn) -> Result<(), crate::LinkError> {
     // Histories are bounded. Without a common epoch, only two whole histories prove that the logs differ.
@@ -104,13 +112,9 @@ pub fn hello(node: NodeId, kind: LinkKind, address: String, log: Option<(Cluster
         address,
         kind,
         format: FORMAT_VERSION,
-        history: history
-            .map(|entry| HelloEpoch {
-                epoch: entry.epoch,
-                first_lsn: entry.first_lsn,
-            })
-            .collect(),
+        history: history.map(HelloEpoch::from).collect(),
         durable: batch.map_or(Lsn::ZERO, Batch::appended),
         durable_crc: batch.map_or(0, Batch::last_record_crc),
+        ancestors: batch.map_or(Vec::new(), |batch| batch.ancestors().to_vec()),
     }
 }

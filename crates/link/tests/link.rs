@@ -33,6 +33,7 @@ fn log(script: &str) -> (Hello, Vec<u8>) {
             hello.history.push(HelloEpoch {
                 epoch,
                 first_lsn: hello.durable,
+                is_recovery: false,
             });
             Record::EpochStart {
                 epoch,

@@ -29,6 +29,7 @@ pub(crate) fn hello(image: &Image) -> Vec<u8> {
         history: Vec::new(),
         durable: Lsn::default(),
         durable_crc: 0,
+        ancestors: Vec::new(),
     }))
 }
 

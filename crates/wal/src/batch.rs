@@ -18,7 +18,7 @@
 //! The writer executes the plan and fills in the synced mark. The core loop decides when to take a group.
 
 use idem_protocol::wal::{FRAME_HEADER_BYTES, Opcode, RawRecord, Record, SEGMENT_HEADER_BYTES, padded};
-use idem_protocol::{Epoch, HistoryEntry, Lsn, UnixMs};
+use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, UnixMs};
 
 use crate::history;
 use crate::storage::durable::widen;
@@ -70,6 +70,7 @@ pub struct Batch {
     end: Lsn,
     last_record_crc: u32,
     history: Vec<HistoryEntry>,
+    ancestors: Vec<ClusterId>,
     log_time: UnixMs,
     ends_with_proof: bool,
     /// A record other than Clock was taken since the last proof frame.
@@ -123,6 +124,7 @@ impl Batch {
             reserved: 0,
             epochs: Vec::new(),
             history: Vec::new(),
+            ancestors: Vec::new(),
             end: position.lsn,
             last_record_crc: position.last_record_crc,
             log_time: position.log_time,
@@ -195,12 +197,7 @@ impl Batch {
     }
 
     fn note_epoch(&mut self, record: &Record<'_>) {
-        if let Record::EpochStart { epoch, node, .. } = *record {
-            let entry = HistoryEntry {
-                epoch,
-                node,
-                first_lsn: self.end,
-            };
+        if let Some(entry) = record.history_entry(self.end) {
             self.epochs.push(entry);
             history::extend(&mut self.history, &[entry]);
         }
@@ -244,8 +241,14 @@ impl Batch {
         &self.history
     }
 
-    pub(crate) fn set_history(&mut self, history: Vec<HistoryEntry>) {
+    /// The [ancestors](idem_protocol::control::Control::ancestors) of the log.
+    pub fn ancestors(&self) -> &[ClusterId] {
+        &self.ancestors
+    }
+
+    pub(crate) fn set_past(&mut self, history: Vec<HistoryEntry>, ancestors: Vec<ClusterId>) {
         self.history = history;
+        self.ancestors = ancestors;
     }
 
     /// The epoch of the last appended EpochStart.

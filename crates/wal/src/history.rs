@@ -2,7 +2,7 @@
 
 use idem_protocol::HistoryEntry;
 
-/// The number of epochs in the history. At 40 bytes each, they fit one slot of the control file. They also fit a hello.
+/// The number of epochs in the history. At 41 bytes each, they fit one slot of the control file. They also fit a hello.
 pub(crate) const HISTORY_MAX: usize = idem_protocol::repl::HISTORY_MAX;
 
 /// Appends `entries` and drops the oldest epochs above the limit.

@@ -1,9 +1,11 @@
 //! Encodes and decodes link messages.
 
 use super::message::{Hello, HelloEpoch, LinkKind, Message};
-use crate::ClusterId;
-use crate::cursor::{Cursor, Short, TEXT_BYTES_MAX, put_epoch, put_string, u32_at};
+use crate::cursor::{
+    Cursor, Short, TEXT_BYTES_MAX, put_ancestors, put_epoch, put_string, read_ancestors, u32_at,
+};
 use crate::results::FileId;
+use crate::{ANCESTORS_MAX, ClusterId};
 use std::ops::RangeInclusive;
 
 /// The maximum payload of one [`Message::LogData`].
@@ -124,9 +126,11 @@ fn put_hello(out: &mut Vec<u8>, hello: &Hello) {
     for entry in &hello.history {
         put_epoch(out, entry.epoch);
         put_u64s(out, &[entry.first_lsn.get()]);
+        out.push(entry.is_recovery.into());
     }
     put_u64s(out, &[hello.durable.get()]);
     out.extend_from_slice(&hello.durable_crc.to_le_bytes());
+    put_ancestors(out, &hello.ancestors);
 }
 
 fn put_text(out: &mut Vec<u8>, text: &str) {
@@ -141,7 +145,7 @@ fn put_u64s(out: &mut Vec<u8>, values: &[u64]) {
 fn body_sizes(kind: u8) -> Option<RangeInclusive<usize>> {
     const BODY_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 1;
     Some(match kind {
-        1 => 57..=57 + TEXT_BYTES_MAX + 24 * HISTORY_MAX,
+        1 => 61..=61 + TEXT_BYTES_MAX + 25 * HISTORY_MAX + 16 * ANCESTORS_MAX,
         2 => 8..=8,
         3 => 4..=4 + TEXT_BYTES_MAX,
         4 => 16..=16,
@@ -256,6 +260,10 @@ fn read_hello(cursor: &mut Cursor<'_>) -> Result<Hello, Malformed> {
         history: read_history(cursor)?,
         durable: cursor.lsn()?,
         durable_crc: cursor.u32()?,
+        ancestors: match read_ancestors(cursor)? {
+            ancestors if ancestors.len() <= ANCESTORS_MAX => ancestors,
+            _ => return Err(Malformed),
+        },
     })
 }
 
@@ -269,6 +277,11 @@ fn read_history(cursor: &mut Cursor<'_>) -> Result<Vec<HelloEpoch>, Malformed> {
         history.push(HelloEpoch {
             epoch: cursor.epoch()?,
             first_lsn: cursor.lsn()?,
+            is_recovery: match cursor.u8()? {
+                0 => false,
+                1 => true,
+                _ => return Err(Malformed),
+            },
         });
     }
     Ok(history)

@@ -1,7 +1,7 @@
 //! The messages of the replication link. Fields are encoded in declaration order.
 
 use crate::results::FileId;
-use crate::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
+use crate::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
 /// The purpose of a link. The numbers are the bytes in a hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -25,6 +25,18 @@ pub struct HelloEpoch {
     pub epoch: Epoch,
     /// The lsn of its EpochStart record.
     pub first_lsn: Lsn,
+    /// See [`HistoryEntry::is_recovery`].
+    pub is_recovery: bool,
+}
+
+impl From<&HistoryEntry> for HelloEpoch {
+    fn from(entry: &HistoryEntry) -> HelloEpoch {
+        HelloEpoch {
+            epoch: entry.epoch,
+            first_lsn: entry.first_lsn,
+            is_recovery: entry.is_recovery,
+        }
+    }
 }
 
 /// Identifies the sender and its log.
@@ -46,6 +58,8 @@ pub struct Hello {
     pub durable: Lsn,
     /// The CRC of the record that ends at `durable`.
     pub durable_crc: u32,
+    /// The [ancestors](crate::control::Control::ancestors) of the sender's log.
+    pub ancestors: Vec<ClusterId>,
 }
 
 /// One message. Payloads borrow from the input buffer.

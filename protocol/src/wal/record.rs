@@ -21,7 +21,7 @@ use crate::place::{FileId, Place};
 use crate::shard::Ownership;
 use crate::wal::body_error::BodyError;
 use crate::wal::{DeleteReason, EpochReason, Opcode, PackedHash};
-use crate::{Deadline, Epoch, Lsn, NodeId, UnixMs};
+use crate::{Deadline, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
 /// Bytes before the body.
 pub const RECORD_HEADER_BYTES: usize = 24;
@@ -197,6 +197,31 @@ impl<'a> Record<'a> {
             | Record::Horizon(_)
             | Record::Clock => None,
         }
+    }
+
+    /// The entry that this record adds to the epoch history at `lsn`, if it is an EpochStart.
+    #[inline]
+    pub fn history_entry(&self, lsn: Lsn) -> Option<HistoryEntry> {
+        use HorizonCause::{ForcedFailover, Promotion, Restore};
+        let Record::EpochStart {
+            epoch,
+            node,
+            reason,
+            horizon,
+            ..
+        } = *self
+        else {
+            return None;
+        };
+        // A cluster's own election has the reason `Promotion` too, so only the horizon shows an operator's.
+        let cause = horizon.map(|loss| loss.cause);
+        Some(HistoryEntry {
+            epoch,
+            node,
+            first_lsn: lsn,
+            is_recovery: reason == EpochReason::Restore
+                || matches!(cause, Some(Restore | Promotion | ForcedFailover)),
+        })
     }
 
     /// The size of the body in bytes, also for a record that is too large to be written.

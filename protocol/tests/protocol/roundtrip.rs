@@ -209,10 +209,10 @@ proptest! {
     #[test]
     fn link_messages(
         names in (node(), cluster(), epoch()), address in "\\PC{0,40}",
-        history in prop::collection::vec((epoch(), lsn()), 0..5), observer in any::<bool>(),
+        history in prop::collection::vec((epoch(), lsn(), any::<bool>()), 0..5), observer in any::<bool>(),
         positions in [number(), number(), number()], small in (any::<u8>(), any::<u32>(), time()), chunk in bytes()
     ) {
-        let history = history.into_iter().map(|(epoch, first_lsn)| HelloEpoch { epoch, first_lsn }).collect();
+        let history = history.into_iter().map(|(epoch, first_lsn, is_recovery)| HelloEpoch { epoch, first_lsn, is_recovery }).collect();
         let kind = if observer { LinkKind::Observer } else { LinkKind::Replica };
         for message in messages(names, (address, history, kind), positions, small, &chunk) {
             let mut bytes = b"earlier".to_vec();

@@ -9,7 +9,7 @@ use std::path::Path;
 use idem_cli::text::Time;
 use idem_protocol::control::Control;
 use idem_protocol::results::ListedFile;
-use idem_protocol::wal::{Record, SEGMENT_HEADER_BYTES, parse_segment_name, segment_name, snapshot_name};
+use idem_protocol::wal::{SEGMENT_HEADER_BYTES, parse_segment_name, segment_name, snapshot_name};
 use idem_protocol::{HistoryEntry, Lsn};
 use idem_replica::BACKUP_MARKER;
 use idem_wal::reader::snapshot;
@@ -236,15 +236,10 @@ fn scan_log(
             }
             Event::Record(entry) => {
                 end = Moment::new(entry.raw.time, entry.raw.end());
-                let first_lsn = entry.raw.lsn;
-                if let Record::EpochStart { epoch, node, .. } = entry.record
-                    && history.last().is_none_or(|last| last.first_lsn < first_lsn)
+                if let Some(epoch) = entry.record.history_entry(entry.raw.lsn)
+                    && history.last().is_none_or(|last| last.first_lsn < epoch.first_lsn)
                 {
-                    history.push(HistoryEntry {
-                        epoch,
-                        node,
-                        first_lsn,
-                    });
+                    history.push(epoch);
                 }
             }
             Event::Gap(gap) => return Err(damaged(source, gap)),

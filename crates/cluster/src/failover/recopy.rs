@@ -75,10 +75,7 @@ impl Recopy<'_> {
                 .history
                 .iter()
                 .filter(|entry| entry.first_lsn < committed)
-                .map(|entry| HelloEpoch {
-                    epoch: entry.epoch,
-                    first_lsn: entry.first_lsn,
-                })
+                .map(HelloEpoch::from)
                 .collect(),
             durable: committed,
             ..primary.clone()
@@ -109,6 +106,7 @@ mod tests {
             epoch: epoch(number),
             node: OTHER,
             first_lsn: Lsn::new(first),
+            is_recovery: false,
         };
         Control {
             node: OWN,
@@ -158,6 +156,7 @@ mod tests {
             let entry = |&(number, first)| HelloEpoch {
                 epoch: epoch(number),
                 first_lsn: Lsn::new(first),
+                is_recovery: false,
             };
             let mut primary = idem_link::history::hello(OTHER, LinkKind::Replica, String::new(), None);
             (primary.history, primary.durable) = (epochs.iter().map(entry).collect(), Lsn::new(end));

@@ -165,7 +165,7 @@ pub(super) fn resume_log<S: Storage>(
     let known = control.read();
     let mut batch = Batch::new(resume.writer.position, GROUP_BYTES_MAX);
     batch.set_segment_bytes(params.segment_bytes);
-    batch.set_history(known.history);
+    batch.set_past(known.history, known.ancestors);
     for spare in resume.spares {
         batch.spare_ready(spare);
     }

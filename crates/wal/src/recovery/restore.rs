@@ -42,6 +42,8 @@ pub struct Origin {
     pub history: Vec<HistoryEntry>,
     /// The highest epoch in the source. The restored log starts the next one.
     pub highest_epoch: u64,
+    /// See [`Control::ancestors`].
+    pub ancestors: Vec<ClusterId>,
 }
 
 impl Origin {
@@ -73,6 +75,7 @@ impl<S: Storage> Restoration<S> {
         let mut control = Control {
             node: origin.node,
             cluster: origin.cluster,
+            ancestors: origin.ancestors.clone(),
             role: Role::Primary,
             history: origin.history[surplus..].to_vec(),
             newest_snapshot: Some(origin.lsn),

@@ -40,8 +40,10 @@ fn write_log(storage: &impl Storage, seed: u8) -> Outcome {
             epoch: Epoch { number: 1, nonce: 1 },
             node: NodeId([1; 16]),
             first_lsn: Lsn::ZERO,
+            is_recovery: false,
         }],
         highest_epoch: 1,
+        ancestors: Vec::new(),
     };
     let params = OpenParams {
         now: origin.log_time,

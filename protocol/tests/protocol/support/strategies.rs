@@ -48,10 +48,11 @@ pub(crate) fn epoch() -> impl Strategy<Value = Epoch> {
 }
 
 pub(crate) fn entry() -> impl Strategy<Value = HistoryEntry> {
-    (epoch(), node(), lsn()).prop_map(|(epoch, node, first_lsn)| HistoryEntry {
+    (epoch(), node(), lsn(), any::<bool>()).prop_map(|(epoch, node, first_lsn, is_recovery)| HistoryEntry {
         epoch,
         node,
         first_lsn,
+        is_recovery,
     })
 }
 
@@ -206,7 +207,7 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
         epochs,
         (position(), position(), position()),
         (pending_change(), position()),
-        (cause(), time()),
+        (cause(), time(), prop::collection::vec(cluster(), 0..3)),
     )
         .prop_map(|(names, epochs, positions, pending, losses)| Control {
             node: names.0,
@@ -223,6 +224,7 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
             committed: pending.1.unwrap_or_default(),
             horizon_due: losses.0,
             expired_until: losses.1,
+            ancestors: losses.2,
         })
 }
 
@@ -245,6 +247,7 @@ pub(crate) fn messages(
         history,
         durable: a,
         durable_crc: crc,
+        ancestors: vec![cluster; usize::from(small % 3)],
     };
     [
         Message::Hello(hello),

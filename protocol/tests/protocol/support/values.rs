@@ -48,17 +48,23 @@ pub(crate) fn cluster() -> ClusterId {
     ClusterId(counting(0xc0))
 }
 
+fn ancestors() -> Vec<ClusterId> {
+    vec![ClusterId(counting(0x50)), ClusterId(counting(0x60))]
+}
+
 pub(crate) fn history() -> Vec<HistoryEntry> {
     vec![
         HistoryEntry {
             epoch: BEFORE,
             node: node_b(),
             first_lsn: Lsn::ZERO,
+            is_recovery: false,
         },
         HistoryEntry {
             epoch: EPOCH,
             node: node_a(),
             first_lsn: Lsn::new(4_000_000_000),
+            is_recovery: true,
         },
     ]
 }
@@ -212,6 +218,7 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
             old_log: "7-5000+".to_owned(),
         },
         expired_until: UnixMs::new(TIME),
+        ancestors: ancestors(),
         ..Control::default()
     };
     let cluster_node = Control {
@@ -259,10 +266,7 @@ pub(crate) fn log_data() -> Vec<u8> {
 }
 
 pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
-    let epochs = history()
-        .into_iter()
-        .map(|HistoryEntry { epoch, first_lsn, .. }| HelloEpoch { epoch, first_lsn })
-        .collect();
+    let epochs = history().iter().map(HelloEpoch::from).collect();
     let hello = |kind, history| {
         Message::Hello(Hello {
             node: node_b(),
@@ -273,6 +277,7 @@ pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
             history,
             durable: Lsn::new(7000),
             durable_crc: 0xcafe_f00d,
+            ancestors: ancestors(),
         })
     };
     let (epoch, read_index, at, time) = (EPOCH, 42, Lsn::new(7000), UnixMs::new(TIME));

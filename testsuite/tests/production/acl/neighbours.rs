@@ -148,7 +148,7 @@ fn hello(address_bytes: usize, epochs: usize) -> Vec<u8> {
         vec![1],
         format,
         length(epochs),
-        vec![0; 24 * epochs + 12],
+        vec![0; 25 * epochs + 16],
     ]
     .concat();
     [length(message.len()), message].concat()

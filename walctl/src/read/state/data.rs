@@ -106,13 +106,7 @@ impl State {
             self.released = std::mem::replace(&mut self.next_release, (raw.end(), self.items));
             self.keyspace.release(self.released.0, 0, usize::MAX);
         }
-        if let Record::EpochStart { epoch, node, .. } = entry.record {
-            self.history.push(HistoryEntry {
-                epoch,
-                node,
-                first_lsn: raw.lsn,
-            });
-        }
+        self.history.extend(entry.record.history_entry(raw.lsn));
         (self.lsn, self.last_crc) = (raw.end(), raw.crc);
         self.records += 1;
         if self.records.is_multiple_of(CLEANUP_INTERVAL_RECORDS) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use idem_protocol::results::FileId;
 use idem_protocol::wal::Record;
-use idem_protocol::{ClusterId, Epoch, HistoryEntry, NodeId};
+use idem_protocol::{ANCESTORS_MAX, ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
 use idem_wal::recovery::epoch_start_bytes;
 use idem_wal::recovery::restore::Origin;
 use idem_wal::storage::{DiskStorage, Storage};
@@ -78,6 +78,11 @@ pub(crate) fn prepare(
             .keyspace
             .apply(state.lsn, state.time, 0, &Record::Ownership { body });
     }
+    if let Some(damage) = loss.first_damage.filter(|damage| *damage < origin.lsn) {
+        // The state lacks records after the damage. With the old epochs, a merge would take an intact copy for a part of this log.
+        origin.history.retain(|entry| entry.first_lsn < damage);
+        add_epoch(&mut origin, damage)?;
+    }
     if request.same_cluster && !state.keyspace.catalog().is_empty() {
         skip_epoch(&mut origin)?;
     }
@@ -133,10 +138,12 @@ pub(crate) fn count_keys(prepared: &Prepared) -> Result<u64> {
 
 /// Chooses the new ids, and finds the highest epoch that any file of the source mentions.
 fn origin(source: &Source, state: &State, highest_epoch: u64, same_cluster: bool) -> Result<Origin> {
+    let known = source.identity().map(|(cluster, _)| cluster).or(state.cluster);
+    let mut ancestors = source.control().map_or(Vec::new(), |control| control.ancestors);
     let cluster = if same_cluster {
-        let known = source.identity().map(|(cluster, _)| cluster).or(state.cluster);
         known.ok_or_else(|| Error::usage("--same-cluster: no readable file contains the cluster id"))?
     } else {
+        ancestors = Vec::from_iter(known.into_iter().chain(ancestors).take(ANCESTORS_MAX));
         ClusterId(random()?)
     };
     let highest_epoch = source
@@ -153,6 +160,7 @@ fn origin(source: &Source, state: &State, highest_epoch: u64, same_cluster: bool
         last_record_crc: state.last_crc,
         history: state.history.clone(),
         highest_epoch,
+        ancestors,
     })
 }
 
@@ -161,6 +169,13 @@ fn origin(source: &Source, state: &State, highest_epoch: u64, same_cluster: bool
 /// Any other node of the cluster then needs a full copy. It must not resume, because the new log refers to result files
 /// that only this directory has, such as those of the open span.
 fn skip_epoch(origin: &mut Origin) -> Result<()> {
+    add_epoch(origin, origin.lsn)?;
+    origin.lsn = origin.lsn.plus(epoch_start_bytes());
+    Ok(())
+}
+
+/// Adds an epoch that no other log has, from `first_lsn` on.
+fn add_epoch(origin: &mut Origin, first_lsn: Lsn) -> Result<()> {
     origin.highest_epoch = origin.highest_epoch.saturating_add(1);
     let epoch = Epoch {
         number: origin.highest_epoch,
@@ -169,8 +184,8 @@ fn skip_epoch(origin: &mut Origin) -> Result<()> {
     origin.history.push(HistoryEntry {
         epoch,
         node: origin.node,
-        first_lsn: origin.lsn,
+        first_lsn,
+        is_recovery: true,
     });
-    origin.lsn = origin.lsn.plus(epoch_start_bytes());
     Ok(())
 }

@@ -56,6 +56,7 @@ impl Log {
                 nonce: 0,
             },
             first_lsn: Lsn::new(index.into()),
+            is_recovery: false,
         };
         Hello {
             history: self.epoch_starts().map(entry).collect(),

@@ -21,6 +21,7 @@ fn origin(lsn: u64) -> Origin {
         epoch: epoch(number),
         node: NodeId([1; 16]),
         first_lsn: Lsn::new(first_lsn),
+        is_recovery: false,
     };
     Origin {
         node: NodeId([2; 16]),
@@ -34,6 +35,7 @@ fn origin(lsn: u64) -> Origin {
             vec![entry(1, 0), entry(4, 700)]
         },
         highest_epoch: 9,
+        ancestors: Vec::new(),
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::io;
 
+use idem_protocol::Lsn;
 use idem_protocol::wal::{BodyError, Opcode, Predecessor, RawRecord, Record, scan};
-use idem_protocol::{HistoryEntry, Lsn};
 
 use super::state::{Scan, ScanEnd, UnsyncedFrame};
 use crate::reader::{Frame, FrameError, FrameStep, SegmentReader};
@@ -198,13 +198,9 @@ impl<S: Storage> Scan<'_, S> {
         }
         match raw.decode() {
             Ok(record) => {
-                if let Record::EpochStart { epoch, node, .. } = record {
-                    self.epoch = epoch;
-                    self.epochs.push(HistoryEntry {
-                        epoch,
-                        node,
-                        first_lsn: raw.lsn,
-                    });
+                if let Some(entry) = record.history_entry(raw.lsn) {
+                    self.epoch = entry.epoch;
+                    self.epochs.push(entry);
                 }
                 if let Record::DropFile { file } = record {
                     self.dropped.insert(file, raw.end());
