@@ -225,7 +225,9 @@ impl Serving<'_> {
             log.waits_for_spare() || log.batch.needs_spare_soon() || self.state.store.lacks_space(),
         );
         self.state.stats.set_disk_error(log.has_disk_error());
-        self.state.stats.set_epochs(log.batch.history());
+        self.state
+            .stats
+            .set_past(log.batch.history(), log.batch.ancestors());
         backend.commit.write_proof_if_due(log, self.node.synced(), now);
     }
 

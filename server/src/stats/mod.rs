@@ -78,6 +78,8 @@ pub struct Stats {
     log_bytes: u64,
     /// The newest epochs of the log, oldest first.
     epochs: Vec<HistoryEntry>,
+    recovered_epoch: Option<Epoch>,
+    ancestors: Vec<ClusterId>,
     has_disk_error: bool,
     write_wait: Duration,
     /// Since this time, every tick has seen writes wait for a spare segment or the result files.
@@ -101,6 +103,8 @@ impl Stats {
             log_segments: 0,
             log_bytes: 0,
             epochs: Vec::new(),
+            recovered_epoch: None,
+            ancestors: Vec::new(),
             has_disk_error: false,
             write_wait: Duration::ZERO,
             space_wait_since: None,
@@ -203,11 +207,30 @@ impl Stats {
         self.has_disk_error
     }
 
-    /// Takes the newest epochs from the log's history.
-    pub(crate) fn set_epochs(&mut self, history: &[HistoryEntry]) {
+    /// Takes the newest epochs from the log's history. Only a new copy changes the ancestors, and it has another epoch.
+    pub(crate) fn set_past(&mut self, history: &[HistoryEntry], ancestors: &[ClusterId]) {
         if self.epochs.last() != history.last() {
             self.epochs = history[history.len().saturating_sub(EPOCHS_MAX)..].to_vec();
+            self.ancestors = ancestors.to_vec();
+            // A restore and the first start after it are one recovery, with several epochs of one node.
+            let begins_recovery = |pair: &&[HistoryEntry]| {
+                pair[1].is_recovery && !(pair[0].is_recovery && pair[0].node == pair[1].node)
+            };
+            self.recovered_epoch = history
+                .windows(2)
+                .rfind(begins_recovery)
+                .map(|pair| pair[0].epoch);
         }
+    }
+
+    /// The epoch that the log has left by its last [recovery](HistoryEntry::is_recovery).
+    pub(crate) fn recovered_epoch(&self) -> Option<Epoch> {
+        self.recovered_epoch
+    }
+
+    /// The logs from which a restore or a repair has made this one.
+    pub(crate) fn ancestors(&self) -> &[ClusterId] {
+        &self.ancestors
     }
 
     /// The recent epochs that have ended, each with the lsn of its end.

@@ -24,11 +24,16 @@ use crate::session::Session;
 use crate::view::{Found, View};
 
 impl Node {
-    /// The lsn of the last record with which an ordinary command has destroyed an operation, since this process began.
+    /// The lsn and the time of the last record with which an ordinary command has destroyed an operation, since this process began.
     ///
     /// A copy of the log that ends at or before it cannot undo that loss. A replica runs no commands, so it notes none.
-    pub fn last_destruction(&self) -> Option<Lsn> {
+    pub fn last_destruction(&self) -> Option<(Lsn, UnixMs)> {
         self.last_destruction
+    }
+
+    /// The time at which IDEMMERGE has last stored a record, since this process began.
+    pub fn last_merge(&self) -> Option<UnixMs> {
+        self.last_merge
     }
 
     /// Reports the record of `effects`, unless it is a worker's.
@@ -92,7 +97,10 @@ impl Node {
         }
         self.counters.idem_destroyed += destroyed_total;
         if destroyed_total > 0 {
-            self.last_destruction = Some(self.appended());
+            self.last_destruction = Some((self.appended(), now));
+        }
+        if call.route.spec.id == CommandId::Idemmerge {
+            self.last_merge = Some(now);
         }
     }
 }

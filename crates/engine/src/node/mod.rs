@@ -108,7 +108,9 @@ pub struct Node {
     /// The end and time of the last Clock record that a tick wrote.
     last_clock_record: (Lsn, UnixMs),
     /// See [`Node::last_destruction`].
-    last_destruction: Option<Lsn>,
+    last_destruction: Option<(Lsn, UnixMs)>,
+    /// See [`Node::last_merge`].
+    last_merge: Option<UnixMs>,
     watches: WatchTable,
     /// The running copy of a move's source.
     export: Option<Box<Export>>,
@@ -153,6 +155,7 @@ impl Node {
             recovered_time: UnixMs::ZERO,
             last_clock_record: (Lsn::ZERO, UnixMs::ZERO),
             last_destruction: None,
+            last_merge: None,
             watches: WatchTable::default(),
             export: None,
             move_loads: Loads::default(),

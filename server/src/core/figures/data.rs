@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use idem_engine::Node;
 use idem_engine::counters::IdemMetric;
+use idem_protocol::{ClusterId, UnixMs};
 use idem_wal::storage::Dir;
 
 use crate::core::State;
@@ -180,6 +181,12 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
             "idem_destroyed_records_total",
             "Operations that an ordinary command has destroyed.",
         );
+    let last_destruction = node.last_destruction().map(|(_, time)| time);
+    page.field(
+        "idem_last_destruction_ms",
+        last_destruction.map_or(0, UnixMs::get),
+    );
+    page.field("idem_last_merge_ms", node.last_merge().map_or(0, UnixMs::get));
     page.field("idem_expired_pending_records", counters.idem_expired_pending)
         .counter(
             "idem_expired_pending_records_total",
@@ -226,7 +233,15 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
         let ends = state.stats.ended_epochs().chain([(node.epoch(), end)]);
         Vec::from_iter(ends.map(|(epoch, end)| format!("{epoch}={end}"))).join(",")
     });
-    let last_destruction = node.last_destruction().map(|lsn| lsn.get().cast_signed());
+    page.lazy("wal_recovered_epoch", || {
+        state.stats.recovered_epoch().unwrap_or_default().to_string()
+    });
+    // These two lists are the sources that `walctl merge` accepts besides the node's own log.
+    page.lazy("wal_ancestors", || with_commas(state.stats.ancestors()));
+    if let Some(ownership) = node.keyspace().ownership() {
+        page.lazy("wal_shards", || with_commas(ownership.layout.shards.keys()));
+    }
+    let last_destruction = node.last_destruction().map(|(lsn, _)| lsn.get().cast_signed());
     page.field("wal_last_destruction_lsn", last_destruction.unwrap_or(-1));
     page.field("wal_epoch_is_own", u8::from(state.role.has_begun(node.epoch())));
     page.lazy("wal_position", || super::log_position(node));
@@ -242,6 +257,10 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
         page.field("disk_available_bytes", available);
         page.field("disk_size_bytes", size);
     }
+}
+
+fn with_commas<'a>(ids: impl IntoIterator<Item = &'a ClusterId>) -> String {
+    Vec::from_iter(ids.into_iter().map(ClusterId::to_string)).join(",")
 }
 
 pub(super) fn results(page: &mut Page, state: &State, node: &Node) {
