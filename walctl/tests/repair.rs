@@ -214,19 +214,16 @@ fn a_loss_is_previewed_and_confirmed_and_the_old_log_stays_readable() {
 
     let report = sandbox.json(&format!("{REPAIR} --yes"), 0);
     let new = sandbox.control("node");
+    assert_eq!(new.ancestors, [old.cluster]);
     assert!(new.cluster != old.cluster && new.clock_offset_ms == old.clock_offset_ms);
     assert_eq!(sandbox.column("verify node --deep", 0, "letter"), ["A"]);
     assert_eq!(sandbox.json("replay node", 0)["digest"], expected["digest"]);
     let next = report["next"].as_str().unwrap();
-    assert_contains(
-        next,
-        &format!("merge data --to ADDR --source-deployment {}", old.cluster),
-    );
+    assert_contains(next, "merge data --to ADDR\n");
     assert_contains(next, &format!("--new-log {}", new.cluster));
     assert_eq!(sandbox.control(report["old_files"].as_str().unwrap()), old);
     // The operator may not have seen the output of a run that was killed at its end.
-    let without_id = next.replace(&old.cluster.to_string(), "ID");
-    assert_eq!(sandbox.json(&format!("{REPAIR} --yes"), 0)["next"], without_id);
+    assert_eq!(sandbox.json(&format!("{REPAIR} --yes"), 0)["next"], next);
 }
 
 #[test]

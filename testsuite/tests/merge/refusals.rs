@@ -6,7 +6,7 @@ use idem_testsuite::{files, walctl};
 use super::support::{INCOMPLETE, assert_stored, consent, merge, writes};
 
 #[test]
-fn each_refusal_names_the_way_on_and_changes_nothing() {
+fn each_refusal_gives_its_reason_and_changes_nothing() {
     let source = Node::primary(options());
     source.ask("IDEM k BEGIN f a 600000; SELECT 9; IDEM far BEGIN f a 600000");
     let target = Node::primary(options().option("databases", "4"));
@@ -18,8 +18,13 @@ fn each_refusal_names_the_way_on_and_changes_nothing() {
     std::fs::create_dir(&empty).unwrap();
 
     for (path, flags, code, words) in [
-        (&source.data, "--prefix k".to_owned(), 6, flag.as_str()),
-        (&source.data, format!("--prefix k {own}"), 6, flag.as_str()),
+        (&source.data, "--prefix k".to_owned(), 6, "may belong to staging"),
+        (
+            &source.data,
+            format!("--prefix k {own}"),
+            6,
+            "the id of no source",
+        ),
         (&source.data, flag.clone(), 1, "database 9"),
         (
             &source.data,

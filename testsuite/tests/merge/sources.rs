@@ -126,7 +126,7 @@ fn two_sources_complete_the_same_keys_in_either_order() {
 }
 
 /// Flips a bit in the first copy of `bytes`.
-fn damage(file: &Path, bytes: &str) {
+pub(super) fn damage(file: &Path, bytes: &str) {
     let contents = fs::read(file).unwrap();
     let offset = contents
         .windows(bytes.len())
@@ -220,7 +220,7 @@ fn a_source_that_may_have_lost_its_end_gets_no_all_clear() {
 }
 
 #[test]
-fn the_copies_beside_a_backup_are_named_and_do_not_stop_its_merge() {
+fn broken_copies_beside_a_backup_are_named_and_do_not_stop_its_merge() {
     let (source, target) = (Node::primary(options()), Node::primary(options()));
     fill(&source, 0..10);
     let backup = Backup::start(std::slice::from_ref(&source), "");
@@ -230,14 +230,13 @@ fn the_copies_beside_a_backup_are_named_and_do_not_stop_its_merge() {
     for copy in ["current.previous", "current.until-2026-01-31T140500Z"] {
         files::copy(&folder.join("current"), &folder.join(copy));
     }
-    fs::remove_dir_all(folder.join("current.previous/wal")).unwrap();
+    for copy in ["current.previous", "current.until-2026-01-31T140500Z"] {
+        fs::remove_dir_all(folder.join(copy).join("wal")).unwrap();
+    }
 
     let report = merge(&folder, &target, &consent(&source));
     assert_stored(&report, INCOMPLETE, 10, 0);
-    for words in [
-        "Next: an older generation is unusable",
-        "140500Z is the backup of an earlier log",
-    ] {
+    for words in ["Next: an older generation is unusable", "140500Z is unusable"] {
         assert!(report.stderr.contains(words), "{report:?}");
     }
 }

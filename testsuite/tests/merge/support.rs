@@ -119,7 +119,11 @@ pub(crate) struct Backup {
 
 impl Backup {
     pub(crate) fn start(nodes: &[Node], flags: &str) -> Backup {
-        let folder = nodes[0].dir.path().join("backup");
+        Backup::start_in(&nodes[0].dir.path().join("backup"), nodes, flags)
+    }
+
+    pub(crate) fn start_in(folder: &Path, nodes: &[Node], flags: &str) -> Backup {
+        let folder = folder.to_owned();
         fs::create_dir_all(&folder).unwrap();
         let addresses = Vec::from_iter(nodes.iter().map(|node| node.address.to_string())).join(",");
         let mut command = Command::new(binaries::walctl());

@@ -1,9 +1,10 @@
-//! A flush or a DEL is undone, and the later operations stay.
+//! A flush, a DEL or an EXPIRE is undone, and the later operations stay.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use idem_testsuite::nodes::{Node, options, outrun_the_log};
+use idem_testsuite::nodes::{Node, options, outrun_the_log, receive, send};
+use idem_testsuite::shards::Shards;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
@@ -80,7 +81,7 @@ fn only_the_deletions_since_the_time_and_within_the_prefix_are_undone() {
     let since = undelete_from_now(&node);
     let nothing = merge(&node.data, &node, &since);
     assert!(
-        nothing.code == INCOMPLETE && nothing.stderr.contains("no DEL or flush"),
+        nothing.code == INCOMPLETE && nothing.stderr.contains("no command since"),
         "{nothing:?}"
     );
 
@@ -91,7 +92,6 @@ fn only_the_deletions_since_the_time_and_within_the_prefix_are_undone() {
         )),
         ":1; :59; :1"
     );
-    let deleted_ms = walctl::dump(&node.data, &["--opcode", "Delete"]).last()["time_ms"].to_string();
     assert_stored(
         &merge(&node.data, &node, &format!("{since} --no-undelete --prefix op:")),
         0,
@@ -104,16 +104,161 @@ fn only_the_deletions_since_the_time_and_within_the_prefix_are_undone() {
         node.ask("EXISTS op:0 op:30 op:aborted foreign; EXISTS op:held"),
         ":0; :1"
     );
-    assert_eq!(
-        [node.info("idem_horizon_ms"), node.info("idem_horizon_cause")],
-        [deleted_ms, "merge".to_owned()]
-    );
+    assert_valid_log(&node);
+}
+
+#[test]
+fn only_an_undelete_of_more_than_one_batch_raises_the_horizon() {
+    let node = Node::primary(options());
+    let operations = (0..513).map(|n| format!("IDEM k{n} BEGIN f a 600000; IDEM k{n} COMPLETE f a r"));
+    let mut client = node.client();
+    let count = send(&mut client, &Vec::from_iter(operations).join("; "));
+    receive(&mut client, count);
+    let since = undelete_from_now(&node);
+    // The source offers each earlier deletion again, but only what the servers lack counts.
+    for (count, cause) in [(1, "none"), (512, "none"), (513, "merge"), (512, "none")] {
+        let keys = Vec::from_iter((0..count).map(|n| format!("k{n}"))).join(" ");
+        node.ask(&format!("HORIZON CLEAR; DEL {keys}"));
+        assert_stored(&merge(&node.data, &node, &since), 0, count, 0);
+        assert_eq!(node.info("idem_horizon_cause"), cause, "{count}");
+    }
 
     // The horizon protects callers only if it precedes the records.
     let dump = walctl::dump(&node.data, &[]).lines;
-    let raised = dump.iter().position(|line| line["horizon_cause"] == "merge");
-    assert!(raised.unwrap() < dump.iter().position(|line| line["merged"] == true).unwrap());
-    assert_valid_log(&node);
+    let raised = dump
+        .iter()
+        .position(|line| line["horizon_cause"] == "merge")
+        .unwrap();
+    let deletion = dump[..raised]
+        .iter()
+        .rfind(|line| line["name"] == "Delete")
+        .unwrap();
+    assert_eq!(dump[raised]["horizon_ms"], deletion["time_ms"]);
+    assert_eq!(
+        dump[raised..]
+            .iter()
+            .filter(|line| line["merged"] == true)
+            .count(),
+        1025
+    );
+}
+
+#[test]
+fn every_shortened_life_is_given_back_whether_or_not_the_key_has_expired() {
+    for options in [options(), all_on_disk()] {
+        let node = Node::primary(options);
+        fill(&node, 0..6);
+        save_twice(&node);
+        fill(&node, 6..12);
+        let pending = ["running", "gone", "completes", "aborts"];
+        for key in pending {
+            node.ask(&format!("IDEM {key} BEGIN f a 600000"));
+        }
+        node.ask("IDEM kept BEGIN f a 600000 HOLD 600000 KEEP");
+        let keys = Vec::from_iter((0..12).map(|n| format!("op:{n}")));
+        let keys = [
+            keys,
+            ["running", "gone", "completes", "kept"]
+                .map(String::from)
+                .to_vec(),
+        ]
+        .concat();
+        let deadlines = || Vec::from_iter(keys.iter().map(|key| node.ask(&format!("PEXPIRETIME {key}"))));
+        let before = deadlines();
+
+        let since = undelete_from_now(&node);
+        for n in [0, 6] {
+            let [lives, expires, twice, persists, goes] =
+                [0, 1, 2, 3, 4].map(|index| format!("op:{}", n + index));
+            node.ask(&format!(
+                "EXPIRE {lives} 300; PEXPIRE {expires} 1; EXPIRE {twice} 400; EXPIRE {twice} 200; PERSIST {persists}; EXPIRE {goes} 300; DEL {goes}"
+            ));
+        }
+        node.ask(
+            "EXPIRE running 300; PEXPIRE gone 1; EXPIRE kept 300; EXPIRE completes 300; EXPIRE aborts 300",
+        );
+        assert_eq!(
+            node.ask("IDEM completes COMPLETE f a late; IDEM aborts ABORT f a"),
+            ":1; :1"
+        );
+        wait_until("the keys expire", || node.ask("EXISTS op:1 op:7 gone") == ":0");
+
+        let later = undelete_from_now(&node);
+        node.ask("DEL op:5");
+        let report = merge(&node.data, &node, &later);
+        assert_stored(&report, INCOMPLETE, 1, 0);
+        assert!(report.stderr.contains("EXPIRE have hit"), "{report:?}");
+
+        let report = merge(&node.data, &node, &since);
+        assert_eq!(report.code, 0, "{report:?}");
+        assert_eq!(deadlines(), before);
+        assert_replays(&node, 0..12);
+        assert_eq!(
+            node.ask("IDEM completes BEGIN f b 1; EXISTS aborts"),
+            "[completed late]; :0"
+        );
+        assert_stored(&merge(&node.data, &node, &since), 0, 0, 0);
+        assert_valid_log(&node);
+    }
+}
+
+#[test]
+fn a_longer_life_is_no_loss() {
+    let node = Node::primary(options());
+    fill(&node, 0..2);
+    node.ask("IDEM running BEGIN f a 600000; EXPIRE running 864000; EXPIRE op:0 864000");
+    let since = undelete_from_now(&node);
+    node.ask("EXPIRE op:0 865000; DEL op:1");
+    let report = merge(&node.data, &node, &since);
+    assert_stored(&report, 0, 1, 0);
+    assert!(report.stderr.contains("had removed 1 of them"), "{report:?}");
+}
+
+#[test]
+fn overwritten_keys_are_listed_and_return_after_their_deletion() {
+    let node = Node::primary(options());
+    fill(&node, 0..3);
+    node.ask("IDEM running BEGIN f a 600000");
+    let since = undelete_from_now(&node);
+    node.ask("SET op:0 junk; SET running junk; DEL op:1");
+    let report = merge(&node.data, &node, &since);
+    assert_stored(&report, LISTED, 1, 0);
+    assert_eq!(
+        listed(&report),
+        BTreeSet::from(["op:0", "running"].map(String::from))
+    );
+    assert!(
+        report.stderr.contains("2 keys in") && !report.stderr.contains("run twice"),
+        "{report:?}"
+    );
+    node.ask("DEL op:0 running");
+    assert_stored(&merge(&node.data, &node, &since), 0, 1, 1);
+    assert_replays(&node, 0..3);
+}
+
+#[test]
+fn the_log_of_one_shard_gives_no_all_clear_for_a_deletion_on_another() {
+    let shards = Shards::start(&[1, 1], &options());
+    shards.create(&[0, 1]);
+    let nodes = [0, 1].map(|index| shards[index].primary());
+    let since = undelete_from_now(nodes[0]);
+    for node in nodes {
+        let begins = |n: &u32| node.ask(&format!("IDEM k{n} BEGIN f a 600000")) == "[acquired]";
+        assert_eq!(
+            node.ask(&format!("DEL k{}", (0..100).find(begins).unwrap())),
+            ":1"
+        );
+    }
+    undelete_from_now(nodes[0]);
+    let report = merge(&nodes[0].data, nodes[0], &since);
+    assert_stored(&report, INCOMPLETE, 0, 1);
+    assert!(
+        report
+            .stderr
+            .contains(&format!("operations on {}", nodes[1].address)),
+        "{report:?}"
+    );
+    assert_stored(&merge(&nodes[1].data, nodes[0], &since), 0, 0, 1);
 }
 
 #[test]
@@ -185,7 +330,7 @@ fn a_merge_names_the_deletions_that_it_leaves_out() {
         assert_stored(&report, INCOMPLETE, stored, 0);
         let text = report.stderr;
         assert!(
-            text.contains(&format!("DEL has removed {left_out} operations")),
+            text.contains(&format!("EXPIRE have hit {left_out} operations")),
             "{text}"
         );
         let before = &text[..text.rfind(" brings").unwrap()];
@@ -298,4 +443,19 @@ fn a_removal_that_is_older_than_the_log_is_reported() {
     outrun_the_log(&node);
     let report = merge(&node.data, &node, "");
     assert!(report.stderr.contains("only a backup can undo it"), "{report:?}");
+}
+
+#[test]
+fn a_pending_record_that_only_a_removed_snapshot_had_is_reported() {
+    for command in ["DEL running", "EXPIRE running 300"] {
+        let node = Node::primary(options());
+        node.ask("IDEM running BEGIN f a 600000");
+        outrun_the_log(&node);
+        fill(&node, 0..2);
+        let since = undelete_from_now(&node);
+        node.ask(command);
+        save_twice(&node);
+        node.ask("DEL op:0");
+        assert_stored(&merge(&node.data, &node, &since), 4, 1, 0);
+    }
 }

@@ -44,6 +44,7 @@ pub(crate) fn newest(path: &Path) -> Result<PathBuf> {
     let newest = paths(path)?.swap_remove(0);
     if newest != path {
         note!("reading {}", newest.display());
+        note_earlier_logs(path);
     }
     Ok(newest)
 }
@@ -66,34 +67,47 @@ pub(crate) fn pick(path: &Path, target: Target) -> Result<(Source, Option<PathBu
     if source.path() != path {
         note!("reading {}", source.path().display());
     }
-    earlier_logs(&source)
-        .iter()
-        .for_each(|sentence| note!("{sentence}"));
+    note_earlier_logs(path);
     Ok((source, skipped))
 }
 
-/// A sentence for each backup that `fetch --new-log` has put aside for `source`. Only the operator knows which log is wanted.
-pub(crate) fn earlier_logs(source: &Source) -> Vec<String> {
-    // The siblings of a bare name need the same form as their prefix.
-    let current = Path::new(".").join(source.path());
-    let prefix = current.with_added_extension("until-");
-    let siblings = current.parent().and_then(|folder| folder.read_dir().ok());
-    let mut found = Vec::from_iter(siblings.into_iter().flatten().flatten().map(|entry| entry.path()));
-    found.retain(|path| {
-        path.as_os_str()
-            .as_bytes()
-            .starts_with(prefix.as_os_str().as_bytes())
-    });
-    // The older generations of such a backup have one more extension.
-    found.retain(|path| path.with_extension("") == current);
-    found.sort();
-    let sentence = |path: &PathBuf| {
-        format!(
+/// Only the operator knows which log is wanted.
+fn note_earlier_logs(path: &Path) {
+    for earlier in earlier_logs(path) {
+        note!(
             "{} is the backup of an earlier log, and is not included",
-            path.display()
-        )
-    };
-    found.iter().map(sentence).collect()
+            earlier.display()
+        );
+    }
+}
+
+/// The backups that `fetch` has put aside for the backup or the backup's folder at `path`, the newest first.
+pub(crate) fn earlier_logs(path: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    // The components drop a trailing slash.
+    for current in [PathBuf::from_iter(path.components()), path.join(CURRENT)] {
+        let (Some(folder), Some(name)) = (current.parent(), current.file_name()) else {
+            continue;
+        };
+        for entry in Path::new(".")
+            .join(folder)
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
+            let sibling = folder.join(entry.file_name());
+            // The older generations of such a backup have one more extension.
+            let is_dated = sibling
+                .extension()
+                .is_some_and(|end| end.as_bytes().starts_with(b"until-"));
+            if is_dated && sibling.file_stem() == Some(name) {
+                found.push(sibling);
+            }
+        }
+    }
+    found.sort_by(|a, b| b.cmp(a));
+    found
 }
 
 fn paths(typed: &Path) -> Result<Vec<PathBuf>> {

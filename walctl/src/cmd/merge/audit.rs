@@ -59,6 +59,7 @@ pub(super) struct Audit {
     /// A hash of each listed pair of attempts. A repeated offer finds the same pair again.
     listed: HashSet<u64>,
     hasher: RandomState,
+    other_values: usize,
 }
 
 impl Audit {
@@ -92,13 +93,15 @@ impl Audit {
             has_unsynced: true,
             listed: HashSet::new(),
             hasher: RandomState::new(),
+            other_values: 0,
         };
-        let mut listed = HashSet::new();
+        let (mut listed, mut other_values) = (HashSet::new(), 0);
         let valid_bytes = audit.each_entry(|entry| {
             listed.insert(audit.hash(entry));
+            other_values += usize::from(entry.server.is_none());
             Ok(())
         })?;
-        audit.listed = listed;
+        (audit.listed, audit.other_values) = (listed, other_values);
         // A kill can tear the last line. It was not synced, so its attempt is still on the server.
         audit
             .file
@@ -112,6 +115,11 @@ impl Audit {
         self.listed.len()
     }
 
+    /// The entries for which the server has no readable IDEM record.
+    pub(super) fn other_values(&self) -> usize {
+        self.other_values
+    }
+
     /// Appends an entry, which is durable only after [`Audit::sync`].
     pub(super) fn add(&mut self, finding: &Finding<'_>) -> Result<()> {
         let entry = Entry {
@@ -122,6 +130,7 @@ impl Audit {
             replaced: finding.is_replaced,
         };
         if self.listed.insert(self.hash(&entry)) {
+            self.other_values += usize::from(entry.server.is_none());
             self.has_unsynced = true;
             serde_json::to_writer(&mut self.file, &entry).context(self.path.display())?;
             self.file.write_all(b"\n").context(self.path.display())?;

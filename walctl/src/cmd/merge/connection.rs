@@ -1,15 +1,15 @@
-//! One blocking connection to a node, and what its INFO has said.
+//! One blocking connection to a node.
 
-use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 
-use idem_protocol::idem::merge::Shift;
+use idem_protocol::Address;
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
 use idem_protocol::resp::value::{ReplyDecoder, Value};
-use idem_protocol::{Address, Epoch, Lsn};
 use idem_transport::{Dialer, Stream};
+
+use super::info::Info;
 
 /// Longer than a failover. A server that is only slow gets the same commands again, which is harmless.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,7 +49,8 @@ pub(super) struct Connection {
     stream: Stream,
     decoder: ReplyDecoder,
     db: u8,
-    info: HashMap<String, String>,
+    /// As it was when the connection began.
+    pub(super) info: Info,
 }
 
 impl Connection {
@@ -67,64 +68,14 @@ impl Connection {
             stream,
             decoder: ReplyDecoder::new(),
             db: 0,
-            info: HashMap::new(),
+            info: Info::default(),
         };
         let info = connection.call(&["INFO"])?;
-        let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
-        let fields = info.lines().filter_map(|line| line.split_once(':'));
-        connection.info = fields
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect();
-        if connection.info("clock_offset_ms").is_none() {
+        connection.info = Info::parse(info.as_bytes().unwrap_or_default());
+        if connection.info.get("clock_offset_ms").is_none() {
             return Err(Failure::Rejected(format!("{address} is not idemd; check --to")));
         }
         Ok(connection)
-    }
-
-    /// A field of INFO, as it was when the connection began.
-    pub(super) fn info(&self, name: &str) -> Option<&str> {
-        self.info.get(name).map(String::as_str)
-    }
-
-    /// The node's clock minus its system clock.
-    pub(super) fn clock_offset_ms(&self) -> i64 {
-        self.info("clock_offset_ms")
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(0)
-    }
-
-    /// Converts times from a clock with the offset `source_offset_ms` to this node's clock.
-    pub(super) fn shift_from(&self, source_offset_ms: Option<i64>) -> Shift {
-        let difference_ms =
-            source_offset_ms.map_or(0, |source| self.clock_offset_ms().saturating_sub(source));
-        // Offsets vary by the network's delay. Whole seconds keep that noise out of the deadlines, so a second merge offers the same.
-        let seconds = difference_ms.saturating_add(500).div_euclid(1000);
-        Shift {
-            ahead_ms: seconds.saturating_mul(1000),
-        }
-    }
-
-    /// Whether the node's log had the records of `epoch` up to `lsn`. It lists only its recent epochs.
-    pub(super) fn has_log_up_to(&self, epoch: Epoch, lsn: Lsn) -> bool {
-        let mut ends = self.info("wal_epoch_ends").unwrap_or_default().split(',');
-        let end = ends.find_map(|entry| entry.strip_prefix(&format!("{epoch}=")));
-        end.and_then(|end| end.parse().ok())
-            .is_some_and(|end| Lsn::new(end) >= lsn)
-    }
-
-    /// Whether a command can have destroyed an operation after `lsn` of `epoch`, which the node's log has.
-    ///
-    /// A node knows only of its own commands, and each start or promotion begins an epoch. So it can answer no only for its
-    /// present epoch.
-    pub(super) fn may_have_destroyed_after(&self, epoch: Epoch, lsn: Lsn) -> bool {
-        let present = self
-            .info("wal_epoch_ends")
-            .and_then(|ends| ends.rsplit(',').next());
-        let is_present = present.is_some_and(|entry| entry.starts_with(&format!("{epoch}=")));
-        let last = self
-            .info("wal_last_destruction_lsn")
-            .and_then(|last| last.parse().ok());
-        !is_present || last.is_some_and(|last| Lsn::new(last) >= lsn)
     }
 
     /// Sends one command. An error reply is a failure.

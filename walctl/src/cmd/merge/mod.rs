@@ -15,19 +15,20 @@
 //!
 //! # The steps
 //!
-//! 1. **Fix the source** ([`history`]). walctl opens all its files, and notes where its log ends. The source may be a backup
-//!    of the very servers, and would otherwise grow with each merged record.
+//! 1. **Fix the sources** ([`sources`], [`history`]). A backup brings the backups of earlier logs in its folder with it. walctl
+//!    opens all files of each source, and notes where its log ends. The source may be a backup of the very servers, and would
+//!    otherwise grow with each merged record.
 //! 2. **Find the offers** ([`replay`], [`offers`]). These are each key's last record, if it is pending or completed, has a
 //!    deadline or KEEP, and has not expired. Forgotten and released records stay behind, as do all keys that are not IDEM
-//!    records. A DEL or a flush in the source's log hides a record too, so `--undelete-since` adds what those have removed.
-//!    Without that flag, the merge of a flushed log would succeed and look like a repair. walctl therefore refuses a log that
-//!    still has the flush, unless it gets `--no-undelete`. A DEL can be intended, so it is only an omission ([`removed`]).
-//! 3. **Preview and ask** ([`preview`]). A source of another deployment needs `--source-deployment`, because its keys may
-//!    name other operations. Nothing is written before this point.
+//!    records. A DEL, a SET, an EXPIRE or a flush in the source's log hides a record too, so `--undelete-since` adds those
+//!    [`removals`]. Without that flag, the merge of a flushed log would succeed and look like a repair. walctl therefore refuses
+//!    a log that still has the flush, unless it gets `--no-undelete`. A DEL can be intended, so it is only an omission ([`left_out`]).
+//! 3. **Preview and ask** ([`preview`], [`comparison`]). A source that the servers do not know needs `--source-deployment`,
+//!    because its keys may name other operations. Nothing is written before this point.
 //! 4. **Raise the horizon,** on each primary that will get offers. A merge can take hours, and a retry can arrive before its
 //!    record. Behind the horizon, a BEGIN with AGE then finds its operation in doubt, and does not run it. The
-//!    horizon rises to the last removal that the merge undoes. If none of those primaries has the source's log up to its end,
-//!    it rises at least to that end. If neither applies, it stays.
+//!    horizon rises to the last removal that the merge undoes, unless all is readable and one batch undoes it. If no primary has
+//!    the source's log up to its end, it rises at least to that end. If neither applies, it stays.
 //! 5. **Send the offers** ([`sender`], [`target`]). The removed records go first, because the servers most likely lack them.
 //!    Within each replay, pending records precede the results, and newer results older ones. The two clocks can differ, so [`Shift`](idem_protocol::idem::merge::Shift) moves each
 //!    time only in its safe direction.
@@ -41,17 +42,13 @@
 //! result outranks the pending record of another owner, and replacing that record destroys the evidence. The server
 //! therefore first replies `contested`, and changes nothing. walctl syncs the entry to the list, and only then repeats the
 //! offer with `SUPERSEDE owner`. If yet another attempt has the key by then, the owner does not match, and that attempt is
-//! listed too. The replaced worker may still run, and its COMPLETE then gets 0. An unfinished list is named after the source's
+//! listed too. The replaced worker may still run, and its COMPLETE then gets 0. An unfinished list is named after the oldest source's
 //! cluster and the target's deployment, so the run after a kill continues it, if it has the same `--list-dir`.
 //!
 //! # Omissions
 //!
-//! An operator takes exit code 0 for an all-clear, although walctl sees only its source. So each reason to believe that records
-//! are still missing is an *omission*, which names the next step. The merge stores what it can, and then exits with 12.
-//!
-//! The least obvious one is a source that is an earlier part of the servers' own log, such as a backup that has stopped. It
-//! lacks the operations after its end, and cannot show their loss. It is enough only for an undelete, and only if the primary
-//! confirms that no command has destroyed an operation after that end.
+//! Each reason to believe that records are still missing is an [*omission*](omissions), which names the next step. The merge
+//! stores what it can, and then exits with 12.
 //!
 //! # What a merge cannot do
 //!
@@ -63,31 +60,34 @@
 //!   unreadable part.
 
 mod audit;
+mod comparison;
 mod connection;
 mod history;
+mod info;
 mod items;
+mod left_out;
 mod offers;
+mod omissions;
 mod preview;
-mod removed;
+mod removals;
 mod replay;
 mod sender;
+mod sources;
 mod target;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use idem_cli::ConnectArgs;
 use idem_cli::text::Time;
 use idem_protocol::{Address, DeploymentId, UnixMs};
-use idem_wal::storage::{Dir, Storage};
 
 use self::audit::Audit;
-use self::history::History;
-use self::offers::{Offers, each_batch};
+use self::offers::each_batch;
 use self::preview::Preview;
-use self::removed::RemainingRemovals;
 use self::sender::{Sender, Totals};
-use self::target::Target;
-use crate::read::generations;
+use self::sources::Selection;
+use self::target::{Primaries, Target};
 use crate::terminal::exit::{Exit, Result};
 use crate::terminal::output::{Output, confirm, note, object};
 use crate::terminal::parse;
@@ -96,16 +96,21 @@ use crate::write::output_guard;
 const HELP: &str = "\
 The source offers each key's last IDEM record, if it is pending or completed and has not expired. A result outranks a pending \
 record, and a pending record outranks none. The servers keep serving, and recent records go first. The command shows a \
-preview and asks before it writes. It can be killed and run again. Its user needs +idemmerge and +horizon, and must read INFO.
+preview and asks before it writes. It can be killed and run again. Its user needs +idemmerge and +horizon, and must read INFO. \
+The preview's comparison with the servers also needs +get and +pexpiretime.
+
+A backup brings the backups of earlier logs beside it, such as current.until-TIME. The servers accept their own log, the logs \
+from which they were restored or repaired, and those of their present and former shards. Any other source may belong to \
+staging or to a drill, whose results would replay for real operations, so walctl refuses it.
 
 If the servers have another attempt of an operation, that operation may have run twice. walctl writes it to a file \
-merge-TIME.jsonl, and prints it.
+merge-TIME.jsonl, and prints it. That list also has the keys that a command such as SET has overwritten.
 
 Exit codes:
   0   walctl knows of no omission
   4   parts of the source are unreadable; the rest is merged
-  6   the source belongs to another deployment
-  11  operations may have run twice; everything readable is merged
+  6   the servers do not know the source, so nothing is merged
+  11  operations may have run twice, or keys are overwritten; everything readable is merged
   12  records may still be missing; the last lines name a better source or flag
 
 Examples:
@@ -123,13 +128,13 @@ pub(crate) struct Args {
     /// Only the keys that begin with this prefix.
     #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
     prefix: Option<parse::Bytes>,
-    /// Also offer what a DEL or a flush has removed from this time on (RFC 3339 with offset, or Unix milliseconds).
+    /// Also undo each DEL, EXPIRE and flush from this time on (RFC 3339 with offset, or Unix milliseconds).
     #[arg(long, value_name = "TIME", value_parser = parse::time)]
     undelete_since: Option<UnixMs>,
-    /// Leave out on purpose what a DEL or a flush has removed; with --undelete-since, only before that time.
+    /// Leave out on purpose what a DEL, an EXPIRE or a flush has removed; with --undelete-since, only before that time.
     #[arg(long)]
     no_undelete: bool,
-    /// Accept a source from this other deployment, such as the one before a restore.
+    /// Accept the unknown source with this id. Use it only if that source has served the same callers, as a wrong volume has.
     #[arg(long, value_name = "ID")]
     source_deployment: Option<DeploymentId>,
     /// The directory for the list of operations that may have run twice.
@@ -146,70 +151,94 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
-    let history = History::open(&args.source)?;
-    let prefix = args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0);
-    let mut omissions = omissions(args, &history, prefix)?;
+    let selection = Selection {
+        prefix: args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0),
+        undelete_since: args.undelete_since,
+        no_undelete: args.no_undelete,
+    };
+    let mut omissions = Vec::new();
+    let opened = sources::open(&args.source, selection, &mut omissions)?;
     let mut target = Target::find(&args.to, &args.connect)?;
-    let offers = Offers::read(&history, prefix, args.undelete_since, target.system_time()?)?;
-    if let Some(time) = offers
-        .flush_time()
-        .filter(|_| args.undelete_since.is_none() && !args.no_undelete)
-    {
-        omissions.push(format!(
-            "the flush at {} is older than this log; if it is not undone yet, only a backup can undo it",
-            Time::from(time)
-        ));
-    }
-    let preview = Preview::make(&offers, &mut target, args.undelete_since, args.source_deployment)?;
-    omissions.extend_from_slice(&preview.omissions);
-    omissions.iter().for_each(|omission| note!("{omission}"));
-    preview.print(&offers, &target);
+    let mut sources = sources::preview(opened, selection, &mut target, &mut omissions)?;
+    let slots = BTreeSet::from_iter(
+        sources
+            .iter()
+            .flat_map(|source| source.counts.slots.iter().copied()),
+    );
+    let primaries = target.survey(&slots)?;
+    sources::refuse_foreign(
+        &mut sources,
+        &primaries,
+        target.deployment(),
+        args.source_deployment,
+        &mut omissions,
+    )?;
+    sources
+        .iter()
+        .try_for_each(|source| source.check_databases(&mut target))?;
+    omissions.extend(sources.iter().flat_map(|source| source.omissions.iter().cloned()));
+    omissions.extend(omissions::find(&sources, &primaries, selection));
+    let next_steps = [omissions::reminders(&sources, &primaries), omissions.clone()].concat();
+
+    print_plan(&sources, &primaries, &target);
     if args.dry_run {
         note!("Next: repeat the command without --dry-run.");
-        return Ok(exit(false, !offers.unreadable().is_empty(), &omissions));
+        next_steps.iter().for_each(|step| note!("Next: {step}."));
+        let has_unreadable = sources
+            .iter()
+            .any(|source| !source.offers.unreadable().is_empty());
+        return Ok(exit(false, has_unreadable, &omissions));
     }
     if !args.yes {
+        omissions.iter().for_each(|omission| note!("{omission}"));
         confirm("merge these records")?;
     }
 
-    let name = format!(
-        "merge-{}-into-{}.unfinished",
-        offers.cluster(),
-        target.deployment()
-    );
-    let list = output_guard::check(&args.list_dir.join(name), &args.source)?;
-    let mut audit = Audit::open(list.clone())?;
-    note!(
-        "the list begins in {}; after an interruption, keep that file, and repeat the command with the same --list-dir",
-        list.display()
-    );
-    preview.raise_horizon(&offers, &mut target)?;
-    let mut sender = Sender::new(&mut target, &mut audit, offers.clock_offset_ms(), out);
-    let unreadable = each_batch(offers, |batch| sender.send(batch))?;
+    let mut audit = open_list(args, &sources, &target)?;
+    for source in &sources {
+        source.raise_horizon(&primaries, &mut target)?;
+    }
+    let mut sender = Sender::new(&mut target, &mut audit, out);
+    let mut unreadable = Vec::new();
+    for Preview { offers, .. } in sources {
+        let offset_ms = offers.clock_offset_ms();
+        unreadable.extend(each_batch(offers, |batch| sender.send(batch, offset_ms))?);
+    }
     let totals = sender.totals;
-    report(&totals, audit, &unreadable, &omissions, out)
+    let exit = report(&totals, audit, &unreadable, &omissions, out)?;
+    next_steps.iter().for_each(|step| note!("Next: {step}."));
+    Ok(exit)
 }
 
-/// The records near the source that the operator may expect the merge to bring back, although it will not.
-fn omissions(args: &Args, history: &History, prefix: &[u8]) -> Result<Vec<String>> {
-    let source = &history.newest().source;
-    let mut omissions = generations::earlier_logs(source);
-    omissions.extend_from_slice(&history.unusable);
-    if source.list(Dir::Diverged).is_ok_and(|names| !names.is_empty()) {
-        let logs = source.describe(Dir::Diverged, "");
-        // This is no omission, because an ordinary failover leaves unacknowledged records there.
+fn print_plan(sources: &[Preview<'_>], primaries: &Primaries, target: &Target) {
+    let addresses = String::from_iter(primaries.answering.keys().map(|address| format!("{address}, ")));
+    note!("target: {addresses}deployment {}", target.deployment());
+    if let Some(horizon) = sources
+        .iter()
+        .filter_map(|source| source.horizon(primaries))
+        .max()
+    {
         note!(
-            "the logs in {logs} are not included; after a forced failover or a promotion, merge each one by itself"
+            "the horizon first rises to at least {}, which protects callers with created_at",
+            Time::from(horizon)
         );
+        note!("callers without created_at can run a missing operation until its record arrives");
+    } else {
+        note!("the horizon stays, so a retry can run a missing operation until its record arrives");
     }
-    if !args.no_undelete {
-        let removals = RemainingRemovals::find(history, prefix, args.undelete_since)?;
-        if args.undelete_since.is_none() {
-            removals.refuse_flush()?;
-        }
-        omissions.extend(removals.warnings());
-    }
-    Ok(omissions)
+}
+
+fn open_list(args: &Args, sources: &[Preview<'_>], target: &Target) -> Result<Audit> {
+    // A backup can begin a new log between two runs, so only the oldest source gives both the same name.
+    let oldest = sources.last().expect("a source is accepted").offers.cluster();
+    let name = format!("merge-{oldest}-into-{}.unfinished", target.deployment());
+    let list = output_guard::check(&args.list_dir.join(name), sources[0].offers.source().path())?;
+    let audit = Audit::open(list.clone())?;
+    note!(
+        "any key that differs is noted in {}; after an interruption, keep that file, and repeat the command with the same --list-dir",
+        list.display()
+    );
+    Ok(audit)
 }
 
 fn report(
@@ -219,7 +248,7 @@ fn report(
     omissions: &[String],
     out: &mut Output,
 ) -> Result<Exit> {
-    let listed = audit.len();
+    let (listed, other_values) = (audit.len(), audit.other_values());
     let list = audit.finish(out)?;
     for part in unreadable {
         out.json_or_text(&object! { unreadable: part }, format_args!("unreadable: {part}"))?;
@@ -236,22 +265,29 @@ fn report(
     out.flush()?;
 
     if let Some(list) = &list {
-        note!(
-            "Next: {listed} operations may have run twice. Check each one in {} with its provider.",
-            list.display()
-        );
+        let list = list.display();
+        if listed > other_values {
+            let count = listed - other_values;
+            note!("Next: {count} operations may have run twice. Check each one in {list} with its provider.");
+        }
+        if other_values > 0 {
+            note!(
+                "Next: {other_values} keys in {list} are overwritten or unreadable on the servers, so their callers get errors. \
+                 To put their records back, stop those callers, DEL the keys, and repeat this merge."
+            );
+        }
     }
     if !unreadable.is_empty() {
         note!(
-            "Next: the unreadable records are still missing, so their operations can run again. Merge another copy."
+            "Next: the unreadable records are still missing, so their operations can run again. Repeat the command with another copy, \
+             such as the backup's folder."
         );
     }
     if totals.stored_pending > 0 {
         note!("Next: resolve the pending operations that no worker completes; `idemctl pending` lists them.");
     }
-    note!("Next: repeat any erasure of a result that came after the source had it.");
-    for omission in omissions {
-        note!("Next: {omission}.");
+    if totals.stored_results > 0 {
+        note!("Next: repeat any erasure of a result that came after the source had it.");
     }
     Ok(exit(list.is_some(), !unreadable.is_empty(), omissions))
 }

@@ -5,12 +5,14 @@ use std::sync::mpsc::sync_channel;
 use std::{mem, panic, thread};
 
 use idem_protocol::horizon::HorizonCause;
-use idem_protocol::idem::IdemState;
+use idem_protocol::idem::merge::{Shift, Timed};
+use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::slot::slot;
 use idem_protocol::{ClusterId, Deadline, DeploymentId, Epoch, Lsn, UnixMs, clock};
 
 use super::history::History;
 use super::items::{self, Item};
+use super::removals::is_offered_pending;
 use super::replay::{self, Reason, Replay};
 use crate::read::source::Source;
 use crate::read::state::{idem_record, string};
@@ -18,8 +20,8 @@ use crate::terminal::exit::{Error, Result};
 use crate::terminal::progress;
 
 /// One sync of the server covers a batch. Other clients' writes wait for that sync too, so a batch stays small.
-const BATCH_OFFERS_MAX: usize = 512;
-const BATCH_BYTES_MAX: usize = 512 << 10;
+pub(super) const BATCH_OFFERS_MAX: usize = 512;
+pub(super) const BATCH_BYTES_MAX: usize = 512 << 10;
 
 /// One record, with the times of the source's clock.
 pub(super) struct Offer {
@@ -28,6 +30,26 @@ pub(super) struct Offer {
     pub(super) deadline: Deadline,
     /// A valid packed IDEM record.
     pub(super) packed: Vec<u8>,
+    /// A command has removed the record, or has shortened its life.
+    pub(super) is_undeleted: bool,
+}
+
+impl Offer {
+    pub(super) fn record(&self) -> IdemRecord<'_> {
+        IdemRecord::decode(&self.packed).expect("an offer is an IDEM record")
+    }
+
+    /// The record with the times of the target's clock.
+    pub(super) fn shifted(&self, shift: Shift) -> Timed<'_> {
+        shift.offer(Timed {
+            record: self.record(),
+            deadline: self.deadline,
+        })
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.key.len() + self.packed.len()
+    }
 }
 
 pub(super) struct Offers<'a> {
@@ -53,7 +75,7 @@ pub(super) struct End {
 pub(super) struct Counts {
     pub(super) results: u64,
     pub(super) pending: u64,
-    /// The part of both that a DEL or a flush has removed, and the time of the last such removal.
+    /// The part of both that `--undelete-since` has added, and the time of the last such removal.
     pub(super) undeleted: u64,
     pub(super) last_removal: Option<UnixMs>,
     /// The records that were live at the source's end, and have expired since.
@@ -84,7 +106,7 @@ impl<'a> Offers<'a> {
     ) -> Result<Offers<'a>> {
         let last = replay::last_records(history)?;
         let removed = match undelete_since {
-            Some(since) => replay::removed_records(history, since)?,
+            Some(since) => replay::removed_records(history, prefix, since)?,
             None => Vec::new(),
         };
         let clock_offset_ms = last.source.control().map(|control| control.clock_offset_ms);
@@ -126,6 +148,15 @@ impl<'a> Offers<'a> {
         }
     }
 
+    /// Whether the source's history has the epoch with this `number/nonce`.
+    pub(super) fn has_epoch(&self, name: &str) -> bool {
+        self.last
+            .state
+            .history
+            .iter()
+            .any(|entry| entry.epoch.to_string() == name)
+    }
+
     /// The time of the last flush, if the source's horizon still shows it. The log may no longer do so.
     pub(super) fn flush_time(&self) -> Option<UnixMs> {
         let horizon = self.last.state.keyspace.horizon()?;
@@ -156,7 +187,9 @@ impl<'a> Offers<'a> {
             }
             items::each_key(replay, &mut |item| match self.reason(replay, item) {
                 None => {}
-                Some(_) if item.deadline.has_expired(self.now) => counts.expired += 1,
+                Some(_) if replay.deadline(item.place, item.deadline).has_expired(self.now) => {
+                    counts.expired += 1
+                }
                 Some(reason) => {
                     counts.results += 1;
                     counts.note_offer(item.db, item.key, reason);
@@ -176,9 +209,8 @@ impl<'a> Offers<'a> {
     }
 
     /// Visits all offers. Returns the parts of the source that were unreadable.
-    pub(super) fn each(&self, visit: &mut dyn FnMut(Offer) -> Result<()>) -> Result<Vec<String>> {
+    fn each(&self, visit: &mut dyn FnMut(Offer) -> Result<()>) -> Result<Vec<String>> {
         let mut unreadable = self.unreadable();
-        progress::begin("merging", self.replays().map(bytes_to_read).sum());
         for replay in self.replays() {
             for pending in self
                 .pending(replay)
@@ -189,16 +221,19 @@ impl<'a> Offers<'a> {
                     key: pending.key.into(),
                     deadline: pending.deadline,
                     packed: pending.packed.to_vec(),
+                    is_undeleted: pending.reason != Reason::Last,
                 })?;
             }
+            let deadline = |item: Item<'_>| replay.deadline(item.place, item.deadline);
             let is_wanted =
-                |item: Item<'_>| !item.deadline.has_expired(self.now) && self.reason(replay, item).is_some();
+                |item: Item<'_>| !deadline(item).has_expired(self.now) && self.reason(replay, item).is_some();
             unreadable.extend(items::each_result(replay, &is_wanted, &mut |item, packed| {
                 visit(Offer {
                     db: item.db,
                     key: item.key.into(),
-                    deadline: item.deadline,
+                    deadline: deadline(item),
                     packed,
+                    is_undeleted: replay.removals.is_some(),
                 })
             })?);
         }
@@ -226,7 +261,7 @@ impl<'a> Offers<'a> {
                 replay
                     .state
                     .live()
-                    .filter(|(_, entry)| replay::is_offered_pending(*entry))
+                    .filter(|(_, entry)| is_offered_pending(*entry))
                     .map(|(db, entry)| Pending {
                         db,
                         key: entry.key(),
@@ -272,6 +307,7 @@ pub(super) fn each_batch(
     offers: Offers<'_>,
     visit: impl FnMut(Vec<Offer>) -> Result<()>,
 ) -> Result<Vec<String>> {
+    progress::begin("merging", offers.replays().map(bytes_to_read).sum());
     // Without a queue, the memory holds two batches.
     let (sender, batches) = sync_channel(0);
     thread::scope(|scope| {
@@ -290,11 +326,27 @@ pub(super) fn each_batch(
     })
 }
 
-fn read_batches(offers: &Offers<'_>, send: impl Fn(Vec<Offer>) -> Result<()>) -> Result<Vec<String>> {
+/// Visits the batches that [`each_batch`] would, until `visit` returns false.
+pub(super) fn each_batch_while(
+    offers: &Offers<'_>,
+    mut visit: impl FnMut(Vec<Offer>) -> Result<bool>,
+) -> Result<()> {
+    let mut has_stopped = false;
+    let read = read_batches(offers, |batch| {
+        has_stopped = !visit(batch)?;
+        match has_stopped {
+            true => Err(Error::usage("the visitor has stopped")),
+            false => Ok(()),
+        }
+    });
+    if has_stopped { Ok(()) } else { read.map(drop) }
+}
+
+fn read_batches(offers: &Offers<'_>, mut send: impl FnMut(Vec<Offer>) -> Result<()>) -> Result<Vec<String>> {
     let mut batch = Vec::new();
     let mut bytes = 0;
     let unreadable = offers.each(&mut |offer| {
-        bytes += offer.key.len() + offer.packed.len();
+        bytes += offer.bytes();
         batch.push(offer);
         if batch.len() >= BATCH_OFFERS_MAX || bytes >= BATCH_BYTES_MAX {
             bytes = 0;

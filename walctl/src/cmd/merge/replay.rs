@@ -1,23 +1,21 @@
-//! The two replays of a merge: one finds each key's last record, and the other what a DEL or a flush has removed.
+//! The two replays of a merge: one finds each key's last record, and the other what commands have removed.
 //!
 //! Neither keeps results in memory. A result is an *item* at some position of the log or of a result file, and the catalog
 //! knows which positions are hidden. A replay thus ends with a test for items, and [`items`](super::items) then reads them.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use idem_cli::text::Time;
-use idem_engine::keyspace::EntryRef;
-use idem_protocol::idem::{IdemRecord, merge};
 use idem_protocol::results::{ListedFile, Place};
-use idem_protocol::wal::{DeleteReason, Record, snapshot_name};
+use idem_protocol::wal::{Record, snapshot_name};
 use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
 use idem_wal::storage::{Dir, Storage};
 
 use super::history::{Generation, History};
-use crate::read::log::{Entry, Log, Part};
+use super::removals::Removals;
+use crate::read::log::{Entry, Log};
 use crate::read::source::{Source, UNKNOWN_END};
-use crate::read::state::{State, Target, Unusable, idem_record, load_snapshot};
+use crate::read::state::{State, Target, Unusable, load_snapshot};
 use crate::terminal::exit::Result;
 use crate::terminal::output::note;
 
@@ -34,39 +32,6 @@ pub(super) struct Replay {
     pub(super) unreadable: Vec<String>,
     /// The gaps of the log among those parts.
     pub(super) gaps: Vec<Range<Lsn>>,
-}
-
-/// The removals from some time on.
-pub(super) struct Removals {
-    since: UnixMs,
-    /// The replay has read a record from before `since`, so it has missed no removal.
-    began_earlier: bool,
-    /// The time at which a DEL has hidden the item at each position.
-    deleted_items: BTreeMap<u64, UnixMs>,
-    /// The item that the preceding Tombstone has hidden.
-    last_hidden: Option<Place>,
-    flushes: Vec<Flush>,
-    pub(super) pending: BTreeMap<AttemptName, RemovedPending>,
-}
-
-struct Flush {
-    position: u64,
-    time: UnixMs,
-    /// `None` for all databases.
-    db: Option<u8>,
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct AttemptName {
-    pub(super) db: u8,
-    pub(super) key: Box<[u8]>,
-    owner: Box<[u8]>,
-}
-
-pub(super) struct RemovedPending {
-    pub(super) packed: Vec<u8>,
-    pub(super) deadline: Deadline,
-    pub(super) time: UnixMs,
 }
 
 /// Why a replay offers a record.
@@ -127,7 +92,7 @@ fn is_tail(source: &Source) -> Result<bool> {
 }
 
 /// Replays all log from `since` on, in stretches from the newest to the oldest.
-pub(super) fn removed_records(history: &History, since: UnixMs) -> Result<Vec<Replay>> {
+pub(super) fn removed_records(history: &History, prefix: &[u8], since: UnixMs) -> Result<Vec<Replay>> {
     let before = Target::Time(UnixMs::new(since.get().saturating_sub(1)));
     let mut replays: Vec<Replay> = Vec::new();
     // The newer stretches have covered the log from here on.
@@ -139,7 +104,12 @@ pub(super) fn removed_records(history: &History, since: UnixMs) -> Result<Vec<Re
             continue;
         };
         let from = base.lsn;
-        let mut replay = Replay::run(source, base, covered_from.min(*end), Some(Removals::new(since)))?;
+        let mut replay = Replay::run(
+            source,
+            base,
+            covered_from.min(*end),
+            Some(Removals::new(prefix, since)),
+        )?;
         if *end < covered_from {
             replay
                 .unreadable
@@ -163,7 +133,7 @@ pub(super) fn removed_records(history: &History, since: UnixMs) -> Result<Vec<Re
         source,
         without_base(source, first),
         covered_from,
-        Some(Removals::new(since)),
+        Some(Removals::new(prefix, since)),
     )?;
     if !replay.removals.as_ref().is_some_and(Removals::are_certainly_none) {
         replay.unreadable.push(format!(
@@ -236,6 +206,7 @@ impl Replay {
         self.epoch = entry.epoch;
         match &mut self.removals {
             Some(removals) if entry.raw.time >= removals.since => {
+                removals.note_flush(entry);
                 self.state.apply_if(entry, |state, part| {
                     removals.note(state, part, part.position(&entry.raw));
                     !hides_many_items(&part.record)
@@ -255,24 +226,27 @@ impl Replay {
         let Some(removals) = &self.removals else {
             return is_shown().then_some(Reason::Last);
         };
-        if let Some(time) = removals.deleted_items.get(&item.position) {
-            return Some(Reason::RemovedAt(*time));
-        }
-        let is_hit =
-            |flush: &&Flush| flush.position > item.position && flush.db.is_none_or(|flushed| flushed == db);
-        let flush = removals.flushes.iter().find(is_hit)?;
-        is_shown().then_some(Reason::RemovedAt(flush.time))
+        let flushed_at = || removals.flushed_at(db, item).filter(|_| is_shown());
+        removals
+            .edited_at(item, deadline)
+            .or_else(flushed_at)
+            .map(Reason::RemovedAt)
+    }
+
+    /// The deadline with which the replay offers an item that has the deadline `own`.
+    pub(super) fn deadline(&self, item: Place, own: Deadline) -> Deadline {
+        let promised = self
+            .removals
+            .as_ref()
+            .and_then(|removals| removals.promised_deadline(item));
+        promised.unwrap_or(own)
     }
 
     /// Whether an item at these positions can have a [`Replay::reason`].
     pub(super) fn may_offer(&self, positions: Range<u64>) -> bool {
-        self.removals.as_ref().is_none_or(|removals| {
-            removals
-                .flushes
-                .last()
-                .is_some_and(|flush| flush.position > positions.start)
-                || removals.deleted_items.range(positions).next().is_some()
-        })
+        self.removals
+            .as_ref()
+            .is_none_or(|removals| removals.may_affect(positions))
     }
 
     /// The result files of the snapshot that can have offers, the newest first.
@@ -291,78 +265,4 @@ fn hides_many_items(record: &Record<'_>) -> bool {
         record,
         Record::FlushDb | Record::FlushAll | Record::DropFile { .. } | Record::Ownership { .. }
     )
-}
-
-pub(super) fn is_offered_pending(entry: EntryRef<'_>) -> bool {
-    let is_offered = |record: IdemRecord<'_>| record.state.is_pending() && merge::is_offered(record.state);
-    entry.deadline().is_some() && idem_record(entry).is_some_and(is_offered)
-}
-
-impl Removals {
-    fn new(since: UnixMs) -> Removals {
-        Removals {
-            since,
-            began_earlier: false,
-            deleted_items: BTreeMap::new(),
-            last_hidden: None,
-            flushes: Vec::new(),
-            pending: BTreeMap::new(),
-        }
-    }
-
-    fn are_certainly_none(&self) -> bool {
-        self.began_earlier && self.flushes.is_empty() && self.deleted_items.is_empty()
-    }
-
-    /// Notes what `part` is about to remove from `state`.
-    fn note(&mut self, state: &State, part: &Part<'_>, position: Lsn) {
-        let hidden = self.last_hidden.take();
-        let flushed_db = match part.record {
-            Record::Tombstone { item, .. } => {
-                self.last_hidden = Some(item);
-                return;
-            }
-            Record::Delete {
-                reason: DeleteReason::Command,
-                key,
-            } => {
-                if let Some(item) = hidden {
-                    self.deleted_items.insert(item.position, state.time);
-                } else if let Some(entry) = state.get(part.db, key) {
-                    self.note_entry(part.db, entry, state.time);
-                }
-                return;
-            }
-            Record::FlushDb => Some(part.db),
-            Record::FlushAll => None,
-            _ => return,
-        };
-        for (db, entry) in state.live().filter(|(db, _)| part.changes_db(*db)) {
-            self.note_entry(db, entry, state.time);
-        }
-        self.flushes.push(Flush {
-            position: position.get(),
-            time: state.time,
-            db: flushed_db,
-        });
-    }
-
-    fn note_entry(&mut self, db: u8, entry: EntryRef<'_>, time: UnixMs) {
-        let Some(record) = idem_record(entry).filter(|_| is_offered_pending(entry)) else {
-            return;
-        };
-        let mut packed = Vec::new();
-        record.encode(&mut packed);
-        // The table keeps a flushed record, so a second flush finds it again.
-        let name = AttemptName {
-            db,
-            key: entry.key().into(),
-            owner: record.owner.into(),
-        };
-        self.pending.entry(name).or_insert(RemovedPending {
-            packed,
-            deadline: entry.deadline(),
-            time,
-        });
-    }
 }

@@ -1,13 +1,8 @@
 //! Sends batches of offers, and acts on the replies. An offer stays in its batch until a reply has settled it.
 
-use std::collections::BTreeMap;
-
 use idem_cli::text::Escaped;
-use idem_protocol::Address;
-use idem_protocol::idem::IdemRecord;
 use idem_protocol::idem::merge::{Shift, Timed};
 use idem_protocol::resp::value::Value;
-use idem_protocol::slot::slot;
 
 use super::audit::{Attempt, Audit, Finding};
 use super::connection::{Failure, put_command};
@@ -28,44 +23,36 @@ pub(super) struct Sender<'a> {
     target: &'a mut Target,
     audit: &'a mut Audit,
     out: &'a mut Output,
-    source_offset_ms: Option<i64>,
     pub(super) totals: Totals,
 }
 
 struct Request {
     offer: Offer,
-    /// The owner of the pending record that the list already names.
+    /// The owner of the pending record that the list already names, or the offer's own, whose deadline an EXPIRE may have moved.
     supersedes: Option<Vec<u8>>,
     /// The server's reply, once it has decided.
     reply: Option<Value>,
 }
 
 impl<'a> Sender<'a> {
-    pub(super) fn new(
-        target: &'a mut Target,
-        audit: &'a mut Audit,
-        source_offset_ms: Option<i64>,
-        out: &'a mut Output,
-    ) -> Sender<'a> {
+    pub(super) fn new(target: &'a mut Target, audit: &'a mut Audit, out: &'a mut Output) -> Sender<'a> {
         Sender {
             target,
             audit,
             out,
-            source_offset_ms,
             totals: Totals::default(),
         }
     }
 
-    pub(super) fn send(&mut self, offers: Vec<Offer>) -> Result<()> {
+    pub(super) fn send(&mut self, offers: Vec<Offer>, source_offset_ms: Option<i64>) -> Result<()> {
         let mut batch = Vec::from_iter(offers.into_iter().map(|offer| Request {
+            supersedes: offer.is_undeleted.then(|| offer.record().owner.to_vec()),
             offer,
-            supersedes: None,
             reply: None,
         }));
         while !batch.is_empty() {
-            let offset_ms = self.source_offset_ms;
             self.target
-                .retry(|target| exchange(target, &mut batch, offset_ms))?;
+                .retry(|target| exchange(target, &mut batch, source_offset_ms))?;
             for request in std::mem::take(&mut batch) {
                 if let Some(contested) = self.settle(request)? {
                     batch.push(contested);
@@ -88,7 +75,7 @@ impl<'a> Sender<'a> {
                 .filter_map(Value::as_bytes),
         );
         let Offer { db, key, .. } = &request.offer;
-        let record = request.record();
+        let record = request.offer.record();
         let offered = Attempt {
             state: record.state.word().as_bytes(),
             fingerprint: record.fingerprint,
@@ -140,19 +127,13 @@ fn exchange(
     batch: &mut [Request],
     source_offset_ms: Option<i64>,
 ) -> Result<(), Failure> {
-    let mut groups: BTreeMap<(Address, u8), Vec<&mut Request>> = BTreeMap::new();
-    for request in batch.iter_mut().filter(|request| request.reply.is_none()) {
-        let primary = target.owner(slot(&request.offer.key))?.clone();
-        groups
-            .entry((primary, request.offer.db))
-            .or_default()
-            .push(request);
-    }
+    let unanswered = batch.iter_mut().filter(|request| request.reply.is_none());
+    let groups = target.group(unanswered, |request| &request.offer)?;
     let mut first_failure = None;
     for ((primary, db), requests) in groups {
         let connection = target.connection(&primary)?;
         connection.select(db)?;
-        let shift = connection.shift_from(source_offset_ms);
+        let shift = connection.info.shift_from(source_offset_ms);
         let mut commands = Vec::new();
         requests
             .iter()
@@ -171,16 +152,9 @@ fn exchange(
 }
 
 impl Request {
-    fn record(&self) -> IdemRecord<'_> {
-        IdemRecord::decode(&self.offer.packed).expect("an offer is an IDEM record")
-    }
-
     /// Appends the command, with the times of the target's clock.
     fn put(&self, shift: Shift, out: &mut Vec<u8>) {
-        let Timed { record, deadline } = shift.offer(Timed {
-            record: self.record(),
-            deadline: self.offer.deadline,
-        });
+        let Timed { record, deadline } = self.offer.shifted(shift);
         let mut packed = Vec::new();
         record.encode(&mut packed);
         let deadline = deadline.to_string();

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use idem_cli::ConnectArgs;
 use idem_protocol::resp::value::Value;
-use idem_protocol::slot::SLOT_COUNT;
+use idem_protocol::slot::{SLOT_COUNT, slot};
 use idem_protocol::{Address, DeploymentId, UnixMs};
 use idem_transport::Dialer;
 
 use super::connection::{Connection, Failure};
-use super::offers::SystemTime;
+use super::info::Info;
+use super::offers::{Offer, SystemTime};
 use crate::cmd::login;
 use crate::terminal::exit::{Error, Result};
 use crate::terminal::output::note;
@@ -35,6 +36,13 @@ pub(super) struct Target {
     noted: BTreeSet<String>,
 }
 
+/// The primaries of all slots, as they were at one moment.
+pub(super) struct Primaries {
+    pub(super) answering: BTreeMap<Address, Info>,
+    /// The others own no slot with an offer.
+    pub(super) silent: BTreeSet<Address>,
+}
+
 impl Target {
     /// Waits for a primary, but fails at once if no node accepts a connection.
     pub(super) fn find(addresses: &[Address], login: &ConnectArgs) -> Result<Target> {
@@ -50,13 +58,7 @@ impl Target {
         if let Err(Failure::Down(text)) = target.search() {
             return Err(Error::usage(format!("{text}; nothing was changed. Check --to")));
         }
-        target.retry(|target| {
-            if target.owners.is_empty() {
-                target.search()
-            } else {
-                Ok(())
-            }
-        })?;
+        target.retry(Target::search_if_due)?;
         Ok(target)
     }
 
@@ -80,13 +82,31 @@ impl Target {
             let (seconds, microseconds) = seconds
                 .zip(microseconds)
                 .ok_or_else(|| unexpected(connection, "TIME"))?;
-            let offset_ms = connection.clock_offset_ms();
+            let offset_ms = connection.info.clock_offset_ms();
             let server_ms = seconds.saturating_mul(1000).saturating_add(microseconds / 1000);
             Ok(SystemTime {
                 time: UnixMs::new(server_ms.saturating_add_signed(offset_ms.saturating_neg())),
                 offset_ms,
             })
         })
+    }
+
+    /// Waits for the primaries of these slots, and asks those of the other shards once.
+    pub(super) fn survey(&mut self, slots: &BTreeSet<u16>) -> Result<Primaries> {
+        let mut answering = BTreeMap::new();
+        self.each_primary(slots, |primary| {
+            answering.insert(primary.address.clone(), primary.info.clone());
+            Ok(())
+        })?;
+        self.retry(Target::search_if_due)?;
+        let mut silent = BTreeSet::new();
+        for address in BTreeSet::from_iter(self.owners.iter().flatten().cloned()) {
+            match self.connection(&address) {
+                Ok(primary) => _ = answering.insert(address, primary.info.clone()),
+                Err(_) => _ = silent.insert(address),
+            }
+        }
+        Ok(Primaries { answering, silent })
     }
 
     /// Calls `visit` for the primary of each of these slots. After a failure, it begins again, so `visit` must be safe to repeat.
@@ -109,13 +129,26 @@ impl Target {
     }
 
     /// The primary of `slot`, as far as this tool knows.
-    pub(super) fn owner(&mut self, slot: u16) -> Result<&Address, Failure> {
-        if self.owners.is_empty() {
-            self.search()?;
-        }
+    fn owner(&mut self, slot: u16) -> Result<&Address, Failure> {
+        self.search_if_due()?;
         self.owners[usize::from(slot)]
             .as_ref()
             .ok_or_else(|| Failure::Unavailable(format!("no shard serves the slot {slot}")))
+    }
+
+    /// Divides `items` by the primary and the database of their offers.
+    pub(super) fn group<T>(
+        &mut self,
+        items: impl Iterator<Item = T>,
+        offer: impl Fn(&T) -> &Offer,
+    ) -> Result<BTreeMap<(Address, u8), Vec<T>>, Failure> {
+        let mut groups: BTreeMap<_, Vec<T>> = BTreeMap::new();
+        for item in items {
+            let Offer { db, key, .. } = offer(&item);
+            let place = (self.owner(slot(key))?.clone(), *db);
+            groups.entry(place).or_default().push(item);
+        }
+        Ok(groups)
     }
 
     pub(super) fn connection(&mut self, address: &Address) -> Result<&mut Connection, Failure> {
@@ -173,6 +206,13 @@ impl Target {
         self.connections.clear();
     }
 
+    fn search_if_due(&mut self) -> Result<(), Failure> {
+        if self.owners.is_empty() {
+            self.search()?;
+        }
+        Ok(())
+    }
+
     /// Asks the known nodes until one is the primary, or knows the primaries of the shards.
     fn search(&mut self) -> Result<(), Failure> {
         let mut best: Option<Failure> = None;
@@ -200,7 +240,7 @@ impl Target {
     fn ask(&mut self, address: &Address) -> Result<(), Failure> {
         let mut connection = Connection::open(&self.dialer, address)?;
         let deployment = self.check_deployment(&connection)?;
-        if connection.info("cluster_state").is_some() {
+        if connection.info.get("cluster_state").is_some() {
             let nodes = connection.call(&["NODES"])?;
             for node in nodes.as_items().unwrap_or_default() {
                 self.learn(
@@ -210,14 +250,17 @@ impl Target {
                 );
             }
         }
-        let owners = if connection.info("cluster_enabled") == Some("1") {
+        let owners = if connection.info.get("cluster_enabled") == Some("1") {
             let ranges = connection.call(&["CLUSTER", "SLOTS"])?;
             self.read_slots(&ranges)
                 .ok_or_else(|| unexpected(&connection, "CLUSTER SLOTS"))?
-        } else if connection.info("role") == Some("master") {
+        } else if connection.info.get("role") == Some("master") {
             vec![Some(address.clone()); usize::from(SLOT_COUNT)]
         } else {
-            let primary = connection.info("master_host").zip(connection.info("master_port"));
+            let primary = connection
+                .info
+                .get("master_host")
+                .zip(connection.info.get("master_port"));
             self.learn(primary.and_then(|(host, port)| Address::new(host, port).ok()));
             return Err(Failure::Unavailable(format!("{address} is not the primary")));
         };
@@ -229,7 +272,11 @@ impl Target {
 
     fn check_deployment(&self, connection: &Connection) -> Result<DeploymentId, Failure> {
         let address = &connection.address;
-        let Some(found) = connection.info("deployment_id").and_then(|id| id.parse().ok()) else {
+        let Some(found) = connection
+            .info
+            .get("deployment_id")
+            .and_then(|id| id.parse().ok())
+        else {
             return Err(Failure::Unavailable(format!(
                 "{address} is loading, or has not joined its cluster"
             )));

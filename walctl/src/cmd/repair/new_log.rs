@@ -27,7 +27,6 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
         same_cluster: false,
         verify: false,
     };
-    let old_cluster = own.identity().map(|(cluster, _)| cluster);
     let mut prepared = prepare(&request, own, damaged.iter().map(|file| file.id).collect())?;
     if prepared.state.history.is_empty() && prepared.state.lsn.get() == 0 {
         return Err(Error::usage(format!(
@@ -72,7 +71,7 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
         replaced: (!site.replaced.is_empty()).then_some(&site.replaced),
         old_files: site.used_folder(),
     });
-    let next = next_steps(args, &prepared.state, prepared.origin.cluster, old_cluster);
+    let next = next_steps(args, &prepared.state, prepared.origin.cluster);
     report::print(summary, &next, out)?;
     Ok(exit)
 }
@@ -95,20 +94,10 @@ fn old_files(own: &Source, reused: &[ListedFile]) -> Result<Vec<(Dir, String)>> 
 }
 
 /// `state` and `cluster` are those of the new log.
-pub(super) fn next_steps(
-    args: &Args,
-    state: &State,
-    cluster: ClusterId,
-    old_cluster: Option<ClusterId>,
-) -> String {
+pub(super) fn next_steps(args: &Args, state: &State, cluster: ClusterId) -> String {
     let shard = state.keyspace.ownership().map(Arc::as_ref);
     let backup = args.from.as_deref().map_or("BACKUP".to_owned(), shell_quote);
-    let mut merge = format!("walctl merge {backup} --to ADDR");
-    // A shard keeps its deployment id. Any other log's id is that of its cluster.
-    if shard.is_none() {
-        let old = old_cluster.map_or("ID".to_owned(), |id| id.to_string());
-        merge += &format!(" --source-deployment {old}");
-    }
+    let merge = format!("walctl merge {backup} --to ADDR");
     let steps = NextSteps {
         dir: &args.dir,
         cluster,

@@ -1,0 +1,146 @@
+//! Compares the first offers of a source with what the servers have, and writes nothing.
+//!
+//! The offers that a merge sends first are those that the servers most likely lack, so they make the most telling sample.
+
+use std::collections::HashSet;
+use std::fmt;
+
+use idem_protocol::Deadline;
+use idem_protocol::idem::IdemRecord;
+use idem_protocol::idem::merge::{self, Existing, Merge, Timed};
+use idem_protocol::resp::value::Value;
+
+use super::connection::{Failure, put_command};
+use super::offers::{BATCH_BYTES_MAX, BATCH_OFFERS_MAX, Counts, Offer, Offers, each_batch_while};
+use super::target::Target;
+use crate::terminal::exit::Result;
+
+/// The usual size of the sample. The preview must stay quick, because retries keep arriving.
+const SAMPLE_BATCHES: usize = 8;
+
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// The servers lack these records, or their later deadlines.
+    added: usize,
+    added_bytes: usize,
+    agreeing: usize,
+    /// The servers have another attempt or another value.
+    differing: usize,
+    has_all_offers: bool,
+    has_all_undeleted: bool,
+}
+
+impl Comparison {
+    pub(super) fn make(offers: &Offers<'_>, counts: &Counts, target: &mut Target) -> Result<Comparison> {
+        let mut comparison = Comparison::default();
+        let (mut batches, mut compared, mut undeleted) = (0, 0, 0);
+        // A key that was deleted twice has two offers.
+        let mut added_keys = HashSet::new();
+        each_batch_while(offers, |batch| {
+            for (offer, outcome) in
+                target.retry(|target| predict(target, &batch, offers.clock_offset_ms()))?
+            {
+                compared += 1;
+                undeleted += u64::from(offer.is_undeleted);
+                match outcome {
+                    Merge::Store if added_keys.insert((offer.db, offer.key.clone())) => {
+                        comparison.added += 1;
+                        comparison.added_bytes += offer.bytes();
+                    }
+                    Merge::Store | Merge::Unchanged => comparison.agreeing += 1,
+                    Merge::Supersede | Merge::Differs => comparison.differing += 1,
+                }
+            }
+            batches += 1;
+            // An earlier merge may have undone most of the removals, and only all of them show that few are left.
+            Ok(batches < SAMPLE_BATCHES || (undeleted < counts.undeleted && comparison.fits_one_batch()))
+        })?;
+        comparison.has_all_offers = compared == counts.results + counts.pending;
+        comparison.has_all_undeleted = undeleted == counts.undeleted;
+        Ok(comparison)
+    }
+
+    /// Whether the records that an undelete adds would fit one batch.
+    pub(super) fn is_small_undelete(&self) -> bool {
+        self.has_all_undeleted && self.fits_one_batch()
+    }
+
+    fn fits_one_batch(&self) -> bool {
+        self.added == 1 || (self.added <= BATCH_OFFERS_MAX && self.added_bytes <= BATCH_BYTES_MAX)
+    }
+}
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Comparison {
+            added,
+            agreeing,
+            differing,
+            ..
+        } = self;
+        write!(f, "{added} would be added, {agreeing} agree, {differing} differ")?;
+        if !self.has_all_offers {
+            write!(
+                f,
+                " (a sample of the first {} records)",
+                added + agreeing + differing
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// What IDEMMERGE would do with each offer at present.
+fn predict<'a>(
+    target: &mut Target,
+    batch: &'a [Offer],
+    source_offset_ms: Option<i64>,
+) -> Result<Vec<(&'a Offer, Merge)>, Failure> {
+    let mut outcomes = Vec::new();
+    for ((primary, db), offers) in target.group(batch.iter(), |offer| *offer)? {
+        let connection = target.connection(&primary)?;
+        connection.select(db)?;
+        let shift = connection.info.shift_from(source_offset_ms);
+        let mut commands = Vec::new();
+        for offer in &offers {
+            for name in [&b"GET"[..], b"PEXPIRETIME"] {
+                put_command(&mut commands, [name, &offer.key].into_iter());
+            }
+        }
+        let replies = connection.exchange(&commands, 2 * offers.len())?;
+        for (offer, replies) in offers.into_iter().zip(replies.chunks(2)) {
+            let existing =
+                existing(&replies[0], &replies[1]).map_err(|error| Failure::of_reply(&primary, error))?;
+            let offered = offer.shifted(shift);
+            let is_prolonged =
+                matches!(existing, Existing::Record(found) if merge::prolonged(found, offered).is_some());
+            let outcome = match offer.is_undeleted && is_prolonged {
+                true => Merge::Store,
+                false => merge::decide(existing, offered.record),
+            };
+            outcomes.push((offer, outcome));
+        }
+    }
+    Ok(outcomes)
+}
+
+/// Reads the replies to GET and PEXPIRETIME. Fails with an error reply that says nothing about the key.
+fn existing<'a>(value: &'a Value, deadline: &'a Value) -> Result<Existing<'a>, &'a str> {
+    match (value, deadline) {
+        (Value::Error(error), _) if error.starts_with("WRONGTYPE") || error.starts_with("IOERR") => {
+            Ok(Existing::Other)
+        }
+        (Value::Error(error), _) | (_, Value::Error(error)) => Err(error),
+        _ => Ok(match value.as_bytes().map(IdemRecord::decode_stored) {
+            None => Existing::Nothing,
+            Some(Err(_)) => Existing::Other,
+            Some(Ok(record)) => {
+                let deadline_ms = deadline.as_int().and_then(|ms| u64::try_from(ms).ok());
+                Existing::Record(Timed {
+                    record,
+                    deadline: deadline_ms.map_or(Deadline::NONE, Deadline::at),
+                })
+            }
+        }),
+    }
+}

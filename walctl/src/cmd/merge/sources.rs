@@ -1,0 +1,177 @@
+//! Finds the sources behind a path, and refuses those that may have served other callers.
+//!
+//! Two deployments can use the same keys for different operations. If staging's receipts reached production, they would replay
+//! for real orders, which would never run. The servers therefore accept only the cluster ids that they know: their own, those
+//! of the logs from which they were restored or repaired, and those of their present and former shards. A drill descends from
+//! production, but production does not know the drill's id. The deployment id proves nothing, because a shard's drill keeps it.
+
+use std::path::{Path, PathBuf};
+
+use idem_cli::text::Time;
+use idem_protocol::{DeploymentId, UnixMs};
+use idem_wal::storage::{Dir, Storage};
+
+use super::history::History;
+use super::left_out::LeftOut;
+use super::offers::Offers;
+use super::preview::Preview;
+use super::target::{Primaries, Target};
+use crate::read::generations;
+use crate::terminal::exit::{Error, Exit, Result};
+use crate::terminal::output::note;
+
+/// The records that the operator has asked for.
+#[derive(Clone, Copy)]
+pub(super) struct Selection<'a> {
+    pub(super) prefix: &'a [u8],
+    pub(super) undelete_since: Option<UnixMs>,
+    /// The operator knows of the removals that the merge leaves out.
+    pub(super) no_undelete: bool,
+}
+
+/// A source before any server was asked.
+pub(super) struct Opened {
+    history: History,
+    left_out: LeftOut,
+}
+
+/// Opens `path`, and then the backups of earlier logs that belong to it, the newest first. Returns at least one source.
+pub(super) fn open(
+    path: &Path,
+    selection: Selection<'_>,
+    omissions: &mut Vec<String>,
+) -> Result<Vec<Opened>> {
+    let paths = [vec![path.to_owned()], generations::earlier_logs(path)].concat();
+    let opened = usable(
+        paths.into_iter().map(|path| (Opened::at(&path, selection), path)),
+        omissions,
+    )?;
+    if selection.undelete_since.is_none() {
+        opened[0].left_out.refuse_flush()?;
+    }
+    Ok(opened)
+}
+
+/// Reads the sources, and prints what each one offers. Returns at least one.
+pub(super) fn preview<'a>(
+    opened: Vec<Opened>,
+    selection: Selection<'a>,
+    target: &mut Target,
+    omissions: &mut Vec<String>,
+) -> Result<Vec<Preview<'a>>> {
+    let previews = opened.into_iter().map(|source| {
+        let path = source.history.newest().source.path().to_owned();
+        (source.preview(selection, target).inspect(Preview::print), path)
+    });
+    usable(previews, omissions)
+}
+
+/// One broken backup must not keep the records of the others from the servers, so it only adds to `omissions`. Fails if all do.
+fn usable<T>(
+    sources: impl Iterator<Item = (Result<T>, PathBuf)>,
+    omissions: &mut Vec<String>,
+) -> Result<Vec<T>> {
+    let (mut usable, mut first_error) = (Vec::new(), None);
+    for (source, path) in sources {
+        match source {
+            Ok(source) => usable.push(source),
+            Err(error) => {
+                omissions.push(format!(
+                    "{} is unusable, so it is not merged: {error}",
+                    path.display()
+                ));
+                first_error.get_or_insert(error);
+            }
+        }
+    }
+    match first_error {
+        Some(error) if usable.is_empty() => Err(error),
+        _ => Ok(usable),
+    }
+}
+
+impl Opened {
+    fn at(path: &Path, selection: Selection<'_>) -> Result<Opened> {
+        let history = History::open(path)?;
+        let source = &history.newest().source;
+        if source.list(Dir::Diverged).is_ok_and(|names| !names.is_empty()) {
+            let logs = source.describe(Dir::Diverged, "");
+            // This is no omission, because an ordinary failover leaves unacknowledged records there.
+            note!(
+                "the logs in {logs} are not included; after a forced failover or a promotion, merge each one by itself"
+            );
+        }
+        let left_out = match selection.no_undelete {
+            true => LeftOut::default(),
+            false => LeftOut::find(&history, selection.prefix, selection.undelete_since)?,
+        };
+        Ok(Opened { history, left_out })
+    }
+
+    fn preview<'a>(self, selection: Selection<'a>, target: &mut Target) -> Result<Preview<'a>> {
+        let offers = Offers::read(
+            &self.history,
+            selection.prefix,
+            selection.undelete_since,
+            target.system_time()?,
+        )?;
+        let mut omissions = self.history.unusable;
+        omissions.extend(self.left_out.warnings());
+        let is_asked = selection.undelete_since.is_some() || selection.no_undelete;
+        if let Some(time) = offers
+            .flush_time()
+            .filter(|_| !is_asked && !self.left_out.has_flush())
+        {
+            omissions.push(format!(
+                "the flush at {} is older than this log; if it is not undone yet, only a backup can undo it, and otherwise add --no-undelete",
+                Time::from(time)
+            ));
+        }
+        Preview::make(offers, omissions, target)
+    }
+}
+
+/// Removes the sources that neither the servers know nor `named` accepts, and adds each to `omissions`. Fails if none is left.
+pub(super) fn refuse_foreign(
+    sources: &mut Vec<Preview<'_>>,
+    primaries: &Primaries,
+    own_deployment: DeploymentId,
+    named: Option<DeploymentId>,
+    omissions: &mut Vec<String>,
+) -> Result<()> {
+    let has_id = |source: &Preview<'_>, id| source.offers.cluster() == id || source.offers.deployment() == id;
+    if let Some(named) = named.filter(|named| !sources.iter().any(|source| has_id(source, *named))) {
+        let message = format!(
+            "--source-deployment {named} is the id of no source; nothing was changed. Check the path"
+        );
+        return Err(Error::Failed(Exit::Foreign, message));
+    }
+    let is_accepted = |source: &Preview<'_>| {
+        let (cluster, deployment) = (source.offers.cluster(), source.offers.deployment());
+        let mut infos = primaries.answering.values();
+        infos.any(|info| info.descends_from(cluster) || info.knows_shard(cluster))
+            || named == Some(cluster)
+            || (named == Some(deployment) && deployment != own_deployment)
+    };
+    let refusals = Vec::from_iter(sources.extract_if(.., |source| !is_accepted(source)).map(|source| {
+        format!(
+            "{} is refused, because it is neither a log of these servers nor one that they were restored from",
+            source.offers.source().path().display()
+        )
+    }));
+    if sources.is_empty() {
+        return Err(Error::Failed(
+            Exit::Foreign,
+            format!("{}; nothing was changed. {DANGER}", refusals.join("; ")),
+        ));
+    }
+    for refusal in refusals {
+        omissions.push(format!(
+            "{refusal}. {DANGER}. Otherwise move it out of the backup's folder"
+        ));
+    }
+    Ok(())
+}
+
+const DANGER: &str = "It may belong to staging or to a drill. Its results would then replay for real operations with the same keys, \
+                      and those would never run. Only if it has served the same callers, follow \"A wrong volume\" in restore.md";
