@@ -2,7 +2,7 @@
 //!
 //! Method: a default cluster with a backup serves a worker and the gateway, and each run of their work is a row in
 //! PostgreSQL. New orders keep arriving during the merge. The test also retries a few orders too early, which must run
-//! twice and be listed.
+//! twice and be listed. Where the operator's first source is the wrong one, the merge must fail and name the right one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -173,6 +173,16 @@ impl Shop {
         })
     }
 
+    fn merge(&self, source: &Path, flags: &str) -> walctl::Output {
+        let node = self.primary();
+        let flags = format!(
+            "--to {} --list-dir {} --yes {flags}",
+            node.address,
+            node.dir.path().display()
+        );
+        walctl::run("merge", source, &Vec::from_iter(flags.split_whitespace()))
+    }
+
     /// Retries the `lost` orders too early, runs one merge, and then retries everything.
     #[track_caller]
     fn merge_and_check(&mut self, lost: &[u64], source: &Path, flags: &str) {
@@ -180,14 +190,7 @@ impl Shop {
             self.pay(*order).unwrap();
             self.retried_early.insert(*order);
         }
-        let node = self.primary();
-        let flags = format!(
-            "--to {} --list-dir {} --yes {flags}",
-            node.address,
-            node.dir.path().display()
-        );
-        let report =
-            self.under_load(|| walctl::run("merge", source, &Vec::from_iter(flags.split_whitespace())));
+        let report = self.under_load(|| self.merge(source, flags));
         assert_eq!(report.code, 11, "{report:?}");
 
         // The gateway's keys are hashes, so the stored response identifies each of its orders.
@@ -282,6 +285,45 @@ fn undo_a_deleted_prefix(shop: &mut Shop, backup: &Path) {
     shop.merge_and_check(&[lost], backup, &format!("{since} --prefix {WORKER_PREFIX}"));
 }
 
+/// The backup has stopped before the orders. A script then shortens the life of every record.
+fn undo_an_expire_that_the_backup_lacks(shop: &mut Shop, backup: &Path) {
+    let lost = shop.work();
+    let since = shop.undelete_from_now() + " --no-undelete";
+    let node = shop.primary();
+    let keys = node.ask("KEYS *");
+    let keys = Vec::from_iter(keys.trim_matches(['[', ']']).split(' '));
+    node.ask(&Vec::from_iter(keys.iter().map(|key| format!("PEXPIRE {key} 1"))).join("; "));
+    wait_until("all keys have expired", || {
+        node.ask(&format!("EXISTS {}", keys.join(" "))) == ":0"
+    });
+
+    let preview = shop.merge(backup, &format!("{since} --dry-run"));
+    assert!(
+        preview.code == 12 && preview.stderr.contains("merge the primary's own directory"),
+        "{preview:?}"
+    );
+    let own = shop.primary().data.clone();
+    shop.merge_and_check(&lost, &own, &since);
+}
+
+fn refuse_staging_and_a_drill(shop: &Shop, backup: &Path) {
+    let mut drill = Node::new("drill", IdemdOptions::default());
+    assert_eq!(
+        walctl::run("restore", backup, &["--into", drill.data.to_str().unwrap()]).code,
+        0
+    );
+    drill.start();
+    let key = format!("{WORKER_PREFIX}future");
+    for node in [drill, Node::primary(IdemdOptions::default())] {
+        node.ask(&format!(
+            "IDEM {key} BEGIN f o 600000; IDEM {key} COMPLETE f o test-receipt"
+        ));
+        let refusal = shop.merge(&node.data, "");
+        assert_eq!(refusal.code, 6, "{refusal:?}");
+    }
+    assert_eq!(shop.primary().ask(&format!("EXISTS {key}")), ":0");
+}
+
 fn merge_a_wrong_volume(shop: &mut Shop) {
     shop.swap_volumes("right", "empty");
     let lost = shop.work();
@@ -291,8 +333,10 @@ fn merge_a_wrong_volume(shop: &mut Shop) {
 }
 
 /// One member returns on an old copy, and the third node was no member, so the cluster waits for an operator.
-fn merge_after_a_forced_failover(shop: &mut Shop) {
+/// Only the backup has the lost orders, and it has followed the new log before the operator merges it.
+fn merge_after_a_forced_failover(shop: &mut Shop, backup: &Path) {
     let primary = shop.cluster.wait_until_whole();
+    let fetch = start_backup(&shop.cluster, backup);
     let [stale, outsider] = shop.cluster.others(primary);
     shop.cluster[outsider].kill();
     shop.cluster.wait_for_members(2);
@@ -303,6 +347,7 @@ fn merge_after_a_forced_failover(shop: &mut Shop) {
     let copy = files::tree(&shop.cluster[stale].data);
     shop.cluster.resume(stale);
     let lost = shop.work();
+    shop.wait_for_backup(backup);
     shop.cluster.kill_together([primary, stale]);
 
     files::restore(&shop.cluster[stale].data, &copy);
@@ -313,8 +358,18 @@ fn merge_after_a_forced_failover(shop: &mut Shop) {
         shop.cluster[stale].ask("FAILOVER FORCE") == "OK"
     });
     shop.cluster.primary();
-    let source = shop.cluster[primary].data.clone();
-    shop.merge_and_check(&lost, &source, "--no-undelete");
+    fetch.logged("the old backup is now");
+    shop.wait_for_backup(backup);
+    shop.merge_and_check(&lost, backup, "--no-undelete");
+}
+
+fn start_backup(cluster: &Cluster, folder: &Path) -> Daemon {
+    let nodes = cluster.addresses().map(|node| node.to_string()).join(",");
+    Daemon::start(
+        Command::new(binaries::walctl())
+            .args(["fetch", &nodes, "--renew-after", "1d", "--into"])
+            .arg(folder.join("current")),
+    )
 }
 
 #[test]
@@ -326,12 +381,8 @@ fn every_acknowledged_request_replays_after_one_merge() {
     let backend = start_backend(Arc::clone(&bank));
     let cluster = Cluster::three(&IdemdOptions::default());
     let backup = cluster[0].dir.path().join("backup");
-    let nodes = cluster.addresses().map(|node| node.to_string()).join(",");
-    let fetch = Daemon::start(
-        Command::new(binaries::walctl())
-            .args(["fetch", &nodes, "--renew-after", "1d", "--into"])
-            .arg(&backup),
-    );
+    fs::create_dir(&backup).unwrap();
+    let fetch = start_backup(&cluster, &backup);
     let mut shop = Shop {
         callers: Callers::start(&cluster, backend),
         cluster,
@@ -346,8 +397,10 @@ fn every_acknowledged_request_replays_after_one_merge() {
     undo_a_flush(&mut shop, &backup);
     undo_a_deleted_prefix(&mut shop, &backup);
     drop(fetch);
+    undo_an_expire_that_the_backup_lacks(&mut shop, &backup);
+    refuse_staging_and_a_drill(&shop, &backup);
     merge_a_wrong_volume(&mut shop);
-    merge_after_a_forced_failover(&mut shop);
+    merge_after_a_forced_failover(&mut shop, &backup);
     let verdict = walctl::run("verify", &shop.primary().data, &["--deep"]);
     assert_eq!(verdict.code, 0, "{verdict:?}");
 }

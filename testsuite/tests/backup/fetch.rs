@@ -16,6 +16,7 @@ use idem_testsuite::wait::{TIMEOUT, wait_until};
 use idem_testsuite::walctl;
 use rustix::process::Signal;
 
+use super::new_log::{has_key, set_aside};
 use super::{assert_no_server_starts, check};
 use crate::results::support::{fill_file, inodes};
 
@@ -274,8 +275,9 @@ fn a_renewal_removes_no_other_directory_and_no_record_that_the_primary_lacks() {
     let report = walctl::run("restore", &dir, &flags);
     assert_eq!(report.last()["deployment"], report.last()["cluster"]);
     primary.start();
-    Fetch::start(&[primary.address], &dir, "--renew-after 100ms").assert_exits(7, "keep this backup");
-    assert!(!walctl::dump(&dir, &["--key", "writes"]).lines.is_empty());
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 100ms");
+    wait_until("the new backup is renewed", || fetch.log().contains("renewed"));
+    assert!(has_key(&set_aside(&dir)[0], "writes"));
 }
 
 #[test]

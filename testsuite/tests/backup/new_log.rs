@@ -1,4 +1,4 @@
-//! `walctl fetch --new-log` begins a new backup for the named log and for no other, and keeps the old backup.
+//! `walctl fetch` begins a new backup for a recovered log or the named one, and for no other, and keeps the old backup.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -32,14 +32,14 @@ fn flag_for(node: &Node) -> String {
 }
 
 /// The old backups beside `dir`, each before its generations.
-fn set_aside(dir: &Path) -> Vec<PathBuf> {
+pub(super) fn set_aside(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir.parent().unwrap()).unwrap();
     let paths = paths.map(|entry| entry.unwrap().path());
     let sorted = BTreeSet::from_iter(paths.filter(|path| path.to_str().unwrap().contains(".until-20")));
     Vec::from_iter(sorted)
 }
 
-fn has_key(backup: &Path, key: &str) -> bool {
+pub(super) fn has_key(backup: &Path, key: &str) -> bool {
     !walctl::dump(backup, &["--key", key]).lines.is_empty()
 }
 
@@ -79,7 +79,7 @@ fn the_flag_allows_one_log_and_can_stay() {
 }
 
 #[test]
-fn only_the_primary_of_a_restored_cluster_names_the_new_log() {
+fn the_backup_follows_a_restored_cluster_and_none_of_its_empty_nodes() {
     let mut cluster = Cluster::three(&options());
     let primary = cluster.freeze_roles();
     assert_eq!(cluster[primary].ask("SET old 1"), "OK");
@@ -92,28 +92,27 @@ fn only_the_primary_of_a_restored_cluster_names_the_new_log() {
         &dir,
         &["--into", cluster[2].data.to_str().unwrap(), "--yes"],
     );
-    let flag = format!("--new-log {}", report.last()["cluster"].as_str().unwrap());
+    assert_eq!(report.code, 0, "{report:?}");
 
     // The ids of the empty nodes are provisional.
     cluster.nodes[..2].iter_mut().for_each(Node::start);
-    let refusal = Fetch::start(&cluster.addresses(), &dir, "");
+    let fetch = Fetch::start(&cluster.addresses(), &dir, "");
     wait_until("fetch has tried the empty nodes", || {
-        refusal.log().contains("refused the link")
+        fetch.log().contains("refused the link")
     });
+    assert!(set_aside(&dir).is_empty());
     cluster[2].start();
-    refusal.assert_exits(6, "keep this backup");
-    assert_eq!(printed_flag(&refusal.log()), flag);
-
     let primary = cluster.freeze_roles();
-    Fetch::start(&cluster.addresses(), &dir, &flag).assert_follows(&cluster[primary]);
-    assert!(set_aside(&dir).len() == 1 && has_key(&set_aside(&dir)[0], "old"));
+    wait_until("the old backup is put aside", || set_aside(&dir).len() == 1);
+    fetch.assert_follows(&cluster[primary]);
+    assert!(has_key(&set_aside(&dir)[0], "old"));
 }
 
 #[test]
-fn each_promotion_that_loses_records_needs_its_own_flag() {
+fn the_backup_follows_each_promotion_that_loses_records() {
     let mut primary = server_with("first");
     let home = Node::new("backup", options());
-    let (dir, mut flag) = (home.dir.path().join("current"), flag_for(&primary));
+    let dir = home.dir.path().join("current");
     for round in 1..=2 {
         let mut replica = Node::replica(primary.address, options());
         replica.catch_up(&primary);
@@ -122,22 +121,72 @@ fn each_promotion_that_loses_records_needs_its_own_flag() {
         assert_eq!(primary.ask(&format!("SET {lost} 1")), "OK");
         // Only one of the two addresses will answer.
         let addresses = [primary.address, replica.address];
-        Fetch::start(&addresses, &dir, &flag).assert_follows(&primary);
+        Fetch::start(&addresses, &dir, "").assert_follows(&primary);
         primary.kill();
         replica.start();
         replica.promote();
         replica.remove_replicaof();
-
-        let refusal = Fetch::start(&addresses, &dir, &flag);
-        refusal.assert_exits(7, "keep this backup");
-        flag = printed_flag(&refusal.log());
-        // A later epoch does not invalidate the flag.
+        // A later epoch does not hide the promotion.
         replica.kill_and_start();
-        Fetch::start(&addresses, &dir, &flag).assert_follows(&replica);
-        let set_aside = set_aside(&dir);
-        assert!(set_aside.len() == round && has_key(&set_aside[round - 1], &lost) && !has_key(&dir, &lost));
+
+        let fetch = Fetch::start(&addresses, &dir, "");
+        wait_until("the old backup is put aside", || set_aside(&dir).len() == round);
+        fetch.assert_follows(&replica);
+        assert!(has_key(&set_aside(&dir)[round - 1], &lost) && !has_key(&dir, &lost));
         primary = replica;
     }
+}
+
+/// A later promotion must not hide that the primary has started on that copy.
+#[test]
+fn a_primary_on_an_old_copy_stops_the_backup_and_each_such_loss_needs_its_own_flag() {
+    let mut primary = server_with("first");
+    let (dir, mut flag) = (primary.dir.path().join("current"), flag_for(&primary));
+    for round in 1..=2 {
+        primary.pause();
+        let copy = files::tree(&primary.data);
+        primary.resume();
+        let lost = format!("lost-{round}");
+        assert_eq!(primary.ask(&format!("SET {lost} 1")), "OK");
+        Fetch::start(&[primary.address], &dir, &flag).assert_follows(&primary);
+        primary.kill();
+        files::restore(&primary.data, &copy);
+        primary.start();
+
+        let promoted = Node::replica(primary.address, options());
+        promoted.catch_up(&primary);
+        promoted.promote();
+        Fetch::start(&[promoted.address], &dir, &flag).assert_exits(7, "keep this backup");
+        let refusal = Fetch::start(&[primary.address], &dir, &flag);
+        refusal.assert_exits(7, "keep this backup");
+        assert_eq!(set_aside(&dir).len(), round - 1);
+        flag = printed_flag(&refusal.log());
+        // A later epoch does not invalidate the flag.
+        primary.kill_and_start();
+        Fetch::start(&[primary.address], &dir, &flag).assert_follows(&primary);
+        assert!(has_key(&set_aside(&dir)[round - 1], &lost) && !has_key(&dir, &lost));
+    }
+}
+
+#[test]
+fn a_restore_from_before_the_newest_epoch_stops_the_backup() {
+    let mut primary = server_with("first");
+    let (dir, early) = (primary.dir.path().join("current"), primary.info("wal_lsn"));
+    primary.kill_and_start();
+    assert_eq!(fetch(&primary, &dir, "").code, 0);
+    primary.kill();
+    primary.wipe();
+    let flags = [
+        "--into",
+        primary.data.to_str().unwrap(),
+        "--to-lsn",
+        &early,
+        "--yes",
+    ];
+    assert_eq!(walctl::run("restore", &dir, &flags).code, 0);
+    primary.start();
+    Fetch::start(&[primary.address], &dir, "").assert_exits(6, &flag_for(&primary));
+    assert!(set_aside(&dir).is_empty());
 }
 
 #[test]

@@ -45,9 +45,9 @@ shares the intact result files of DIR as hard links. walctl then renames DIR to 
 DIR.previous, and removes the older DIR.previous. It does the same when DIR has fallen behind the primary's retained log, \
 but then follows the primary again before it checks the shared files. Without that option, DIR only grows.
 
-After a restore, a forced failover or a promotion, DIR may be the only copy of some records. walctl then exits, and prints \
-the --new-log that names the primary's log. With that flag, it renames DIR to DIR.until-TIME for walctl merge, and begins \
-a new backup. The flag never moves a backup of the log that it names, so it can stay.
+After a restore, a repair, a forced failover or a promotion, DIR may be the only copy of some records. If the new log has the newest \
+epoch of DIR, walctl renames DIR to DIR.until-TIME for walctl merge, and begins a new backup. Any other log may be a wrong or an \
+old volume, so walctl exits, and prints the --new-log that names it. The flag never moves a backup of the log that it names, so it can stay.
 
 With --upload, walctl also sends the new parts of DIR to a folder named after the cluster id, and marks each copy complete \
 last. A failed upload is retried, and never stops the backup. With --until-lsn, walctl uploads once, at the end. The endpoint and \
@@ -228,7 +228,7 @@ fn make_first_copy(nodes: &mut Nodes<'_>, path: &Path, until: Lsn) -> Result<()>
     }
 }
 
-/// Moves the backup away if `--new-log` allows that. Otherwise fails with the next step.
+/// Moves the backup away if [`new_log`] allows that. Otherwise fails with the next step.
 fn give_way_to_new_log(
     args: &Args,
     dialer: &Dialer,
@@ -247,14 +247,15 @@ fn give_way_to_new_log(
             let aside = new_log::put_backup_aside(path, backup)?;
             note!(
                 "the old backup is now {0}, and a new one begins. If {address} lacks records of the old one, run \
-                 `walctl merge {0} --to {address}`, which names any flag that it needs",
+                 `walctl merge {0} --to {address}`",
                 aside.display()
             );
             return Ok(());
         }
         Decision::NeedsFlag(name) => format!(
             "{address} has another history than {dir}, which may be the only copy of some records. Check the address, \
-             and that the server has its right volume. After a restore, a forced failover or a promotion, keep this backup and begin a new one with the flag: \
+             and that the server has its right volume. A server on an old copy of its directory has forgotten operations, so \
+             `walctl merge {dir}` into it. If its log is the wanted one, keep this backup and begin a new one with the flag: \
              --new-log {name}"
         ),
         Decision::PrimaryIsBehind => format!(

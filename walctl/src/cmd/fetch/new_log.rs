@@ -1,9 +1,14 @@
-//! `--new-log`: keeps a backup whose log has ended, and makes room for a backup of its successor.
+//! Keeps a backup whose log has ended, and makes room for a backup of its successor.
 //!
-//! After a restore, a forced failover or a promotion, the primary lacks records that the backup has. The backup may be
-//! their only copy, and a wrong address looks the same, so `fetch` refuses until the operator names the primary's log.
+//! After a restore, a repair, a forced failover or a promotion, the primary can lack records that the backup has. The backup may
+//! be their only copy, so it is renamed and never removed. The primary's history shows such an event: it has the backup's newest
+//! epoch, and the next one is [marked](idem_protocol::HistoryEntry::is_recovery). `fetch` then begins a new backup by itself.
 //!
-//! The flag stays in a unit's arguments, so it must allow that one change and no later one. A backup therefore moves only if
+//! Any other log may be a wrong address, a wrong volume, or a primary on an old copy of its directory. That primary has lost
+//! records and cannot know it, so the backup's stop is a single server's only alarm. `fetch` thus refuses until the operator names
+//! the primary's log with `--new-log`.
+//!
+//! The flag stays in a unit's arguments, so it must allow that one change and no later one. It therefore moves a backup only if
 //!
 //! 1. it cannot follow a working primary,
 //! 2. that primary has the named log, and
@@ -21,7 +26,7 @@ use std::str::FromStr;
 use idem_protocol::repl::Hello;
 use idem_protocol::{ClusterId, Epoch};
 use idem_replica::BACKUP_MARKER;
-use idem_replica::history::{Relation, compare, newest_epoch};
+use idem_replica::history::{Relation, compare, is_recovered_from, newest_epoch};
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use jiff::Timestamp;
 
@@ -84,7 +89,7 @@ fn parse_epoch(text: &str) -> Option<Epoch> {
 /// What happens to a backup that has failed to resume.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// The operator has named the primary's log.
+    /// The primary's log has succeeded the backup's, or the operator has named it.
     BeginNewBackup,
     /// The primary has another history, with this name.
     NeedsFlag(LogName),
@@ -104,7 +109,7 @@ pub(super) fn decide(allowed: Option<LogName>, backup: &Hello, primary: &Hello) 
         cluster: primary.cluster,
         epoch: is_same_cluster.then(|| newest_epoch(primary)),
     };
-    if allowed.is_some_and(separates) {
+    if is_recovered_from(backup, primary) || allowed.is_some_and(separates) {
         Decision::BeginNewBackup
     } else if separates(name) {
         Decision::NeedsFlag(name)
@@ -115,7 +120,7 @@ pub(super) fn decide(allowed: Option<LogName>, backup: &Hello, primary: &Hello) 
 
 /// Renames the closed backup in `dir`, whose hello was `log`, with its generations. Returns its new path.
 pub(super) fn put_backup_aside(dir: &Path, log: &Hello) -> Result<PathBuf> {
-    check_renamable(dir, "--new-log")?;
+    check_renamable(dir, "a backup of the new log")?;
     let _lock = DirLock::exclusive(dir, LOCK_WAIT).context(dir.display())?;
     // Each copy has its own node id.
     if Source::directory(dir)?.control().map(|control| control.node) != Some(log.node) {

@@ -43,7 +43,7 @@ pub(crate) fn preview(source: &Source, prepared: &Prepared) {
         .filter(|horizon| horizon.cause == HorizonCause::Flush)
     {
         note!(
-            "this state follows a flush at {}; unless that was undone, see \"Merge lost records\" in recovery.md",
+            "this state follows a flush at {}; unless that was undone, see undo-a-deletion.md",
             Time::from(flush.time)
         );
     }
@@ -123,7 +123,7 @@ impl NextSteps<'_> {
             steps.push(format!("Add the records that only the backup has:\n     {merge}"));
         }
         steps.push(format!(
-            "Restart the backup's walctl fetch with one more flag, which keeps the old backup under a dated name:\n     --new-log {}",
+            "The backup's walctl fetch keeps the old backup under a dated name, and follows the new log. If it stops instead, add:\n     --new-log {}",
             self.cluster
         ));
         steps.push("Deal with the lost operations, as in \"After a restore\" in runbook.md.".to_owned());
