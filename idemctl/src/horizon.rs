@@ -6,6 +6,9 @@ use serde::Serialize;
 
 use crate::survey::Info;
 
+/// An older horizon is not shown. It matters only for operations with a longer retention than the default limit.
+pub(crate) const HORIZON_AGE_MS_MAX: u64 = 7 * 86_400_000;
+
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Horizon {
     /// Unix milliseconds, by the server's clock.

@@ -52,7 +52,7 @@ fn diagnose(survey: &Survey) -> Option<Problem> {
 fn without_any_data() -> Problem {
     let next = format!(
         "Start any missing node. {MOUNT} If it is lost, stop one data node, and run `walctl restore BACKUP --into DIR` there. \
-         Only for a new deployment, run `walctl init DIR` instead. See recovery.md."
+         Only for a new deployment, run `walctl init DIR` instead. See restore.md."
     );
     let cause = "These nodes have empty directories, and auto-init is off, so they form no cluster.";
     problem(Critical, Kind::Empty, cause, &next)
@@ -68,7 +68,7 @@ fn without_majority(old_nodes: &[&Node]) -> Problem {
         None => "stop all nodes, run `walctl restore BACKUP --into DIR` on one data node, and start the witness with an empty directory."
             .to_owned(),
     };
-    let next = format!("{MOUNT} If it is lost, {if_lost} See recovery.md.");
+    let next = format!("{MOUNT} If it is lost, {if_lost} See restore.md.");
     let cause = "These nodes have returned with empty directories, so the cluster has lost its majority.";
     problem(Critical, Kind::Empty, cause, &next)
 }
@@ -77,7 +77,7 @@ fn without_majority(old_nodes: &[&Node]) -> Problem {
 fn without_primary(old_nodes: &[&Node]) -> Problem {
     let next = format!(
         "If its data still exists, stop it and mount its volume. Otherwise bring back the other nodes. During a restore, keep the \
-         restored directory, and stop the old node {}, whose directory `walctl merge` can read. See recovery.md.",
+         restored directory, and stop the old node {}, whose directory `walctl merge` can read. See restore.md.",
         Vec::from_iter(old_nodes.iter().map(|node| &*node.address)).join(" and ")
     );
     let cause = "The node has an empty directory, and can join only a cluster that has a primary.";

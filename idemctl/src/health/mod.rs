@@ -2,6 +2,7 @@
 
 mod differences;
 mod empty;
+mod lost;
 mod pair;
 mod prefixes;
 mod problem;
@@ -16,12 +17,9 @@ use serde::Serialize;
 pub(crate) use self::differences::between_nodes;
 pub(crate) use self::prefixes::PrefixRow;
 pub(crate) use self::problem::{Kind, Problem, Severity};
-use crate::horizon::Horizon;
+use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};
 use crate::output::word;
 use crate::survey::{Info, Node, Survey};
-
-/// An older horizon is not shown. It matters only for operations with a longer retention than the default limit.
-const HORIZON_AGE_MS_MAX: u64 = 7 * 86_400_000;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {

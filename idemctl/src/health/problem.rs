@@ -40,6 +40,7 @@ pub(crate) enum Kind {
     Lagging,
     Late,
     Loading,
+    Lost,
     Maxclients,
     Memory,
     Moving,

@@ -42,8 +42,8 @@ pub(super) fn find(survey: &Survey, arguments: &str) -> Vec<Problem> {
 
 fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
     let mut problems = match &survey.primaries()[..] {
-        [(_, primary)] => {
-            let mut problems = of_operations(primary, arguments);
+        [(node, primary)] => {
+            let mut problems = of_operations(&node.address, primary, arguments);
             problems.extend(super::prefixes::of_limits(primary, arguments));
             problems.extend(
                 primary
@@ -61,11 +61,11 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
             let next = if survey.nodes.iter().any(is_hidden) {
                 "Fix the problems of the nodes. The primary may be a node that rejects idemctl, so promote no other."
             } else if survey.cluster.is_some() {
-                "Fix the problems of the nodes. A primary needs a majority of the voters, including a member. If those are lost for good, see recovery.md."
+                "Fix the problems of the nodes. A primary needs a majority of the voters, including a member. If those are lost for good, see repair.md."
             } else if survey.answering().any(|(_, info)| info.is_demoted()) {
                 "If `idemctl failover` was interrupted, run it again with the same --to. Otherwise start the primary, or promote a replica with REPLICAOF NO ONE if it is lost for good."
             } else {
-                "Start the primary, or wait until it has loaded. If it is lost for good, promote a replica with REPLICAOF NO ONE, or `walctl restore` the backup. See recovery.md."
+                "Start the primary, or wait until it has loaded. If it is lost for good, promote a replica with REPLICAOF NO ONE, or `walctl restore` the backup. See restore.md."
             };
             vec![problem(
                 Critical,
@@ -86,7 +86,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
                     cause += &format!(" {} was promoted {} ago.", node.address, duration(horizon.age_ms));
                 }
             }
-            let next = "Check that ADDR names one deployment. If it does, stop the old primary, and `walctl merge` its directory into the new one. See recovery.md.";
+            let next = "Check that ADDR names one deployment. If it does, stop the old primary, and `walctl merge` its directory into the new one. See restore.md.";
             vec![problem(Critical, Kind::SeveralPrimaries, cause, next)]
         }
     };
@@ -135,8 +135,9 @@ fn of_other_replica(replica: Replica, survey: &Survey) -> Option<Problem> {
     })
 }
 
-fn of_operations(primary: &Info, arguments: &str) -> Vec<Problem> {
-    let mut problems = Vec::from_iter(of_abandoned(primary, arguments));
+fn of_operations(address: &str, primary: &Info, arguments: &str) -> Vec<Problem> {
+    let mut problems = super::lost::of_primary(address, primary);
+    problems.extend(of_abandoned(primary, !problems.is_empty(), arguments));
     let expired = primary.number("idem_expired_pending_records");
     if expired > 0 {
         let cause = format!(
@@ -153,7 +154,7 @@ fn of_operations(primary: &Info, arguments: &str) -> Vec<Problem> {
     problems
 }
 
-fn of_abandoned(primary: &Info, arguments: &str) -> Option<Problem> {
+fn of_abandoned(primary: &Info, may_lack_records: bool, arguments: &str) -> Option<Problem> {
     let abandoned = Some(primary.number("idem_abandoned_records")).filter(|count| *count > 0)?;
     let mut cause = format!(
         "The hold of {} has ended without a result.",
@@ -166,6 +167,10 @@ fn of_abandoned(primary: &Info, arguments: &str) -> Option<Problem> {
             " That includes {}, whose earlier attempt the server cannot rule out.",
             counted(forgotten, "forgotten operation")
         );
+        if may_lack_records {
+            next = "First run the `walctl merge` below, which brings lost records back. Then ask the other system whether each \
+                    remaining operation took effect, and resolve it.".to_owned();
+        }
     }
     let left_ms = Some(primary.number("idem_abandoned_nearest_deadline_ms"))
         .filter(|deadline_ms| *deadline_ms > 0)
@@ -395,7 +400,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
             Critical,
             Kind::Electing,
             "This member has restarted, and no other member has proven that its log is complete.",
-            "Start another member. Force a failover only if all others are lost for good: it loses writes if this directory is an old copy. That needs a majority; else see recovery.md.",
+            "Start another member. Force a failover only if all others are lost for good: it loses writes if this directory is an old copy. That needs a majority; else see repair.md.",
         )
         .with_command(format!("idemctl failover {arguments} --force --to {address}")),
         "electing" => problem(
@@ -417,7 +422,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
             Critical,
             Kind::Conflict,
             "The cluster's history lacks committed records of this node, so operations may run twice.",
-            "Stop the applications and this node, and keep every directory. `walctl merge DIR --to PRIMARY` copies its records into the cluster. See recovery.md.",
+            "Stop the applications and this node, and keep every directory. `walctl merge DIR --to PRIMARY` copies its records into the cluster. See restore.md.",
         ),
         "removed" => problem(Warning, Kind::Removed, "The cluster has removed this node.", "Stop it. It can return only with an empty directory."),
         _ => return None,

@@ -25,7 +25,7 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
         "damaged" => (
             Kind::Damaged,
             "The node has found a damaged file, and tries to replace it.",
-            "Do not restart it or replace another node meanwhile. If it lasts, it needs `walctl repair DIR --from BACKUP`. See recovery.md.",
+            "Do not restart it or replace another node meanwhile. If it lasts, it needs `walctl repair DIR --from BACKUP`. See repair.md.",
         ),
         "slow" => (
             Kind::Slow,
@@ -55,7 +55,7 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
         "unreadable" => (
             Kind::Unreadable,
             "The log is too damaged for a start, and the node waits for a copy from the primary.",
-            "Wait, and check its disk. The copy needs a primary, and space beside the old files. If no other node has the data, it needs `walctl repair DIR`. See recovery.md.",
+            "Wait, and check its disk. The copy needs a primary, and space beside the old files. If no other node has the data, it needs `walctl repair DIR`. See repair.md.",
         ),
         _ => return None,
     };
@@ -138,7 +138,7 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
     let backup_age_ms = info.number("backup_age_ms");
     if info.is_serving() && backup_age_ms > BACKUP_AGE_MS_MAX {
         let cause = format!("No backup has been current for {}.", duration(backup_age_ms));
-        let next = "Read the log of walctl fetch, and start it again. After a restore, a forced failover or a promotion, it needs --new-log.";
+        let next = "Read the log of walctl fetch, and start it again. It stops by itself if the server runs on a wrong or an old volume.";
         problems.push(problem(Notice, Kind::Backup, cause, next));
     }
     let expiry_ms = info.number("tls_cert_expiry_time").saturating_mul(1000);

@@ -194,7 +194,7 @@ async fn find_roster(deployment: &Deployment, address: &str) -> Result<(ShardId,
         Some(record) if record.layout.successor(own).is_some() => (
             Kind::Replaced,
             "Another shard has replaced this one.",
-            "Stop its nodes. `walctl merge` copies the records that only they have. See recovery.md.",
+            "Stop its nodes. `walctl merge` copies the records that only they have. See restore.md.",
         ),
         Some(record) if record.layout.current().all(|(id, _)| id != own) => (
             Kind::Removed,
@@ -271,7 +271,7 @@ fn shard_problems(
                         Some("NEW"),
                     ),
                     (None, _) => (
-                        "Start its nodes. If it runs at a new address, run `idemctl shards add`, which loses nothing. Only if its data is lost, `walctl restore` its backup, and run `idemctl shards adopt`. See recovery.md.",
+                        "Start its nodes. If it runs at a new address, run `idemctl shards add`, which loses nothing. Only if its data is lost, `walctl restore` its backup, and run `idemctl shards adopt`. See restore.md.",
                         Some("NEW"),
                     ),
                 };

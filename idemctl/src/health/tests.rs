@@ -89,6 +89,16 @@ fn cases() -> Vec<(String, Status)> {
             "horizon",
             on_primary("idem_horizon_ms:1799395200001 idem_horizon_cause:flush"),
         ),
+        (
+            "deleted",
+            on_primary("idem_destroyed_records:20 idem_last_destruction_ms:1799999700000"),
+        ),
+        (
+            "promoted",
+            on_primary(
+                "idem_horizon_ms:1799999700000 idem_horizon_cause:promotion idem_last_merge_ms:1799999940000",
+            ),
+        ),
         // A horizon of seven days is no longer shown.
         (
             "healthy",

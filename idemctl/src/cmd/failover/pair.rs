@@ -216,7 +216,7 @@ async fn promote(deployment: &Deployment, old: &mut Server, new: &mut Server) ->
 
 /// The proof for step 4. The error continues a sentence about A.
 fn final_position<'a>(old: &'a Info, new: &Info, to: &str) -> std::result::Result<&'a str, String> {
-    const BY_HAND: &str = "follow \"Promote a replica\" in recovery.md";
+    const BY_HAND: &str = "follow \"Promote a replica\" in replication.md";
     let (Some(successor), Some(position)) = (old.upstream(), old.get("wal_position")) else {
         return Err("is not demoted; run the command again".to_owned());
     };
