@@ -1,14 +1,14 @@
-//! `walctl bootstrap` restores a lost cluster, and never one lost volume.
+//! `walctl bootstrap` restores a lost cluster or begins a first log, and never does so for one lost volume or on another day.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, options, reserve_port};
-use idem_testsuite::process::binaries;
 use idem_testsuite::process::kill::Process;
+use idem_testsuite::process::{Idemd, binaries};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use idem_testsuite::walctl;
 use jiff::tz::TimeZone;
@@ -112,4 +112,36 @@ fn only_the_first_node_of_a_new_cluster_restores_and_only_on_the_date() {
     cluster[0].start();
     cluster[1].start();
     assert_replays(&cluster[cluster.wait_until_whole()], 0..20);
+}
+
+/// Runs the command for a single server.
+pub(super) fn bootstrap_alone(
+    mut walctl: Command,
+    source: &str,
+    dir: &Path,
+    days_ago: i64,
+) -> walctl::Output {
+    let date = TimeZone::UTC.to_datetime(Timestamp::now()).date() - days_ago.days();
+    walctl
+        .args(["bootstrap", "--json", source, "--date", &date.to_string()])
+        .args(["--nodes", "a:1", "--node", "a:1", "--into"]);
+    walctl::output(walctl.arg(dir))
+}
+
+#[test]
+fn a_first_log_begins_only_on_the_date_and_only_in_an_empty_directory() {
+    let mut node = Node::new("first", options().option("auto-init", "no"));
+    let dir = node.data.clone();
+    let begin = |days_ago| bootstrap_alone(Command::new(binaries::walctl()), "new", &dir, days_ago);
+    assert!(begin(1).stderr.contains("the UTC date is"));
+    assert!(Idemd::try_start(&node.data, &node.options).is_err());
+
+    let cluster = begin(0).last()["cluster"].clone();
+    node.start();
+    complete(&mut node.client(), 0..10, HOUR_MS);
+    node.kill();
+    assert!(begin(0).stderr.contains("has a log"));
+    node.start();
+    assert_eq!(cluster, node.info("deployment_id"));
+    assert_replays(&node, 0..10);
 }

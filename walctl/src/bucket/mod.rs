@@ -24,7 +24,8 @@
 //! 4. **The log orders the copies,** by the time and the lsn of their last record. A stale backup therefore adds only old
 //!    copies, however late it uploads them, and no wrong clock of a backup machine can hide a newer copy. Where the log has
 //!    branched, a restore [asks](choice::history).
-//! 5. **A restored log has a new cluster id.** A drill thus writes and prunes its own folder, even with production's URL.
+//! 5. **A restored log has a new cluster id.** A drill that wrongly uploads to production's URL thus writes and prunes
+//!    only its own folder. It still leaves the operator of the next restore with a [choice](choice::folder).
 //!
 //! [`prune`] has the rules for removals.
 
@@ -39,6 +40,7 @@ mod upload;
 
 use std::sync::Mutex;
 
+pub(crate) use self::choice::check_has_no_copy;
 pub(crate) use self::download::Download;
 pub(crate) use self::upload::Uploader;
 use crate::terminal::exit::{Error, Result};

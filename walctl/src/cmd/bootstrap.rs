@@ -1,11 +1,13 @@
-//! `walctl bootstrap`: a restore that may run before every start of every node, as an init container does.
+//! `walctl bootstrap`: a restore, or the beginning of a first log, that may run before every start of every node, as an init
+//! container does.
 //!
 //! A node whose volume is lost looks like the first node of a restore. If it restored an old backup, it would stop its
-//! cluster's healing, and a single server would forget all operations since. The command therefore restores only if
+//! cluster's healing, and a single server would forget all operations since. Nodes that have all lost their volumes look like a
+//! new deployment, whose empty log would run every retry again. The command therefore creates a log only if
 //!
 //! 1. this node is the first of its cluster, because only one node may bring data,
 //! 2. its directory has no log,
-//! 3. the operator has asked for a restore today, and
+//! 3. the operator has asked for it today, and
 //! 4. every other node says that it has neither data nor a cluster.
 //!
 //! A silent node may have a cluster, so the command waits for it. That costs nothing, because a new cluster needs all nodes.
@@ -25,7 +27,8 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use super::restore;
+use super::{init, restore};
+use crate::bucket;
 use crate::read::source::Source;
 use crate::read::state::Point;
 use crate::read::verdict;
@@ -33,9 +36,13 @@ use crate::terminal::exit::{Context, Error, Exit, Result};
 use crate::terminal::output::{Output, note};
 
 const HELP: &str = "\
-The Helm chart runs this command before each start of each node. It restores only on the first node, into an empty directory, \
-on the given UTC date, and once all other nodes report on /readyz that they have neither data nor a cluster. Otherwise it exits with 0, \
-and changes nothing. It finishes an interrupted restore on any date. Start the servers with --auto-init no.";
+The Helm chart runs this command before each start of each node. It restores a backup or begins a first log, but only on the first \
+node, in an empty directory, on the given UTC date, and once all other nodes report on /readyz that they have neither data nor a \
+cluster. Otherwise it exits with 0, and changes nothing. It finishes an interrupted restore on any date. Start the servers with \
+--auto-init no.";
+
+/// The source that stands for a first log.
+const FIRST_LOG: &str = "new";
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -53,12 +60,13 @@ const IN_USE_WORDS: [&str; 6] = [
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// The source, as for walctl restore. Without it, the command waits until another one has restored DIR.
+    /// The source, as for walctl restore. `new` begins a first log instead, and `new:URL` does so only if that URL has no copy.
+    /// Without a source, the command waits until another one has restored DIR.
     backup: Option<PathBuf>,
     /// The node's data directory.
     #[arg(long, value_name = "DIR")]
     into: PathBuf,
-    /// Begin a restore only on this UTC date.
+    /// Create a log only on this UTC date.
     #[arg(long, value_name = "YYYY-MM-DD")]
     date: Date,
     /// The metrics ports of all nodes, as HOST:PORT with commas.
@@ -75,7 +83,8 @@ pub(crate) struct Args {
 }
 
 enum Decision {
-    Restore,
+    Create,
+    FinishRestore,
     Skip(String),
     Wait(String),
 }
@@ -87,16 +96,31 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let mut noted = BTreeSet::new();
     loop {
         let reason = match (decide(args)?, &args.backup) {
-            (Decision::Restore, Some(backup)) => {
+            (Decision::Create, Some(source)) if let Some(upload) = first_log(source) => {
+                upload.map_or(Ok(()), bucket::check_has_no_copy)?;
+                return init::run(
+                    &init::Args {
+                        dir: args.into.clone(),
+                    },
+                    out,
+                );
+            }
+            (Decision::FinishRestore, Some(source)) if first_log(source).is_some() => {
+                return Err(Error::usage(format!(
+                    "{} has an unfinished restore; name its source again, and this command finishes it",
+                    args.into.display()
+                )));
+            }
+            (Decision::Create | Decision::FinishRestore, Some(backup)) => {
                 let restore = restore::Args::new(backup, &args.into, args.point.clone(), args.yes);
                 return restore::run(&restore, out);
             }
-            (Decision::Restore, None) => {
+            (Decision::Create | Decision::FinishRestore, None) => {
                 format!("another walctl has not restored {} yet", args.into.display())
             }
             (Decision::Wait(reason), _) => reason,
             (Decision::Skip(reason), _) => {
-                note!("not restoring, because {reason}");
+                note!("not creating a log, because {reason}");
                 return Ok(Exit::Clean);
             }
         };
@@ -107,24 +131,33 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     }
 }
 
+/// `None` for a backup. For a first log, the URL that must have no copy, if the source names one.
+fn first_log(source: &Path) -> Option<Option<&str>> {
+    match source.to_str()?.strip_prefix(FIRST_LOG)? {
+        "" => Some(None),
+        rest => rest.strip_prefix(':').map(Some),
+    }
+}
+
 fn decide(args: &Args) -> Result<Decision> {
     let (first, others) = args.nodes.split_first().expect("--nodes is required");
     if args.node != *first {
         return Ok(Decision::Skip(format!("this node copies its data from {first}")));
     }
     match contents(&args.into)? {
-        Contents::UnfinishedRestore => return Ok(Decision::Restore),
+        Contents::UnfinishedRestore => return Ok(Decision::FinishRestore),
         Contents::Log => return Ok(Decision::Skip(format!("{} has a log", args.into.display()))),
         Contents::Nothing => {}
     }
     let today = TimeZone::UTC.to_datetime(Timestamp::now()).date();
     if today != args.date {
         return Ok(Decision::Skip(format!(
-            "the restore is for {}, and the UTC date is {today}",
+            "that is allowed only on {}, and the UTC date is {today}. The node joins its cluster, or waits. If all volumes are lost, \
+             restore a backup with today's date",
             args.date
         )));
     }
-    let mut decision = Decision::Restore;
+    let mut decision = Decision::Create;
     for node in others {
         match is_in_use(node) {
             Ok(false) => {}

@@ -27,7 +27,7 @@ Example:
 #[command(after_help = HELP)]
 pub(crate) struct Args {
     /// The server's data directory or mount point. It must have no data.
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
