@@ -93,7 +93,7 @@ backup:
   uploadKeep: 7d
   # When a CronJob reads the whole backup.
   verifySchedule: "17 3 * * *"
-  # Each shard's --new-log, such as {"0": "ID"}. It may stay after the new backup has begun.
+  # Each shard's --new-log, such as {"0": "ID"}. Only a backup that has stopped and names this value needs it. It may stay.
   newLog: {}
   # Each backup's volume.
   storage:
@@ -102,13 +102,13 @@ backup:
   resources:
     requests: {cpu: 250m, memory: 256Mi}
 
-# Creates the release from a backup: see the README.
+# Gives empty nodes their log: a backup, or without `from` a first log, which runs every retry again. See the README.
 restore:
   # The URL of backup.upload, pvc/CLAIM for a backup's volume, or a path in the first node's pod.
   # A separate pod reads a claim, and also mounts the first node's volume. If it cannot attach that, delete the first node's pod.
   # A list has the exact source of each shard.
   from: ""
-  # Today's UTC date, as YYYY-MM-DD. On other days, no node restores.
+  # Required: the UTC date of the install, as YYYY-MM-DD. On other days, empty nodes join their cluster or wait. It may stay.
   date: ""
   # An earlier moment, such as 2027-01-31T14:05:00Z.
   toTime: ""

@@ -123,17 +123,39 @@ volumeMounts:
 envFrom: [{{ with .Values.bucket.secret }}{secretRef: {name: {{ . }}}}{{ end }}]
 {{- end }}
 
-{{- /* (list $ SHARD): the shard's entry of restore.from, or nothing. */}}
+{{- /*
+(list $ SHARD): "yes" if an upgrade with the present restore.date adds the shard to a running release, or has done so.
+A lost shard may lack its StatefulSet too, so the first shard's StatefulSet records how many shards the release has.
+*/}}
+{{- define "idemd.isAdded" -}}
+{{- $root := first . }}
+{{- $name := include "idemd.name" $root }}
+{{- $namespace := $root.Release.Namespace }}
+{{- with lookup "apps/v1" "StatefulSet" $namespace (printf "%s-%d" $name (last .)) }}
+  {{- if eq (dig "metadata" "annotations" "idemd/added-on" "never" .) $root.Values.restore.date }}yes{{ end }}
+{{- else }}
+  {{- $installed := dig "metadata" "annotations" "idemd/shards" "" (lookup "apps/v1" "StatefulSet" $namespace (print $name "-0")) }}
+  {{- if and $installed (ge (last .) (atoi $installed)) }}yes{{ end }}
+{{- end }}
+{{- end }}
+
+{{- /* (list $ SHARD): the shard's entry of restore.from, or nothing. An added shard owns no slot, so it has nothing to restore. */}}
 {{- define "idemd.restoreFrom" -}}
 {{- $from := (first .).Values.restore.from }}
-{{- if not $from }}
+{{- if or (not $from) (include "idemd.isAdded" .) }}
 {{- else if kindIs "slice" $from }}{{ index $from (last .) }}
 {{- else if contains "://" $from }}{{ include "idemd.shardUrl" (list (first .) $from (last .)) }}
 {{- else }}{{ $from }}
 {{- end }}
 {{- end }}
 
-{{- /* (list $ SHARD POD SOURCE…): the command that restores the shard's first node if the shard is new. */}}
+{{- /* (list $ SHARD): the source for `walctl bootstrap` that begins a first log. A removed shard may have left copies to an added one. */}}
+{{- define "idemd.firstLog" -}}
+{{- $upload := (first .).Values.backup.upload -}}
+new{{ if and $upload (not (include "idemd.isAdded" .)) }}:{{ include "idemd.shardUrl" (list (first .) $upload (last .)) }}{{ end }}
+{{- end }}
+
+{{- /* (list $ SHARD POD SOURCE…): the command that gives the shard's first node a log, if all nodes are empty on restore.date. */}}
 {{- define "idemd.bootstrap" -}}
 {{- $root := first . -}}
 command: [/usr/bin/walctl, bootstrap]

@@ -1,4 +1,4 @@
-{{- /* This file renders nothing. It rejects values that would stop a shard. */}}
+{{- /* This file renders nothing. It rejects values that would stop a shard, or leave it waiting. */}}
 {{- $name := include "idemd.name" . }}
 {{- $lengthMax := ternary 41 48 .Values.backup.enabled }}
 {{- if gt (len $name) $lengthMax }}
@@ -14,14 +14,31 @@
     {{- end }}
   {{- end }}
 {{- end }}
-{{- with .Values.restore.from }}
-  {{- if not $.Values.restore.date }}
-    {{- fail "restore.from needs restore.date: today's UTC date, as YYYY-MM-DD." }}
+{{- $today := dateInZone "2006-01-02" now "UTC" }}
+{{- if not .Values.restore.date }}
+  {{- fail (replace "TODAY" $today `restore.date is missing. The nodes create a log only on that UTC date, so that lost volumes never become an empty cluster.
+
+If these callers have used idemd before, restore their backup:
+
+  restore: {from: s3://BUCKET/PATH, date: "TODAY"}
+
+Only for a new deployment, begin a first log. It knows no earlier operation, so it runs every retry again:
+
+  restore: {date: "TODAY"}`) }}
+{{- end }}
+{{- $count := 0 }}
+{{- range $shard := until (int .Values.shards) }}
+  {{- if not (include "idemd.isAdded" (list $ $shard)) }}
+    {{- $count = add1 $count }}
+  {{- else if and (ne $.Values.restore.date $today) (not (lookup "apps/v1" "StatefulSet" $.Release.Namespace (printf "%s-%d" $name $shard))) }}
+    {{- fail (printf "A new shard begins its log only on restore.date. Set it to today's UTC date, %s." $today) }}
   {{- end }}
-  {{- $count := int $.Values.shards }}
-  {{- if kindIs "slice" . }}{{ $count = len . }}{{ else if not (contains "://" .) }}{{ $count = 1 }}{{ end }}
-  {{- if ne $count (int $.Values.shards) }}
-    {{- fail (printf "restore.from needs a source for each shard, but has %d. After a restore, remove it." $count) }}
+{{- end }}
+{{- with .Values.restore.from }}
+  {{- $sources := $count }}
+  {{- if kindIs "slice" . }}{{ $sources = len . }}{{ else if not (contains "://" .) }}{{ $sources = 1 }}{{ end }}
+  {{- if ne (int $sources) (int $count) }}
+    {{- fail (printf "restore.from needs a source for each shard, but has %d. After a restore, remove it." $sources) }}
   {{- end }}
   {{- /* A path is another directory in each shard's pod. */}}
   {{- range $source := ternary . list (kindIs "slice" .) }}
@@ -36,7 +53,7 @@
 {{- if and .Values.backup.upload (not .Values.backup.enabled) }}
   {{- fail "backup.upload needs backup.enabled=true." }}
 {{- end }}
-{{- $servingShards := 0 }}
+{{- $servingFirstLogs := 0 }}
 {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
   {{- if eq .spec.serviceName $name }}
     {{- $flags := (first .spec.template.spec.containers).args }}
@@ -46,11 +63,12 @@
       {{- fail "A sharded node does not start without clusterEnabled. Keep clusterEnabled=true." }}
     {{- else if ne (has (printf "--cluster-name=%s" .metadata.name) $flags) (eq (int $.Values.nodesPerShard) 3) }}
       {{- fail "An upgrade cannot change nodesPerShard. Keep the old value." }}
-    {{- else if and .spec.template.spec.initContainers (not .status.readyReplicas) (not $.Values.restore.from) }}
-      {{- fail (printf "%s is not ready, so its restore may be unfinished. Keep restore.from, or it would begin an empty log." .metadata.name) }}
     {{- end }}
-    {{- if and .status.readyReplicas (not .spec.template.spec.initContainers) }}
-      {{- $servingShards = add1 $servingShards }}
+    {{- $beginsFirstLog := hasPrefix "new" (first (first .spec.template.spec.initContainers).args) }}
+    {{- if and .status.readyReplicas $beginsFirstLog }}
+      {{- $servingFirstLogs = add1 $servingFirstLogs }}
+    {{- else if not (or .status.readyReplicas $beginsFirstLog $.Values.restore.from (ne $.Values.restore.date $today)) }}
+      {{- fail (printf "%s still waits for its restore, and without restore.from it would begin an empty log today. Keep restore.from until it is ready." .metadata.name) }}
     {{- end }}
     {{- range $flags }}
       {{- if and (hasPrefix "--announce=" .) (ne . (printf "--announce=$(POD).%s:6379" (include "idemd.domain" $))) }}
@@ -59,6 +77,6 @@
     {{- end }}
   {{- end }}
 {{- end }}
-{{- if and .Values.restore.from (eq $servingShards (int .Values.shards)) }}
+{{- if and .Values.restore.from (eq (int $servingFirstLogs) (int .Values.shards)) }}
   {{- fail "This release has a log, so it would not restore. Follow \"Restore\" in the chart's README from its beginning." }}
 {{- end }}

@@ -18,7 +18,8 @@ spec:
 
 {{- range $shard := until (int .Values.shards) }}
 {{- $labels := printf "%s\napp.kubernetes.io/component: server\nshard: '%d'" (include "idemd.labels" $) $shard | fromYaml | toJson }}
-{{- $own := dict "dir" "/data/idemd" "bind" "0.0.0.0" "port" 6379 "metrics-port" 9379 "users-file" "/secrets/users.acl" }}
+{{- /* An empty log would run every retry again, so only the init container begins one. */}}
+{{- $own := dict "auto-init" "no" "dir" "/data/idemd" "bind" "0.0.0.0" "port" 6379 "metrics-port" 9379 "users-file" "/secrets/users.acl" }}
 {{- if or $isReplicated $.Values.clusterEnabled }}
   {{- $own = merge $own (dict "announce" (printf "$(POD).%s:6379" (include "idemd.domain" $)) "cluster-secret-file" "/secrets/cluster.secret") }}
 {{- end }}
@@ -28,11 +29,7 @@ spec:
 {{- if $.Values.clusterEnabled }}
   {{- $own = set $own "cluster-enabled" true }}
 {{- end }}
-{{- $source := include "idemd.restoreFrom" (list $ $shard) }}
-{{- if $source }}
-  {{- /* If no restore runs, the nodes must wait, and not begin an empty log. */}}
-  {{- $own = set $own "auto-init" "no" }}
-{{- end }}
+{{- $source := include "idemd.restoreFrom" (list $ $shard) | default (include "idemd.firstLog" (list $ $shard)) }}
 {{- if $.Values.tlsSecret }}
   {{- $own = merge (dict "port" "off" "tls-port" 6379 "tls-replication" true) $own }}
   {{- $own = merge $own (dict "tls-cert-file" "/secrets/tls.crt" "tls-key-file" "/secrets/tls.key" "tls-ca-cert-file" "/secrets/ca.crt") }}
@@ -56,6 +53,11 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}-{{ $shard }}
   labels: {{ $labels }}
+  annotations:
+    idemd/shards: {{ quote $.Values.shards }}
+  {{- if include "idemd.isAdded" (list $ $shard) }}
+    idemd/added-on: {{ quote $.Values.restore.date }}
+  {{- end }}
 spec:
   serviceName: {{ $name }}
   replicas: {{ $.Values.nodesPerShard }}
@@ -72,7 +74,6 @@ spec:
       {{- include "idemd.pod" (dict "root" $ "keys" $keys "tls" $.Values.tlsSecret "affinity" $affinity "hasBucket" (contains "://" $source)) | nindent 6 }}
       # The switchover and the last sync have timeouts of 39 seconds in total.
       terminationGracePeriodSeconds: 60
-      {{- if $source }}
       initContainers:
         - name: restore
           env:
@@ -82,10 +83,11 @@ spec:
           {{- include "idemd.bootstrap" (list $ $shard "$(POD)") | nindent 10 }}
           {{- else }}
           {{- include "idemd.bootstrap" (list $ $shard "$(POD)" $source) | nindent 10 }}
+          {{- end }}
+          {{- if contains "://" $source }}
           {{- include "idemd.bucketLogin" $ | nindent 10 }}
           {{- end }}
           {{- include "idemd.container" (list $ "data") | nindent 10 }}
-      {{- end }}
       containers:
         - name: idemd
           command: [/usr/bin/idemd]
