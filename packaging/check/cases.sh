@@ -106,18 +106,15 @@ watchdog() {
 
 lose_disk() { on "$1" 'systemctl stop idemd; rm -r /var/lib/idemd/*'; }
 
-# Prints the new log's name.
-restore_on() { on "$1" "$(block recovery-variables; block restore)" | grep -oP -- '--new-log \K\w+'; }
-
 backup_and_restore() {
-    local variables='NAME=payments NODES=127.0.0.1:6379 LOGIN=' log
+    local variables='NAME=payments NODES=127.0.0.1:6379 LOGIN='
     on 1 "$variables; $(block backup-start)"
     wait_until on 1 "$variables; $(block backup-check)"
     prints idemd on 1 stat -c %U /var/backups/idemd/payments/current/control
     on 1 'systemctl is-active idemd-verify@payments.timer; systemctl start idemd-verify@payments'
     lose_disk 1
-    log=$(restore_on 1)
-    on 1 "$variables LOG=$log; $(block backup-new-log)"
+    on 1 "$(block restore)"
+    wait_until on 1 'test -e /var/backups/idemd/payments/current.until-*Z'
     has_the_record
     wait_until on 1 "$variables; $(block backup-check)"
 }
@@ -165,7 +162,7 @@ cluster() {
 }
 
 cluster_backup() {
-    local n variables log
+    local n variables
     variables=$(block backup-variables)
     cp "$work"/1/root/{gateway,replica}.password "$work/4/root/"
     on 4 "$(block install; block addresses; block cluster-gateway)"
@@ -177,9 +174,10 @@ cluster_backup() {
     # The machines have no SSH server.
     on 1 'mkdir -p /var/backups/idemd'
     cp -a "$work/4/var/backups/idemd/payments" "$work/1/var/backups/idemd/"
-    log=$(restore_on 1)
+    on 1 "$(block restore)"
     for n in 2 3; do on $n 'systemctl start idemd'; done
-    on 4 "$variables LOG=$log; $(block backup-new-log)"
+    on 4 'systemctl start idemd-backup@payments'
+    wait_until on 4 'test -e /var/backups/idemd/payments/current.until-*Z'
     prints receipt on 1 "$(block addresses; block connect)
         idemctl inspect \$A:6380 \$login drill:1"
     wait_until on 4 "$variables; $(block backup-check)"

@@ -67,7 +67,7 @@ on() {
 
 # Prints the code block of the manuals that follows `<!-- check: NAME -->`.
 block() {
-    sed -n "/^<!-- check: $1 -->/,/^\`\`\`\$/p" "$here/../../docs/"{tutorials/deployment,guides/backup,guides/recovery,guides/gateway}.md | sed '1,2d;$d' | grep . ||
+    sed -n "/^<!-- check: $1 -->/,/^\`\`\`\$/p" "$here/../../docs/"{tutorials/deployment,guides/backup,guides/restore,guides/gateway}.md | sed '1,2d;$d' | grep . ||
         echo "echo 'the block $1 is missing'; false"
 }
 

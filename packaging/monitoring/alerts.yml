@@ -42,7 +42,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has several primaries, so operations can run twice."
-          description: Stop the old primary, then follow "Promote a replica" in docs/guides/recovery.md.
+          description: Stop the old primary, then follow "Promote a replica" in docs/guides/replication.md.
 
       # With key-prefixes, the label `prefix` lets Alertmanager route this alert and the next two to a team.
       # Forgotten operations are left to IdemOperationsInDoubt. A retry often heals an abandoned operation, so the alert waits.
@@ -97,7 +97,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has lost operations to DEL, SET, EXPIRE, PERSIST or a flush, so they can run again."
-          description: Find the user and the keys with "destroyed" in the server's log, and run `walctl merge --undelete-since` on a node's own directory, which undoes a DEL or a flush. See recovery.md.
+          description: Find the user and the keys with "destroyed" in the server's log, and run `walctl merge --undelete-since` on a node's own directory, which undoes all but SET, and lists the keys that SET has overwritten. See undo-a-deletion.md.
 
       - alert: IdemRefusedCompletions
         expr: increase(idem_completes_total{outcome="refused"}[10m]) > 0

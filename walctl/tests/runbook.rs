@@ -22,7 +22,8 @@ fn every_runbook_command_prints_the_documented_output() {
 
 #[test]
 fn every_recovery_command_prints_the_documented_output() {
-    check_text(&read("docs/guides/recovery.md"), 1);
+    check_text(&read("docs/guides/repair.md"), 1);
+    check_text(&read("docs/guides/restore.md"), 1);
 }
 
 #[test]

@@ -79,7 +79,7 @@ pub enum LinkError {
     /// The primary has started from an old copy of a directory.
     #[error(
         "the primary lacks the committed records from lsn {shared} to {committed}, so it has started from an old copy of \
-         a directory. The replica keeps its data and stops serving. `walctl merge` copies those records back; see recovery.md"
+         a directory. The replica keeps its data and stops serving. `walctl merge` copies those records back; see restore.md"
     )]
     Conflict {
         /// The end of the records that both logs have.

@@ -21,7 +21,7 @@ use crate::state::{Incarnation, State, VOTERS_MAX, voter};
 const NO_DATA: &str = "\
 forming the cluster: no node has data, and auto-init is off. If the data exists, stop the nodes and mount their volumes. \
 If it is lost, stop one data node, and run `walctl restore BACKUP --into DIR` there. Only for a new deployment, run \
-`walctl init DIR` instead. See recovery.md";
+`walctl init DIR` instead. See restore.md";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
@@ -83,7 +83,7 @@ pub(crate) fn decide(own: Applicant<'_>, contacts: &Contacts, auto_init: bool) -
     }
     if let Some(node) = present.iter().find(|node| node.forming.must_join) {
         return Decision::Wait(format!(
-            "forming the cluster: {} belonged to a cluster, and waits for a node that has its register. If no such node is left, see recovery.md",
+            "forming the cluster: {} belonged to a cluster, and waits for a node that has its register. If no such node is left, see repair.md",
             node.endpoint.address
         ));
     }
@@ -162,7 +162,7 @@ fn meet(own: Applicant<'_>, peer: &NodeAddress, state: &State) -> Decision {
             "this node has data, and cluster {cluster} has formed without that data. Keep this directory. If it was restored or \
              repaired to replace that cluster, stop the old node {}, give that node a new directory, and start both again. \
              `walctl merge` can then read the old node's directory. If that cluster must stay, `walctl merge` this directory \
-             into it instead, and give this node a new one. See recovery.md",
+             into it instead, and give this node a new one. See restore.md",
             peer.client
         ))
     } else if is_voter {
@@ -174,12 +174,12 @@ fn meet(own: Applicant<'_>, peer: &NodeAddress, state: &State) -> Decision {
         Decision::Wait(format!(
             "this directory is empty, but the node at {address} is a member of cluster {cluster}. Check that its volume is \
              mounted. This node replaces the member once another member is the primary. If most nodes have lost their data, \
-             run `walctl repair DIR --new-cluster` on the survivor; see recovery.md"
+             run `walctl repair DIR --new-cluster` on the survivor; see repair.md"
         ))
     } else if state.voter_at(address).is_some() {
         Decision::Wait(format!(
             "waiting to replace the node at {address} in cluster {cluster}; this needs a majority of its voters. \
-             If most of them are lost, run `walctl repair DIR --new-cluster` on the survivor; see recovery.md"
+             If most of them are lost, run `walctl repair DIR --new-cluster` on the survivor; see repair.md"
         ))
     } else {
         Decision::Wait(format!(

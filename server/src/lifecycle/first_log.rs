@@ -19,7 +19,7 @@ pub(super) fn check_empty(options: &Options) -> Result<(), StartError> {
         exit: Exit::Refused,
         message: format!(
             "refused: {dir} has no log, and auto-init is off; nothing was changed.\n\
-             Next, take one of these ways, and start the server again (see recovery.md):\n  \
+             Next, take one of these ways, and start the server again (see restore.md):\n  \
              if the data exists, mount its volume, or correct the option dir\n  \
              if the data is lost: walctl restore BACKUP --into {dir}\n  \
              only for a new deployment: walctl init {dir}"

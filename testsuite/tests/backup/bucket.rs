@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
+use idem_testsuite::certificates::Authority;
 use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, digest, options};
 use idem_testsuite::process::Idemd;
@@ -12,6 +14,7 @@ use idem_testsuite::progress::Progress;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl::{self, Output};
 
+use super::bootstrap::bootstrap_alone;
 use super::check;
 use super::fetch::Fetch;
 use super::s3::{S3, URL};
@@ -42,7 +45,10 @@ impl Site {
 
     /// Brings the backup `name` up to date with `node`, and uploads it once.
     fn try_upload(&self, node: &Node, name: &str) -> Output {
-        let mut command = self.s3.walctl();
+        self.try_upload_with(self.s3.walctl(), node, name)
+    }
+
+    fn try_upload_with(&self, mut command: Command, node: &Node, name: &str) -> Output {
         command
             .args(["fetch", "--json", &node.address.to_string(), "--upload", URL])
             .args(["--until-lsn", &node.info("wal_lsn"), "--into"])
@@ -497,7 +503,7 @@ fn only_expired_copies_of_the_own_log_are_removed() {
     let production = site.s3.objects();
     let folder = format!("{URL}/{}", name(stale.first().unwrap().parent().unwrap()));
 
-    // A drill restores, and uploads with production's URL.
+    // A drill restores, and wrongly uploads with production's URL.
     site.assert_restores(URL, "", "third", end);
     assert_eq!(site.try_upload(&site.start_restored(), "drill").code, 0);
     let refused = site.restore(URL, "--yes");
@@ -505,6 +511,12 @@ fn only_expired_copies_of_the_own_log_are_removed() {
         refused.code == 1 && refused.stderr.contains(&format!("{folder} has copies from")),
         "{refused:?}"
     );
+    for origin in [
+        "began as a new log\n".to_owned(),
+        format!("was restored from {folder}\n"),
+    ] {
+        assert!(refused.stderr.contains(&origin), "{refused:?}");
+    }
 
     // A backup that has stayed behind uploads its copy anew.
     fs::remove_dir_all(site.s3.path(stale.first().unwrap())).unwrap();
@@ -647,4 +659,76 @@ fn root_follows_no_symlink_to_the_directory_of_another_owner() {
             assert_eq!(files::tree(&victim).len(), 1);
         }
     }
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn a_first_log_is_refused_if_the_bucket_has_a_copy_or_cannot_tell() {
+    let site = Site::new();
+    let begin = |name| bootstrap_alone(site.s3.walctl(), &format!("new:{URL}"), &site.path(name), 0);
+    assert_eq!(begin("first").code, 0);
+    site.upload("backup");
+    let refusal = begin("second");
+    assert!(
+        refusal.code == 1 && refusal.stderr.contains("Restore that copy"),
+        "{refusal:?}"
+    );
+    site.s3.refuse(|_| true);
+    assert!(begin("second").stderr.contains("cannot list"));
+    assert!(site.path("first/control").exists() && !site.path("second").exists());
+}
+
+/// The variable of the guide's table that has this name.
+fn documented(name: &str) -> (&str, &'static str) {
+    let guide = include_str!("../../../docs/guides/region-loss.md");
+    let (_, rest) = guide.split_once(&format!("`{name}=")).unwrap();
+    (name, rest.split_once('`').unwrap().0)
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn the_documented_variables_suit_object_lock_and_a_bucket_without_bulk_deletes() {
+    let site = Site::new();
+    site.s3.refuse(|head| {
+        let lacks_checksum = head.starts_with("put ") && !head.contains("x-amz-checksum-sha256");
+        lacks_checksum || (head.starts_with("post ") && head.contains("?delete"))
+    });
+    let [checksum, single_deletes] = ["AWS_CHECKSUM_ALGORITHM", "AWS_DISABLE_BULK_DELETE"].map(documented);
+    let upload = |name, variables: &[(&str, &str)]| {
+        let mut command = site.s3.walctl();
+        command.envs(variables.iter().copied());
+        site.try_upload_with(command, &site.primary, name)
+    };
+    assert_eq!(upload("old", &[]).code, 1);
+    assert_eq!(upload("old", &[checksum]).code, 0);
+    site.s3.age(100 * DAY);
+    site.primary.ask("SET later 1");
+    assert!(upload("new", &[checksum]).stderr.contains("the old ones stay"));
+    assert_eq!(site.generations().len(), 2);
+    assert_eq!(upload("new", &[checksum, single_deletes]).code, 0);
+    assert_eq!(site.generations().len(), 1);
+}
+
+#[test]
+#[ignore = "needs rclone"]
+fn the_documented_variable_makes_walctl_trust_a_private_ca() {
+    let primary = Node::primary(options());
+    let identity = Authority::new(primary.dir.path(), "ca").issue("bucket");
+    let flags = [("cert", &identity.cert), ("key", &identity.key)]
+        .map(|(name, file)| format!("--{name}={}", file.display()));
+    let site = Site {
+        primary,
+        s3: S3::start_with(&flags),
+    };
+    let [(endpoint, url), ..] = site.s3.env();
+    let upload = |variable: &str| {
+        let mut command = site.s3.walctl();
+        command
+            .env(endpoint, url.replace("http:", "https:"))
+            .env(variable, &identity.ca);
+        site.try_upload_with(command, &site.primary, "backup")
+    };
+    assert_eq!(upload("UNRELATED").code, 1);
+    let trusting = upload(documented("SSL_CERT_FILE").0);
+    assert_eq!(trusting.code, 0, "{trusting:?}");
 }

@@ -13,6 +13,8 @@ use crate::results::support::result_files;
 /// This machine has the CA, the backups and the gateway.
 const OUTSIDE: u8 = 5;
 const CLUSTER: [u8; 3] = [1, 2, 3];
+/// The id in the guides' examples.
+const EXAMPLE_ID: &str = "5f0c8a3e9b1d4c7e8a2b6d4f1e3c5a70";
 
 fn require_tools() {
     for tool in ["openssl", "redis-cli", "curl"] {
@@ -77,7 +79,7 @@ fn recover(machines: &mut Machines, nodes: &[u8], variables: &str, script: &str)
     machines.mount_backups(OUTSIDE, *first);
     let output = machines.on(
         *first,
-        &format!("{variables}\nBACKUP=/var/backups/idemd/$NAME\n{script}"),
+        &format!("{variables}\n{}", script.replace("idemd/payments", "idemd/$NAME")),
     );
     for n in others {
         machines.on(*n, "systemctl start idemd");
@@ -108,11 +110,8 @@ fn restore(machines: &mut Machines, nodes: &[u8], variables: &str) -> Report {
 }
 
 fn begin_new_backup(machines: &mut Machines, variables: &str, report: &Report) {
-    let cluster = &report.cluster;
-    machines.on(
-        OUTSIDE,
-        &format!("{variables}\nLOG={cluster}\n{}", block("backup-new-log")),
-    );
+    let script = block("backup-new-log").replace(EXAMPLE_ID, &report.cluster);
+    machines.on(OUTSIDE, &format!("{variables}\n{script}"));
 }
 
 fn deployment(machines: &mut Machines) -> String {
@@ -193,9 +192,10 @@ fn a_cluster_is_deployed_backed_up_and_restored() {
         &format!("rm node.*\n{}{}", block("addresses"), block("connect")),
     );
     assert!(operate(&mut machines, "idemctl inspect $A:6380 $login drill:1").contains("receipt"));
-    machines.on(OUTSIDE, &format!("ID={new}\n{}", block("restore-gateway")));
+    machines.on(OUTSIDE, &block("restore-gateway").replace(EXAMPLE_ID, &new));
     assert_eq!((replays(&mut machines), effects.try_iter().count()), (2, 1));
-    begin_new_backup(&mut machines, &variables, &report);
+    // Unlike systemd, `Machines` does not restart a backup that has found no primary.
+    machines.on(OUTSIDE, "systemctl restart idemd-backup@payments");
     wait_for_backup(&mut machines, &variables);
     assert!(new != old && new == deployment(&mut machines), "{old} {new}");
 }
@@ -316,26 +316,20 @@ fn a_flush_is_undone_by_a_merge_and_by_going_back_in_time() {
     machines.mount_backups(OUTSIDE, 1);
     let merge = |machines: &mut Machines, name: &str, flags: &str| {
         let command = block(name).replace("$login", &format!("$login --yes {flags}"));
-        let paths = "ADDR=$A:6380 BACKUP=/var/backups/idemd/$NAME SOURCE=/var/lib/idemd.old";
-        operate(machines, &format!("{variables}{paths} TIME={time}\n{command}"))
+        operate(machines, &command.replace("2027-01-31T14:05:00Z", time.trim()))
     };
     assert!(send(&mut machines, "EXISTS op").ends_with("0\n"));
     merge(&mut machines, "merge-undelete", "");
     assert!(send(&mut machines, "IDEM op BEGIN f retry 600000").contains("receipt"));
-    let old = deployment(&mut machines);
 
     machines.on(1, &block("put-aside"));
     // No terminal can confirm the loss of the later record.
-    let restore = block("restore-earlier").replace("--to-lsn", "--yes --to-lsn");
+    let restore = block("restore-earlier").replace("--to-lsn 81920", "--yes --to-lsn $LSN");
     let lsn = "LSN=$(walctl merge /var/lib/idemd.old --to a:1 2>&1 | grep -oP 'the lsn \\K[0-9]+' || true)";
     recover(&mut machines, &[1], &format!("{variables}{lsn}"), &restore);
     assert!(send(&mut machines, "IDEM last BEGIN f retry 600000").contains("receipt"));
     assert!(send(&mut machines, "EXISTS later").ends_with("0\n"));
-    merge(
-        &mut machines,
-        "merge",
-        &format!("--no-undelete --source-deployment {old}"),
-    );
+    merge(&mut machines, "merge", "--no-undelete");
     assert!(send(&mut machines, "IDEM later BEGIN f retry 600000").contains("receipt"));
 }
 

@@ -26,7 +26,9 @@ pub(super) fn block(name: &str) -> String {
             "tutorials/deployment.md",
             "guides/backup.md",
             "guides/gateway.md",
-            "guides/recovery.md",
+            "guides/repair.md",
+            "guides/restore.md",
+            "guides/undo-a-deletion.md",
             "guides/region-loss.md",
             "guides/replication.md",
         ]

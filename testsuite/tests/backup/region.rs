@@ -8,7 +8,7 @@ use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::wait::wait_until;
 
 use super::machines::{Machines, block};
-use super::s3::{S3, URL};
+use super::s3::S3;
 use crate::results::support::{HOUR_MS, assert_replays, complete, fill_file};
 
 const BACKUP: u8 = 1;
@@ -50,10 +50,10 @@ impl Region {
         std::thread::sleep(Duration::from_secs(5));
     }
 
-    /// Restores on a machine, after commands that set `BACKUP`, and starts a server there.
-    fn restore(&mut self, machine: u8, preparation: &str) -> Node {
-        let restore = block("restore").replace("systemctl start idemd", "");
-        self.machines.on(machine, &format!("{preparation}{restore}"));
+    /// Runs a restore on a machine, and starts a server there.
+    fn restore(&mut self, machine: u8, script: &str) -> Node {
+        self.machines
+            .on(machine, &script.replace("systemctl start idemd", ""));
         let mut node = Node::new("restored", options());
         node.data = self.machines.path(machine, "var/lib/idemd");
         node.start();
@@ -85,7 +85,7 @@ fn a_distant_backup_is_restored() {
     complete(&mut region.primary.client(), 100..200, HOUR_MS);
     region.fail();
 
-    let restored = region.restore(BACKUP, &block("recovery-variables"));
+    let restored = region.restore(BACKUP, &block("restore"));
     assert_replays(&restored, 0..100);
     let lost = count_lost(&restored, 100..200, created);
     println!("a distant backup: {lost} of 200 operations lost");
@@ -95,12 +95,9 @@ fn a_distant_backup_is_restored() {
 #[ignore = "needs rclone"]
 fn object_storage_is_restored() {
     let (mut region, s3) = (Region::new(0..100), S3::start());
-    let [endpoint, key_id, secret] = s3.env().map(|(_, value)| value);
-    let variables =
-        format!("NAME=payments URL={URL} REGION=here ENDPOINT={endpoint} KEY_ID={key_id} SECRET={secret}\n");
-    region
-        .machines
-        .on(BACKUP, &(variables.clone() + &block("upload-start")));
+    let variables = s3.env().map(|(name, value)| format!("{name}={value}")).join(" ");
+    let login = format!("NAME=payments; printf '%s\\n' {variables} >> /etc/idemd/backup-$NAME.env\n");
+    region.machines.on(BACKUP, &(login + &block("upload-start")));
     let journal = region.machines.path(BACKUP, "journal");
     wait_until("a copy is complete", || {
         fs::read_to_string(&journal).unwrap().contains("uploaded")
@@ -109,7 +106,7 @@ fn object_storage_is_restored() {
     complete(&mut region.primary.client(), 100..200, HOUR_MS);
     region.fail();
 
-    let restored = region.restore(SPARE, &(variables + &block("upload-restore")));
+    let restored = region.restore(SPARE, &format!("export {variables}\n{}", block("upload-restore")));
     assert_replays(&restored, 0..100);
     assert_eq!(count_lost(&restored, 100..200, created), 100);
 }

@@ -52,7 +52,7 @@ fn the_guide_replaces_a_segment_without_loss() {
         assert_eq!(walctl::verify(&node.data).code, 4);
         // The test starts the server itself.
         let repair = block("repair").replace("systemctl start idemd", "");
-        machines.on(1, &(block("recovery-variables") + &repair));
+        machines.on(1, &repair);
         let diff = walctl::run("diff", &node.data, &[intact.to_str().unwrap(), "--exact"]);
         assert_eq!(diff.code, 0, "{diff:?}");
 

@@ -1,4 +1,4 @@
-//! A real S3 server, and a proxy in front of it that counts bytes and can cut an upload.
+//! A real S3 server, and a proxy in front of it that counts bytes, and can cut an upload or refuse requests.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -6,8 +6,8 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use idem_testsuite::http::Connection;
@@ -33,10 +33,16 @@ struct Traffic {
     sent_bytes: AtomicU64,
     /// The proxy closes each connection that would exceed this total.
     sent_bytes_max: AtomicU64,
+    refuses: OnceLock<fn(&str) -> bool>,
 }
 
 impl S3 {
     pub(super) fn start() -> S3 {
+        S3::start_with(&[])
+    }
+
+    /// `flags` are further ones of rclone.
+    pub(super) fn start_with(flags: &[String]) -> S3 {
         require::program("rclone");
         let dir = TestDir::in_memory("s3", 1, 1 << 30);
         fs::create_dir_all(dir.path().join("s3/idemd-copies")).unwrap();
@@ -46,6 +52,7 @@ impl S3 {
             .args(["serve", "s3", "--quiet", "--auth-key=tester,long-secret"])
             .arg(format!("--addr={address}"))
             .args(["--rc", "--rc-no-auth", &format!("--rc-addr={control}")])
+            .args(flags)
             .arg(dir.path().join("s3"));
         let server = Process::new(command.spawn().unwrap());
         wait_until("the S3 server listens", || TcpStream::connect(address).is_ok());
@@ -54,6 +61,7 @@ impl S3 {
         let traffic = Arc::new(Traffic {
             sent_bytes: 0.into(),
             sent_bytes_max: u64::MAX.into(),
+            refuses: OnceLock::new(),
         });
         let (proxy, shared) = (listener.local_addr().unwrap(), Arc::clone(&traffic));
         std::thread::spawn(move || {
@@ -123,6 +131,11 @@ impl S3 {
         self.traffic.sent_bytes.load(Ordering::SeqCst)
     }
 
+    /// Answers 400 to each request whose first bytes, in lower case, match.
+    pub(super) fn refuse(&self, matches: fn(&str) -> bool) {
+        self.traffic.refuses.set(matches).unwrap();
+    }
+
     /// Breaks the network after so many further bytes.
     pub(super) fn cut_after(&self, bytes: u64) {
         let limit = self.sent_bytes().saturating_add(bytes);
@@ -142,6 +155,13 @@ fn relay(mut client: TcpStream, server: SocketAddr, traffic: &Traffic) -> io::Re
     while let Ok(count @ 1..) = client.read(&mut buffer) {
         let total = traffic.sent_bytes.fetch_add(count as u64, Ordering::SeqCst) + count as u64;
         if total > traffic.sent_bytes_max.load(Ordering::SeqCst) {
+            break;
+        }
+        let head = || String::from_utf8_lossy(&buffer[..count]).to_lowercase();
+        if traffic.refuses.get().is_some_and(|matches| matches(&head())) {
+            client
+                .write_all(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")?;
+            io::copy(&mut client, &mut io::sink())?;
             break;
         }
         server.write_all(&buffer[..count])?;

@@ -2,6 +2,8 @@
 
 mod clocks;
 mod faults;
+mod guide;
+mod lineage;
 mod refusals;
 mod sources;
 pub(crate) mod support;

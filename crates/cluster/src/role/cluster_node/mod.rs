@@ -138,7 +138,7 @@ impl ClusterNode {
                     Level::Error,
                     format!(
                         "{text}, so some nodes have started from old copies of their directories. \
-                    This node keeps its data and stops serving. `walctl merge` copies missing records back; see recovery.md"
+                    This node keeps its data and stops serving. `walctl merge` copies missing records back; see restore.md"
                     ),
                 );
                 self.end_role("the registers are in conflict", downstream, local);
