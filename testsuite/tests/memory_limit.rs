@@ -155,7 +155,8 @@ fn plain_keys_are_evicted_at_the_limit() {
     assert_eq!(client.ask("DBSIZE"), Value::Int(left));
     assert_eq!(client.info("evicted_keys"), 0);
     assert!(client.info("used_memory") > 3 * client.info("maxmemory"));
-    // The first write waits for eviction and then succeeds.
+    // The first write waits for eviction and then succeeds. A busy debug build evicts only about 15,000 keys a second.
+    client.set_timeout(5 * idem_testsuite::wait::TIMEOUT);
     assert_eq!(client.ask("SET new value"), Value::Simple("OK".into()));
     assert!(client.info("used_memory") <= (16 << 20) + ONE_COMMAND);
     assert!(client.info("evicted_keys") > 100_000);
