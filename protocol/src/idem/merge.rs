@@ -26,7 +26,7 @@
 //! One pending record never replaces another. The server's attempt may still run, and its COMPLETE must find its record.
 //!
 //! A command such as EXPIRE can shorten the life of a record. To undo that, the caller names the offer's own owner. The server
-//! then gives its record of that attempt the [later deadline](prolonged), where the table says *unchanged*. It does not do so
+//! then gives its record of that attempt the [later deadline](prolongs), where the table says *unchanged*. It does not do so
 //! unasked, because a [`Shift`] can move all deadlines of a copy, and the server would then write each record again.
 
 use super::keep::{FORGOTTEN_SUFFIX, completed_deadline};
@@ -147,20 +147,20 @@ pub fn decide(existing: Existing<'_>, offer: IdemRecord<'_>) -> Merge {
     }
 }
 
-/// The server's record with the deadline of the offer, if both are of one attempt and that deadline is later.
+/// Whether the offer has a later deadline for the very attempt that the server has.
 ///
 /// COMPLETE passes on the deadline of a pending record, so such an offer also prolongs its result. The deadline of a kept
 /// record stands for no time, and means nothing to any other record.
-pub fn prolonged<'a>(existing: Timed<'a>, offer: Timed<'_>) -> Option<Timed<'a>> {
+pub fn prolongs(existing: Existing<'_>, offer: Timed<'_>) -> bool {
+    let Existing::Record(existing) = existing else {
+        return false;
+    };
     let (found, offered) = (existing.record, offer.record);
     let is_same_attempt = (found.fingerprint, found.owner) == (offered.fingerprint, offered.owner);
     let is_comparable =
         is_offered(found.state) && found.state.kept().is_some() == offered.state.kept().is_some();
     // A missing deadline is the lowest, and IDEM refuses such a record.
-    (is_same_attempt && is_comparable && existing.deadline < offer.deadline).then_some(Timed {
-        deadline: offer.deadline,
-        ..existing
-    })
+    is_same_attempt && is_comparable && existing.deadline < offer.deadline
 }
 
 /// The record that [`Merge::Store`] and [`Merge::Supersede`] write at the time `now`.

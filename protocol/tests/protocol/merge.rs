@@ -3,7 +3,7 @@
 //! Method: offer every record to every state of a key, over two fingerprints and three owners. The properties share no
 //! rule with the table; `contract/idemmerge.case` has an example for each row.
 
-use idem_protocol::idem::merge::{Existing, Merge, Shift, Timed, decide, is_offered, prolonged, stored};
+use idem_protocol::idem::merge::{Existing, Merge, Shift, Timed, decide, is_offered, prolongs, stored};
 use idem_protocol::idem::{IdemRecord, IdemState, Kept, Origin};
 use idem_protocol::{Deadline, UnixMs};
 
@@ -184,19 +184,17 @@ fn no_operation_gets_younger_and_no_deadline_earlier() {
 }
 
 #[test]
-fn a_prolongation_changes_only_the_deadline_of_the_offered_attempt() {
+fn an_offer_prolongs_only_its_own_attempt_and_undoes_every_expire() {
     each_pair(|before, offer| {
         let Existing::Record(found) = before else { return };
         let is_own =
             (found.record.fingerprint, found.record.owner) == (offer.record.fingerprint, offer.record.owner);
-        match prolonged(found, offer) {
-            Some(after) => {
-                assert!(is_own && rank(before) > 0, "{found:?} {offer:?}");
-                assert!(after.record == found.record && after.deadline > found.deadline);
-                assert_eq!(prolonged(after, offer), None);
-            }
+        if prolongs(before, offer) {
+            assert!(is_own && rank(before) > 0, "{found:?} {offer:?}");
+            assert!(offer.deadline > found.deadline);
+        } else {
             // An EXPIRE changes only the deadline.
-            None => assert!(found.record != offer.record || found.deadline >= offer.deadline),
+            assert!(found.record != offer.record || found.deadline >= offer.deadline);
         }
     });
 }

@@ -118,7 +118,11 @@ pub(super) fn persist<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decide
 }
 
 /// The record that changes a deadline. It repeats a completed IDEM record, because an item never changes.
-fn with_deadline<'c>(call: Call<'c>, found: Found<'_>, deadline: Deadline) -> Result<Record<'c>, Text> {
+pub(super) fn with_deadline<'c>(
+    call: Call<'c>,
+    found: Found<'_>,
+    deadline: Deadline,
+) -> Result<Record<'c>, Text> {
     let key = call.arg(1);
     Ok(
         if found.item.is_some() || found.value.string().is_ok_and(is_completed) {

@@ -10,6 +10,7 @@ use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 
 use super::call::{Call, Decided};
+use super::expire::with_deadline;
 use crate::decision::Decision;
 use crate::view::{Content, View};
 
@@ -24,38 +25,29 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
         return Ok(Decision::reply(Reply::bulks(&[b"expired"])));
     }
     let existing = look_up(view, call.db, key)?;
-    let named = match existing {
-        Existing::Record(found) if superseded_owner == Some(found.record.owner) => Some(found),
-        _ => None,
-    };
-    let store = |Timed { record, deadline }| {
-        let record = Record::IdempotencyPut {
-            key,
-            deadline,
-            record,
-            is_merged: true,
-        };
-        Decision::record(call.db, record, Reply::bulks(&[b"stored"]))
-    };
+    let is_named =
+        matches!(existing, Existing::Record(found) if superseded_owner == Some(found.record.owner));
     Ok(match merge::decide(existing, offer.record) {
-        Merge::Unchanged => match named.and_then(|found| merge::prolonged(found, offer)) {
-            Some(prolonged) => store(detached(call, prolonged)),
-            None => Decision::reply(Reply::bulks(&[b"unchanged"])),
-        },
+        // The log gets what PEXPIREAT would write. A merged record thus never replaces a result, and `walctl verify` checks that.
+        Merge::Unchanged if is_named && merge::prolongs(existing, offer) => {
+            let found = view.peek(call.db, key).expect("the key was just found");
+            let record = with_deadline(call, found, offer.deadline)?;
+            Decision::record(call.db, record, Reply::bulks(&[b"stored"]))
+        }
+        Merge::Unchanged => Decision::reply(Reply::bulks(&[b"unchanged"])),
         Merge::Differs => Decision::reply(attempt(b"differs", existing)),
-        Merge::Supersede if named.is_none() => Decision::reply(attempt(b"contested", existing)),
-        Merge::Store | Merge::Supersede => store(merge::stored(existing, offer, view.now())),
+        Merge::Supersede if !is_named => Decision::reply(attempt(b"contested", existing)),
+        Merge::Store | Merge::Supersede => {
+            let Timed { record, deadline } = merge::stored(existing, offer, view.now());
+            let record = Record::IdempotencyPut {
+                key,
+                deadline,
+                record,
+                is_merged: true,
+            };
+            Decision::record(call.db, record, Reply::bulks(&[b"stored"]))
+        }
     })
-}
-
-/// Copies a record of the keyspace, which changes when the decision is applied.
-fn detached<'c>(call: Call<'c>, found: Timed<'_>) -> Timed<'c> {
-    let mut packed = Vec::new();
-    found.record.encode(&mut packed);
-    Timed {
-        record: IdemRecord::decode(call.scratch.copy(&packed)).expect("the record was just encoded"),
-        deadline: found.deadline,
-    }
 }
 
 fn parse_offer(call: Call<'_>) -> Result<Timed<'_>, Text> {

@@ -112,9 +112,7 @@ fn predict<'a>(
             let existing =
                 existing(&replies[0], &replies[1]).map_err(|error| Failure::of_reply(&primary, error))?;
             let offered = offer.shifted(shift);
-            let is_prolonged =
-                matches!(existing, Existing::Record(found) if merge::prolonged(found, offered).is_some());
-            let outcome = match offer.is_undeleted && is_prolonged {
+            let outcome = match offer.is_undeleted && merge::prolongs(existing, offered) {
                 true => Merge::Store,
                 false => merge::decide(existing, offered.record),
             };

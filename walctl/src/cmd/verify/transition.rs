@@ -60,10 +60,6 @@ fn check_put(
     }
     let entry = state.get(part.db, key);
     if is_merged {
-        // A merge can prolong a result. Once that has left the table, its bytes and its deadline are unknown here.
-        if entry.is_none() && after_tombstone && record.state == IdemState::Completed {
-            return None;
-        }
         return check_merge(
             entry,
             has_item || after_tombstone,
@@ -164,9 +160,6 @@ fn check_merge(
         None if !had_item => Existing::Nothing,
         _ => Existing::Other,
     };
-    if matches!(existing, Existing::Record(found) if merge::prolonged(found, put) == Some(put)) {
-        return None;
-    }
     let is_allowed = merge::is_offered(put.record.state)
         && matches!(
             merge::decide(existing, put.record),
