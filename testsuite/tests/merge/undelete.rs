@@ -236,29 +236,41 @@ fn overwritten_keys_are_listed_and_return_after_their_deletion() {
     assert_replays(&node, 0..3);
 }
 
+/// A shard forgets its deletion when it restarts, and a new primary has never known of it.
 #[test]
 fn the_log_of_one_shard_gives_no_all_clear_for_a_deletion_on_another() {
+    let mut shards = Shards::start(&[1, 1], &options());
+    shards.create(&[0, 1]);
+    for (prefix, restarts) in [("k", false), ("r", true)] {
+        let since = undelete_from_now(shards[0].primary()) + " --no-undelete";
+        for node in [0, 1].map(|index| shards[index].primary()) {
+            let begins = |key: &String| node.ask(&format!("IDEM {key} BEGIN f a 600000")) == "[acquired]";
+            let key = (0..100).map(|n| format!("{prefix}{n}")).find(begins).unwrap();
+            assert_eq!(node.ask(&format!("DEL {key}")), ":1");
+        }
+        if restarts {
+            shards[1].nodes_mut()[0].kill_and_start();
+        }
+        let [first, second] = [0, 1].map(|index| shards[index].primary());
+        undelete_from_now(first);
+        let report = merge(&first.data, first, &since);
+        assert_stored(&report, INCOMPLETE, 0, 1);
+        let names_second =
+            |line: &str| line.contains(&second.address.to_string()) && line.contains("own directory");
+        assert!(report.stderr.lines().any(names_second), "{report:?}");
+        assert_stored(&merge(&second.data, first, &since), 0, 0, 1);
+        assert_stored(&merge(&first.data, first, &since), 0, 0, 0);
+    }
+}
+
+#[test]
+fn a_shard_that_has_served_throughout_without_a_deletion_needs_no_merge() {
     let shards = Shards::start(&[1, 1], &options());
     shards.create(&[0, 1]);
-    let nodes = [0, 1].map(|index| shards[index].primary());
-    let since = undelete_from_now(nodes[0]);
-    for node in nodes {
-        let begins = |n: &u32| node.ask(&format!("IDEM k{n} BEGIN f a 600000")) == "[acquired]";
-        assert_eq!(
-            node.ask(&format!("DEL k{}", (0..100).find(begins).unwrap())),
-            ":1"
-        );
-    }
-    undelete_from_now(nodes[0]);
-    let report = merge(&nodes[0].data, nodes[0], &since);
-    assert_stored(&report, INCOMPLETE, 0, 1);
-    assert!(
-        report
-            .stderr
-            .contains(&format!("operations on {}", nodes[1].address)),
-        "{report:?}"
-    );
-    assert_stored(&merge(&nodes[1].data, nodes[0], &since), 0, 0, 1);
+    let node = shards[0].primary();
+    let begins = |n: &u32| node.ask(&format!("IDEM k{n} BEGIN f a 600000")) == "[acquired]";
+    node.ask(&format!("DEL k{}", (0..100).find(begins).unwrap()));
+    assert_stored(&merge(&node.data, node, "--undelete-since 1"), 0, 0, 1);
 }
 
 #[test]

@@ -94,6 +94,7 @@ pub struct Node {
     command_stats: CommandStats,
     prefix_activities: Activities,
     epoch: Epoch,
+    epoch_time: UnixMs,
     is_replica: bool,
     has_replicas: bool,
     random: Random,
@@ -145,6 +146,7 @@ impl Node {
             command_stats: CommandStats::default(),
             prefix_activities: Activities::default(),
             epoch: Epoch::default(),
+            epoch_time: UnixMs::ZERO,
             is_replica: false,
             has_replicas: false,
             random: Random::seeded(config.hash_seed),
@@ -234,7 +236,7 @@ impl Node {
         );
         self.barrier = Barrier::new(end, log_time);
         self.keyspace.watch_expiries_since_stop(self.recovered_time);
-        self.epoch = epoch;
+        (self.epoch, self.epoch_time) = (epoch, log_time);
         self.last_clock_record = (end, UnixMs::ZERO);
     }
 
@@ -302,6 +304,11 @@ impl Node {
         self.epoch
     }
 
+    /// On a primary, the time at which it began its epoch, by a start or a promotion.
+    pub fn epoch_time(&self) -> UnixMs {
+        self.epoch_time
+    }
+
     /// Drops a session's queued commands and watches. The server must call this when a connection closes.
     pub fn discard_transaction(&mut self, session: &mut Session) {
         session.transaction = None;
@@ -354,7 +361,7 @@ impl Node {
     fn note_appended(&mut self, end: Lsn, time: UnixMs, db: u8, record: &Record<'_>) {
         self.barrier.append(end, time);
         if let Record::EpochStart { epoch, .. } = *record {
-            self.epoch = epoch;
+            (self.epoch, self.epoch_time) = (epoch, time);
         }
         note(self.barrier.changes_mut(), &self.keyspace, db, record, end);
         if !self.watches.is_empty() {

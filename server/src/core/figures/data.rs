@@ -228,6 +228,7 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
         .gauge("idem_wal_synced_lsn", "The end of the synced log.");
     page.field("wal_epoch", node.epoch().number)
         .gauge("idem_wal_epoch", "The epoch of the last EpochStart.");
+    page.field("wal_epoch_time_ms", node.epoch_time());
     // `walctl merge` concludes from this whether the log has all records of its source.
     page.lazy("wal_epoch_ends", || {
         let ends = state.stats.ended_epochs().chain([(node.epoch(), end)]);

@@ -87,6 +87,11 @@ impl Info {
             .is_some_and(|(name, _)| name == epoch.to_string())
     }
 
+    /// The time at which the primary started or was promoted. It knows of no deletion before that.
+    pub(super) fn epoch_time(&self) -> Option<UnixMs> {
+        self.number("wal_epoch_time_ms").map(UnixMs::new)
+    }
+
     /// Whether a command of this process has destroyed an operation at or after `lsn`.
     pub(super) fn has_destroyed_after(&self, lsn: Lsn) -> bool {
         self.number("wal_last_destruction_lsn")

@@ -6,11 +6,13 @@
 //! * **A deletion** can be undone only from the log in which it ran. A primary knows only the commands of its own process, and each
 //!   start or promotion begins an epoch. So a copy of its log is enough only if it has the present epoch, and the last deletion
 //!   in it. If no source is such a copy, each deletion that the primary knows of is missing.
+//! * **A script usually deletes on all shards.** If the primary of another shard has started since the deletions in the source, it
+//!   cannot say whether it was hit too. Only a merge of its own log can.
 //! * **Any other loss** needs records that the servers' log has dropped. An earlier part of that log has none. A backup that lacks
 //!   the epoch which the last recovery has ended has none of that outage, whatever it has of an older one.
 //!
-//! These checks cannot prove that a source is complete. An old primary may have served after its backup's end, and another
-//! shard may have restarted after a deletion. The merge [reminds](reminders) the operator of both.
+//! These checks cannot prove that a source is complete. An old primary may have served after its backup's end, and no server knows
+//! that. The merge [reminds](reminders) the operator of it, and of the other shards.
 
 use idem_cli::text::Time;
 use idem_protocol::{Address, UnixMs};
@@ -81,19 +83,35 @@ fn missed_deletion(
         return (!info.is_in_epoch(end.epoch) || info.has_destroyed_after(end.lsn))
             .then(|| ends_too_early(end));
     }
-    let time = info.last_destruction().filter(|time| Some(*time) >= since)?;
-    // Each shard needs its own undelete, so the last one must count on the earlier ones. Those have reported their own omissions.
-    let is_other_log = !sources
+    let is_other_shard = !sources
         .iter()
-        .any(|source| info.descends_from(source.offers.cluster()));
-    if is_other_log && (since.is_none() || info.has_merged_after(time)) {
-        return None;
+        .any(|source| info.descends_from(source.offers.cluster()))
+        && info.is_shard();
+    // Each shard needs its own undelete, so the last one must count on the earlier ones. Those have reported their own omissions.
+    let needs_merge = |time: &UnixMs| !is_other_shard || (since.is_some() && !info.has_merged_after(*time));
+    if let Some(time) = info.last_destruction().filter(|time| Some(*time) >= since) {
+        return needs_merge(&time).then(|| {
+            format!(
+                "a command has destroyed operations on {address} at {}, and the source is not a copy of that server's present log. \
+                 Unless that was intended or is undone, merge that primary's own directory with --undelete-since",
+                Time::from(time)
+            )
+        });
     }
-    Some(format!(
-        "a command has destroyed operations on {address} at {}, and the source is not a copy of that server's present log. Unless \
-         that was intended or is undone, merge that primary's own directory with --undelete-since",
-        Time::from(time)
-    ))
+    let first_removal = sources
+        .iter()
+        .filter_map(|source| source.counts.first_removal)
+        .min()?;
+    let start = info
+        .epoch_time()
+        .filter(|start| is_other_shard && *start >= first_removal);
+    start.filter(needs_merge).map(|start| {
+        format!(
+            "{address} has been its shard's primary only since {}, so it does not know whether the deletions have hit that shard too. \
+             Unless that is done, merge that primary's own directory with --undelete-since",
+            Time::from(start)
+        )
+    })
 }
 
 fn is_outdated(source: &Preview<'_>, primaries: &Primaries) -> bool {
