@@ -217,9 +217,13 @@ impl Display for ListedAttempt {
 
 impl Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let finding = match self.server {
+            Some(_) => "may have run twice",
+            None => "not merged",
+        };
         write!(
             f,
-            "may have run twice: {} (database {}); source: {}; server: ",
+            "{finding}: {} (database {}); source: {}; server: ",
             self.key, self.db, self.source
         )?;
         match &self.server {

@@ -273,7 +273,7 @@ fn report(
         if other_values > 0 {
             note!(
                 "Next: {other_values} keys in {list} are overwritten or unreadable on the servers, so their callers get errors. \
-                 To put their records back, stop those callers, DEL the keys, and repeat this merge."
+                 Follow \"The listed keys\" in undo-a-deletion.md, because deleting an unreadable one can hide a second run."
             );
         }
     }
