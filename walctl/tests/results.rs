@@ -105,7 +105,7 @@ fn a_record_that_is_logged_again_is_no_second_execution() {
 #[test]
 fn old_items_need_no_memory_and_are_still_checked() {
     let mut log = TestLog::with(0, 4 << 20, 0);
-    let [deleted, ..] = [b"a", b"b", b"c", b"d"].map(|key| complete(&mut log, key, b"r"));
+    let [deleted, replaced, ..] = [b"a", b"m", b"b", b"c", b"d"].map(|key| complete(&mut log, key, b"r"));
     for number in 0..1100_u32 {
         complete(&mut log, &number.to_le_bytes(), &vec![b'v'; 64 << 10]);
     }
@@ -131,11 +131,21 @@ fn old_items_need_no_memory_and_are_still_checked() {
         (1, 0, pending(b"c", TTL_MS, b"f", b"o")),
         (1, 0, completed(b"d", TTL_MS, b"r")),
     ]);
+    let mut merged = completed(b"m", TTL_MS, b"another result");
+    if let Record::IdempotencyPut { is_merged, .. } = &mut merged {
+        *is_merged = true;
+    }
+    edit(&mut log, replaced, merged);
     let findings = run(format!("verify {dir} --deep"), 8);
     let kinds = Vec::from_iter(findings.iter().filter_map(|line| line["kind"].as_str()));
     assert_eq!(
         kinds,
-        ["tombstone_missing", "begun_while_live", "completed_twice"]
+        [
+            "tombstone_missing",
+            "begun_while_live",
+            "completed_twice",
+            "merged_over_record"
+        ]
     );
 }
 
