@@ -97,7 +97,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has lost operations to DEL, SET, EXPIRE, PERSIST or a flush, so they can run again."
-          description: Find the user and the keys with "destroyed" in the server's log, and run `walctl merge --undelete-since` on a node's own directory, which undoes all but SET, and lists the keys that SET has overwritten. See undo-a-deletion.md.
+          description: Find the user and the keys with "destroyed" in the server's log, and run `walctl merge --undelete-since` on a node's own directory, which undoes all but SET, and lists the keys that SET has overwritten. After a flush, it usually names the backup for a second run. See undo-a-deletion.md.
 
       - alert: IdemRefusedCompletions
         expr: increase(idem_completes_total{outcome="refused"}[10m]) > 0

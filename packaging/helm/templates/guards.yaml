@@ -64,7 +64,10 @@ Only for a new deployment, begin a first log. It knows no earlier operation, so 
     {{- else if ne (has (printf "--cluster-name=%s" .metadata.name) $flags) (eq (int $.Values.nodesPerShard) 3) }}
       {{- fail "An upgrade cannot change nodesPerShard. Keep the old value." }}
     {{- end }}
-    {{- $beginsFirstLog := hasPrefix "new" (first (first .spec.template.spec.initContainers).args) }}
+    {{- $beginsFirstLog := false }}
+    {{- range .spec.template.spec.initContainers }}
+      {{- if eq .name "restore" }}{{ $beginsFirstLog = hasPrefix "new" (first .args) }}{{ end }}
+    {{- end }}
     {{- if and .status.readyReplicas $beginsFirstLog }}
       {{- $servingFirstLogs = add1 $servingFirstLogs }}
     {{- else if not (or .status.readyReplicas $beginsFirstLog $.Values.restore.from (ne $.Values.restore.date $today)) }}

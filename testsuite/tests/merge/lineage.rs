@@ -222,3 +222,31 @@ fn an_intact_copy_supplies_the_record_that_a_repair_has_lost() {
     assert_stored(&walctl::run("merge", &folder, &flags), 0, 1, 0);
     assert_replays(&node, 0..20);
 }
+
+/// The repaired log keeps only the epochs before its damage, so it looks like any other old copy.
+#[test]
+fn a_repair_in_an_earlier_epoch_stops_the_backup_and_its_merge_still_works() {
+    let mut node = Node::primary(options());
+    fill(&node, 0..20);
+    node.kill_and_start();
+    fill(&node, 20..30);
+    let folder = node.dir.path().join("backup");
+    Backup::start_in(&folder, std::slice::from_ref(&node), "").catch_up(&node);
+    node.stop();
+    damage(&files::segments(&node.data)[0], &result(10));
+    assert_eq!(walctl::run("repair", &node.data, &["--yes"]).code, 0);
+    node.start();
+
+    let current = folder.join("current");
+    let refusal = walctl::run(
+        "fetch",
+        node.address.to_string(),
+        &["--into", current.to_str().unwrap()],
+    );
+    assert!(
+        refusal.code == 6 && refusal.stderr.contains("--new-log"),
+        "{refusal:?}"
+    );
+    assert_stored(&merge(&folder, &node, ""), 0, 1, 0);
+    assert_replays(&node, 0..30);
+}

@@ -83,12 +83,11 @@ fn missed_deletion(
         return (!info.is_in_epoch(end.epoch) || info.has_destroyed_after(end.lsn))
             .then(|| ends_too_early(end));
     }
-    let is_other_shard = !sources
+    let is_other_log = !sources
         .iter()
-        .any(|source| info.descends_from(source.offers.cluster()))
-        && info.is_shard();
+        .any(|source| info.descends_from(source.offers.cluster()));
     // Each shard needs its own undelete, so the last one must count on the earlier ones. Those have reported their own omissions.
-    let needs_merge = |time: &UnixMs| !is_other_shard || (since.is_some() && !info.has_merged_after(*time));
+    let needs_merge = |time: &UnixMs| !is_other_log || (since.is_some() && !info.has_merged_after(*time));
     if let Some(time) = info.last_destruction().filter(|time| Some(*time) >= since) {
         return needs_merge(&time).then(|| {
             format!(
@@ -104,7 +103,7 @@ fn missed_deletion(
         .min()?;
     let start = info
         .epoch_time()
-        .filter(|start| is_other_shard && *start >= first_removal);
+        .filter(|start| is_other_log && info.is_shard() && *start >= first_removal);
     start.filter(needs_merge).map(|start| {
         format!(
             "{address} has been its shard's primary only since {}, so it does not know whether the deletions have hit that shard too. \
