@@ -236,30 +236,37 @@ fn overwritten_keys_are_listed_and_return_after_their_deletion() {
     assert_replays(&node, 0..3);
 }
 
-/// A shard forgets its deletion when it restarts, and a new primary has never known of it.
+/// A script deletes on one shard after the other. The first one may restart before the second is hit, and forgets its deletion.
 #[test]
 fn the_log_of_one_shard_gives_no_all_clear_for_a_deletion_on_another() {
     let mut shards = Shards::start(&[1, 1], &options());
     shards.create(&[0, 1]);
     for (prefix, restarts) in [("k", false), ("r", true)] {
         let since = undelete_from_now(shards[0].primary()) + " --no-undelete";
-        for node in [0, 1].map(|index| shards[index].primary()) {
+        let keys = [1, 0].map(|index| {
+            let node = shards[index].primary();
             let begins = |key: &String| node.ask(&format!("IDEM {key} BEGIN f a 600000")) == "[acquired]";
             let key = (0..100).map(|n| format!("{prefix}{n}")).find(begins).unwrap();
             assert_eq!(node.ask(&format!("DEL {key}")), ":1");
-        }
-        if restarts {
-            shards[1].nodes_mut()[0].kill_and_start();
-        }
+            if restarts && index == 1 {
+                shards[index].nodes_mut()[0].kill_and_start();
+            }
+            key
+        });
         let [first, second] = [0, 1].map(|index| shards[index].primary());
-        undelete_from_now(first);
-        let report = merge(&first.data, first, &since);
-        assert_stored(&report, INCOMPLETE, 0, 1);
-        let names_second =
-            |line: &str| line.contains(&second.address.to_string()) && line.contains("own directory");
-        assert!(report.stderr.lines().any(names_second), "{report:?}");
-        assert_stored(&merge(&second.data, first, &since), 0, 0, 1);
-        assert_stored(&merge(&first.data, first, &since), 0, 0, 0);
+        let assert_names_second = |stored| {
+            let report = merge(&first.data, first, &since);
+            assert_stored(&report, INCOMPLETE, 0, stored);
+            let names_second =
+                |line: &str| line.contains(&second.address.to_string()) && line.contains("own directory");
+            assert!(report.stderr.lines().any(names_second), "{report:?}");
+        };
+        assert_names_second(1);
+        assert_names_second(0);
+        assert_stored(&merge(&second.data, first, &since), INCOMPLETE, 0, 1);
+        assert_eq!(second.ask(&format!("EXISTS {}", keys[0])), ":1");
+        // The server cannot tell that merge from a partial one.
+        assert_names_second(0);
     }
 }
 

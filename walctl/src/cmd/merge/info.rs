@@ -87,9 +87,12 @@ impl Info {
             .is_some_and(|(name, _)| name == epoch.to_string())
     }
 
-    /// The time at which the primary started or was promoted. It knows of no deletion before that.
-    pub(super) fn epoch_time(&self) -> Option<UnixMs> {
-        self.number("wal_epoch_time_ms").map(UnixMs::new)
+    /// The time at which the primary started or was promoted, unless its log began then. It knows of no earlier deletion.
+    pub(super) fn primary_since(&self) -> Option<UnixMs> {
+        let has_earlier_epoch = self.epochs().nth(1).is_some();
+        self.number("wal_epoch_time_ms")
+            .filter(|_| has_earlier_epoch)
+            .map(UnixMs::new)
     }
 
     /// Whether a command of this process has destroyed an operation at or after `lsn`.
@@ -103,11 +106,6 @@ impl Info {
         self.number("idem_last_destruction_ms")
             .filter(|ms| *ms > 0)
             .map(UnixMs::new)
-    }
-
-    pub(super) fn has_merged_after(&self, time: UnixMs) -> bool {
-        self.number("idem_last_merge_ms")
-            .is_some_and(|ms| UnixMs::new(ms) > time)
     }
 
     /// The epoch, as `number/nonce`, that the last restore, repair, promotion or forced failover has ended.

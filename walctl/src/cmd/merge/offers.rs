@@ -75,9 +75,8 @@ pub(super) struct End {
 pub(super) struct Counts {
     pub(super) results: u64,
     pub(super) pending: u64,
-    /// The part of both that `--undelete-since` has added, and the times of the first and the last such removal.
+    /// The part of both that `--undelete-since` has added, and the time of the last such removal.
     pub(super) undeleted: u64,
-    pub(super) first_removal: Option<UnixMs>,
     pub(super) last_removal: Option<UnixMs>,
     /// The records that were live at the source's end, and have expired since.
     pub(super) expired: u64,
@@ -282,7 +281,6 @@ impl Counts {
         self.slots.insert(slot(key));
         if let Reason::RemovedAt(time) = reason {
             self.undeleted += 1;
-            self.first_removal = Some(self.first_removal.map_or(time, |first| first.min(time)));
             self.last_removal = self.last_removal.max(Some(time));
         }
     }

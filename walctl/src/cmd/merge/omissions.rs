@@ -6,8 +6,8 @@
 //! * **A deletion** can be undone only from the log in which it ran. A primary knows only the commands of its own process, and each
 //!   start or promotion begins an epoch. So a copy of its log is enough only if it has the present epoch, and the last deletion
 //!   in it. If no source is such a copy, each deletion that the primary knows of is missing.
-//! * **A script usually deletes on all shards.** If the primary of another shard has started since the deletions in the source, it
-//!   cannot say whether it was hit too. Only a merge of its own log can.
+//! * **Another shard** has its deletions in its own log. No server can tell whether a merge has undone all of them, so that shard
+//!   is an omission unless its primary rules out a deletion in the operator's time span.
 //! * **Any other loss** needs records that the servers' log has dropped. An earlier part of that log has none. A backup that lacks
 //!   the epoch which the last recovery has ended has none of that outage, whatever it has of an older one.
 //!
@@ -83,34 +83,30 @@ fn missed_deletion(
         return (!info.is_in_epoch(end.epoch) || info.has_destroyed_after(end.lsn))
             .then(|| ends_too_early(end));
     }
-    let is_other_log = !sources
-        .iter()
-        .any(|source| info.descends_from(source.offers.cluster()));
-    // Each shard needs its own undelete, so the last one must count on the earlier ones. Those have reported their own omissions.
-    let needs_merge = |time: &UnixMs| !is_other_log || (since.is_some() && !info.has_merged_after(*time));
-    if let Some(time) = info.last_destruction().filter(|time| Some(*time) >= since) {
-        return needs_merge(&time).then(|| {
-            format!(
-                "a command has destroyed operations on {address} at {}, and the source is not a copy of that server's present log. \
-                 Unless that was intended or is undone, merge that primary's own directory with --undelete-since",
-                Time::from(time)
-            )
-        });
+    let is_ancestor = |source: &Preview<'_>| info.descends_from(source.offers.cluster());
+    let is_other_log = !sources.iter().any(is_ancestor);
+    // Without the flag, the operator has asked only for the source's own outage.
+    if is_other_log && since.is_none() {
+        return None;
     }
-    let first_removal = sources
-        .iter()
-        .filter_map(|source| source.counts.first_removal)
-        .min()?;
-    let start = info
-        .epoch_time()
-        .filter(|start| is_other_log && info.is_shard() && *start >= first_removal);
-    start.filter(needs_merge).map(|start| {
+    let reason = if let Some(time) = info.last_destruction().filter(|time| Some(*time) >= since) {
         format!(
-            "{address} has been its shard's primary only since {}, so it does not know whether the deletions have hit that shard too. \
-             Unless that is done, merge that primary's own directory with --undelete-since",
+            "a command has destroyed operations on {address} at {}",
+            Time::from(time)
+        )
+    } else {
+        let start = info
+            .primary_since()
+            .filter(|start| is_other_log && info.is_shard() && Some(*start) >= since)?;
+        format!(
+            "{address} has been primary only since {}, so it cannot rule out earlier deletions",
             Time::from(start)
         )
-    })
+    };
+    Some(format!(
+        "{reason}, and the source is not a copy of that server's present log. Unless you have done so, merge that primary's own \
+         directory with --undelete-since"
+    ))
 }
 
 fn is_outdated(source: &Preview<'_>, primaries: &Primaries) -> bool {
