@@ -250,3 +250,23 @@ fn a_repair_in_an_earlier_epoch_stops_the_backup_and_its_merge_still_works() {
     assert_stored(&merge(&folder, &node, ""), 0, 1, 0);
     assert_replays(&node, 0..30);
 }
+
+#[test]
+fn a_promotion_that_loses_the_undo_of_an_expire_gets_the_deadlines_from_the_old_primary() {
+    let old = Node::primary(options());
+    let mut replica = Node::replica(old.address, options());
+    fill(&old, 0..1);
+    old.ask("IDEM running BEGIN f a 600000; IDEM kept BEGIN f a 600000 HOLD 600000 KEEP");
+    let deadlines = |node: &Node| node.ask("PEXPIRETIME op:0; PEXPIRETIME running; PEXPIRETIME kept");
+    let (promised, since) = (deadlines(&old), undelete_from_now(&old));
+    old.ask("EXPIRE op:0 300; EXPIRE running 300; EXPIRE kept 300");
+    replica.catch_up(&old);
+    replica.stop();
+    assert_stored(&merge(&old.data, &old, &since), 0, 1, 2);
+    old.kill();
+    replica.start();
+    replica.promote();
+
+    assert_stored(&merge(&old.data, &replica, "--no-undelete"), 0, 1, 2);
+    assert_eq!(deadlines(&replica), promised);
+}

@@ -112,7 +112,7 @@ fn predict<'a>(
             let existing =
                 existing(&replies[0], &replies[1]).map_err(|error| Failure::of_reply(&primary, error))?;
             let offered = offer.shifted(shift);
-            let outcome = match offer.is_undeleted && merge::prolongs(existing, offered) {
+            let outcome = match offer.restores_deadline(shift) && merge::prolongs(existing, offered) {
                 true => Merge::Store,
                 false => merge::decide(existing, offered.record),
             };

@@ -47,6 +47,13 @@ impl Offer {
         })
     }
 
+    /// Whether the offer should give its deadline to a record of its attempt that an EXPIRE may have shortened.
+    ///
+    /// A shift can move all deadlines of the source, and the servers would then write each record again.
+    pub(super) fn restores_deadline(&self, shift: Shift) -> bool {
+        self.is_undeleted || self.shifted(shift).deadline == self.deadline
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.key.len() + self.packed.len()
     }

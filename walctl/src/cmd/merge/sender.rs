@@ -28,7 +28,7 @@ pub(super) struct Sender<'a> {
 
 struct Request {
     offer: Offer,
-    /// The owner of the pending record that the list already names, or the offer's own, whose deadline an EXPIRE may have moved.
+    /// The owner of the pending record that the list already names.
     supersedes: Option<Vec<u8>>,
     /// The server's reply, once it has decided.
     reply: Option<Value>,
@@ -46,7 +46,7 @@ impl<'a> Sender<'a> {
 
     pub(super) fn send(&mut self, offers: Vec<Offer>, source_offset_ms: Option<i64>) -> Result<()> {
         let mut batch = Vec::from_iter(offers.into_iter().map(|offer| Request {
-            supersedes: offer.is_undeleted.then(|| offer.record().owner.to_vec()),
+            supersedes: None,
             offer,
             reply: None,
         }));
@@ -159,10 +159,9 @@ impl Request {
         record.encode(&mut packed);
         let deadline = deadline.to_string();
         let words = [b"IDEMMERGE", &*self.offer.key, deadline.as_bytes(), &packed];
-        let option = self
-            .supersedes
-            .iter()
-            .flat_map(|owner| [&b"SUPERSEDE"[..], owner]);
+        let own_owner = self.offer.restores_deadline(shift).then_some(record.owner);
+        let owner = self.supersedes.as_deref().or(own_owner);
+        let option = owner.into_iter().flat_map(|owner| [&b"SUPERSEDE"[..], owner]);
         put_command(out, words.into_iter().chain(option));
     }
 }
