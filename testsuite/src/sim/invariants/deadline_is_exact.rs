@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{RawRecord, Record};
 
+use crate::model::FAR_FUTURE_MS;
 use crate::sim::clients::EDITED_TTL_MS;
 
 /// The last record of each key in one log.
@@ -55,6 +56,8 @@ fn may_follow(old: &Last, new: &Last, time_ms: u64) -> bool {
         .state
         .kept()
         .map_or(old.deadline_ms, |kept| time_ms + kept.ttl_ms);
-    let is_edit = old.state == IdemState::Completed && new.deadline_ms == time_ms + EDITED_TTL_MS;
+    // The clients' PEXPIRE, and an IDEMMERGE that prolongs a result, log it again with their own deadlines.
+    let is_edit = old.state == IdemState::Completed
+        && [time_ms + EDITED_TTL_MS, FAR_FUTURE_MS].contains(&new.deadline_ms);
     new.state != IdemState::Completed || new.deadline_ms == expected_ms || is_edit
 }
