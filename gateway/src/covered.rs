@@ -9,6 +9,7 @@
 //! | replies with any other status | that response | is completed |
 //!
 //! With `--repeatable`, the layer also leaves any 5xx, 408 or 429 pending that does not free the key, and frees none after a takeover.
+//! It then also replaces a 4xx that it does not store with its own 409, except 401, 408 and 429.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -65,7 +66,7 @@ impl Covered {
             store.clone(),
             &options.namespace,
             |request| request.extensions.get::<Caller>()?.principal.clone(),
-            |request| {
+            |request: &Parts| {
                 request
                     .extensions
                     .get::<Caller>()

@@ -8,7 +8,7 @@
 //!        ├─ error ─────▶ 503, or 500 if the stored response cannot be decrypted
 //!        └─ acquired ──▶ handler ─┬─ end of the hold, unstorable response ▶ 500; the record stays pending
 //!                                 ├─ error or panic ──────────────────────▶ passed on; the record stays pending
-//!                                 ├─ response that is not final ──────────▶ the response; `fate` decides about ABORT
+//!                                 ├─ response that is not final ──────────▶ the response, or 409; `fate` decides, also about ABORT
 //!                                 └─ response ─▶ COMPLETE ─┬─ 1 ──────────▶ the response
 //!                                                          ├─ 0 ──────────▶ 500
 //!                                                          └─ no reply ───▶ 503
@@ -44,7 +44,7 @@ use crate::policy::{Policy, Settings};
 use crate::principal::Principal;
 use crate::problem::Problem;
 use crate::resolver::{AbandonedRequest, Resolver};
-use crate::storable::Storable;
+use crate::storable::{Storable, stored_parts};
 
 /// A valid request with its buffered body.
 pub(crate) struct Accepted {
@@ -217,10 +217,8 @@ async fn decide(
     let resolving = resolver(found, settings.max_response_bytes);
     match timeout(settings.patience(), resolving).await {
         Ok(Ok(Resolution::Completed((parts, body)))) => {
-            let stored = StoredResponse::new(&parts, body, &settings.replay_headers);
-            Ok(Resolution::Completed(
-                stored.map_err(Problem::Envelope)?.encode().into(),
-            ))
+            let stored = stored_parts(settings, &parts, body)?;
+            Ok(Resolution::Completed(stored.encode().into()))
         }
         Ok(Ok(Resolution::RunAgain)) => Ok(Resolution::RunAgain),
         Ok(Ok(Resolution::Unknown)) | Err(_) => Ok(Resolution::Unknown),
@@ -272,7 +270,14 @@ where
             return Ok(Finished::unstored(Outcome::NotStored, response, settings));
         }
         Ok(Ok(Handled::Unknown(reason, response))) => {
-            log.left_pending(reason);
+            let status = response.status();
+            log.left_pending(format_args!(
+                "the handler responded with {}, and {reason}",
+                status.as_u16()
+            ));
+            if fate::is_doubtful_refusal(status, turn) {
+                return Ok(Finished::problem(Outcome::Failed, Problem::Pending, settings));
+            }
             return Ok(Finished::unstored(Outcome::Failed, response, settings));
         }
         Ok(Err(problem)) => Ok(problem),

@@ -41,6 +41,13 @@ pub(crate) fn of(status: StatusCode, effect: Option<Effect>, turn: Turn) -> Fate
     }
 }
 
+/// Whether a client would take this unstored response for the operation's refusal, and try again with a new key.
+///
+/// After a takeover, "the cart is empty" may only mean that the earlier attempt has ordered it. A 401, 408 or 429 says how to retry.
+pub(crate) fn is_doubtful_refusal(status: StatusCode, turn: Turn) -> bool {
+    turn == Turn::Takeover && status.is_client_error() && !matches!(status.as_u16(), 401 | 408 | 429)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -68,6 +75,11 @@ mod tests {
             };
             let effects = [None, Some(Effect::None), Some(Effect::Unknown)];
             assert_eq!(effects.map(fates), [expected, "AAP", "PPP"], "{status}");
+
+            let is_hidden = [Turn::Only, Turn::First, Turn::Takeover]
+                .map(|turn| is_doubtful_refusal(StatusCode::from_u16(status).unwrap(), turn));
+            let is_refusal = matches!(status, 400 | 402..=407 | 409..=428 | 430..500);
+            assert_eq!(is_hidden, [false, false, is_refusal], "{status}");
         }
     }
 }

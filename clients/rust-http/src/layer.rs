@@ -18,9 +18,10 @@ use tokio::sync::Semaphore;
 use tower_layer::Layer;
 
 use crate::log::LogRate;
-use crate::policy::{ConfigError, Policy, PrincipalFn, Profile, ScopeFn, Settings};
+use crate::policy::{ConfigError, Policy, PrincipalFn, Profile, Settings};
 use crate::principal::Principal;
 use crate::resolver::{self, AbandonedRequest};
+use crate::scope::Scope;
 use crate::service::IdempotencyService;
 
 /// Makes a route idempotent. Clones share the store and the [`Builder::max_detached`] limit.
@@ -33,36 +34,35 @@ impl<S: Store> IdempotencyLayer<S> {
     ///
     /// * `namespace` identifies the deployment. Keep it the same on all nodes and across releases: after a change, every
     ///   request can run again.
-    /// * `principal` returns the authenticated subject, usually from a request extension. `None` or an empty subject
-    ///   gives 401.
-    /// * `scope` returns the tenant in 1 to 8192 bytes; any other length gives 500. Never take the tenant from a header
-    ///   that the client controls. Append headers that affect the response, such as `Accept` or an API version.
+    /// * `principal` returns the authenticated caller, usually from a request extension: a plain id, or a [`Principal`]. `None`
+    ///   or an empty id gives 401.
+    /// * `scope` is the tenant: a constant, or a closure that finds it for each request. See [`Scope`].
     ///
-    /// Both closures run before BEGIN. A panic in either gives 500.
+    /// The closures run before BEGIN, and a panic in one gives 500.
     ///
     /// # Errors
-    /// The namespace is empty or longer than 8192 bytes.
-    pub fn new(
+    /// The namespace or a constant scope is empty, or longer than 8192 bytes.
+    pub fn new<P: Into<Principal>>(
         store: S,
         namespace: impl Into<String>,
-        principal: impl Fn(&Parts) -> Option<Principal> + Send + Sync + 'static,
-        scope: impl Fn(&Parts) -> String + Send + Sync + 'static,
+        principal: impl Fn(&Parts) -> Option<P> + Send + Sync + 'static,
+        scope: impl Into<Scope>,
     ) -> Result<Self, ConfigError> {
         Self::builder(store, namespace, principal, scope).build()
     }
 
     /// Like [`new`](Self::new), but returns a [`Builder`] for changing the optional settings.
-    pub fn builder(
+    pub fn builder<P: Into<Principal>>(
         store: S,
         namespace: impl Into<String>,
-        principal: impl Fn(&Parts) -> Option<Principal> + Send + Sync + 'static,
-        scope: impl Fn(&Parts) -> String + Send + Sync + 'static,
+        principal: impl Fn(&Parts) -> Option<P> + Send + Sync + 'static,
+        scope: impl Into<Scope>,
     ) -> Builder<S> {
         Builder {
             store,
             namespace: namespace.into(),
-            principal: Box::new(principal),
-            scope: Box::new(scope),
+            principal: Box::new(move |request| principal(request).map(Into::into)),
+            scope: scope.into(),
             settings: Settings::default(),
         }
     }
@@ -120,7 +120,7 @@ pub struct Builder<S> {
     store: S,
     namespace: String,
     principal: PrincipalFn,
-    scope: ScopeFn,
+    scope: Scope,
     settings: Settings,
 }
 
@@ -183,7 +183,10 @@ impl<S: Store> Builder<S> {
     /// its row only once. After a failure or a crash, a retry then takes the request over when its hold has ended. Default: off.
     ///
     /// It turns on [`keep_unresolved`](Self::keep_unresolved). A 5xx, 408 or 429 is sent but not stored. After a takeover, the earlier
-    /// attempt may have charged, so nothing frees the key, and only a 2xx or a 402 is stored.
+    /// attempt may have charged, so nothing frees the key, and only a 2xx or a 402 is stored. The client then gets the layer's
+    /// 409 in place of any other 4xx, except 401, 408 and 429.
+    ///
+    /// Follow "The recipe" in `docs/guides/ask-or-repeat.md`, and check the handler with [`Retry`](crate::testing::Retry).
     pub fn repeatable(mut self, repeatable: bool) -> Self {
         self.settings.repeatable.is_on = repeatable;
         self
@@ -274,8 +277,8 @@ impl<S: Store> Builder<S> {
         self
     }
 
-    /// Stores and replays these response headers, typically `Location`. `Content-Type`, `Content-Language`, `ETag` and
-    /// `Last-Modified` are always stored. Cookies, authentication, framing, hop-by-hop and `idemd-` headers are rejected.
+    /// Stores and replays these response headers. `Content-Type`, `Content-Language`, `ETag`, `Last-Modified` and the `Location` of
+    /// a 2xx are always stored. Cookies, authentication, framing, hop-by-hop and `idemd-` headers are rejected.
     pub fn replay_headers(mut self, names: impl IntoIterator<Item = HeaderName>) -> Self {
         self.settings.replay_headers.clear();
         for name in names {
@@ -358,12 +361,13 @@ impl<S: Store> Builder<S> {
     /// Validates the settings and creates the layer. Opens no connection.
     ///
     /// # Errors
-    /// The namespace or a setting is out of range.
+    /// The namespace, a constant scope or a setting is out of range.
     pub fn build(self) -> Result<IdempotencyLayer<S>, ConfigError> {
         let (bytes, settings) = (self.namespace.len(), self.settings);
         if !(1..=FIELD_BYTES_MAX).contains(&bytes) {
             return Err(ConfigError::Namespace { bytes });
         }
+        self.scope.check().map_err(|bytes| ConfigError::Scope { bytes })?;
         settings.check()?;
         let settling = SettlerOptions {
             settle_for: settings.patience(),

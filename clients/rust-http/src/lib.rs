@@ -2,26 +2,39 @@
 //!
 //! ```
 //! # #[cfg(feature = "axum")] mod example {
-//! # async fn create_order() {}
-//! use axum::{Router, http::{header::LOCATION, request::Parts}, routing::post};
+//! # #[derive(serde::Deserialize)] struct Order { card: String, cents: u64 }
+//! # #[derive(Clone)] struct User { id: String }
+//! # mod bank {
+//! #     pub enum Error { Declined, Timeout }
+//! #     pub async fn charge(_: &str, _: u64, _: &str, _: std::time::Duration) -> Result<String, Error> { Err(Error::Timeout) }
+//! # }
+//! use axum::{Extension, Json, Router, http::{StatusCode, request::Parts}, routing::post};
+//! use axum::response::{IntoResponse, Response};
 //! use idem_client::Store;
-//! use idem_http::{ConfigError, IdempotencyLayer, Principal};
+//! use idem_http::{ConfigError, Effect, IdempotencyLayer, OperationKey};
 //! use std::time::Duration;
 //!
+//! async fn pay(Extension(operation): Extension<OperationKey>, Json(order): Json<Order>) -> Response {
+//!     let reference = operation.derive("charge").expect("the name is valid");
+//!     match bank::charge(&order.card, order.cents, &reference, Duration::from_secs(20)).await {
+//!         Ok(receipt) => (StatusCode::CREATED, receipt).into_response(),
+//!         Err(bank::Error::Declined) => StatusCode::PAYMENT_REQUIRED.into_response(),
+//!         Err(_) => (StatusCode::BAD_GATEWAY, Extension(Effect::Unknown)).into_response(),
+//!     }
+//! }
+//!
 //! fn routes<S: Store>(store: S) -> Result<Router, ConfigError> {
-//!     let principal = |request: &Parts| request.extensions.get::<Principal>().cloned();
-//!     let once = IdempotencyLayer::builder(store, "shop", principal, |_| "default".to_owned()) // namespace, principal, scope
-//!         .key_prefix("payments:")
-//!         .repeatable(true)
-//!         .hold(Duration::from_secs(30))
-//!         .replay_headers([LOCATION])
+//!     let principal = |request: &Parts| request.extensions.get::<User>().map(|user| user.id.clone());
+//!     let once = IdempotencyLayer::builder(store, "shop", principal, "default") // namespace, principal, scope
+//!         .keep_unresolved(true)
 //!         .build()?;
-//!     Ok(Router::new().route("/orders", post(create_order).route_layer(once)))
+//!     Ok(Router::new().route("/payments", post(pay).route_layer(once)))
 //! }
 //! # }
 //! ```
 //!
-//! [`Builder::repeatable`] says what `create_order` must do.
+//! After a timeout, the card may have been charged. [`Effect::Unknown`] keeps that 502 from being stored, and the request stays pending
+//! until [`Builder::resolve_abandoned`] or an operator has asked the bank.
 //!
 //! # Vocabulary
 //! * A *marked route* has the layer. Other routes are not affected.
@@ -80,6 +93,7 @@ mod policy;
 mod principal;
 mod problem;
 mod resolver;
+mod scope;
 mod service;
 mod storable;
 pub mod testing;
@@ -100,5 +114,6 @@ pub use policy::{ConfigError, Profile};
 pub use principal::Principal;
 pub use problem::problem_document;
 pub use resolver::AbandonedRequest;
+pub use scope::Scope;
 pub use service::{IdempotencyService, ResponseFuture};
 pub use uuid::uuidv7_time;

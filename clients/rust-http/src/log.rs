@@ -61,7 +61,7 @@ impl<'a> Log<'a> {
         self.warn(format_args!("{command} failed in the idempotency store: {error}"));
     }
 
-    pub(crate) fn left_pending(&self, reason: &str) {
+    pub(crate) fn left_pending(&self, reason: impl Display) {
         self.warn(format_args!(
             "the request has no stored response, and stays pending: {reason}"
         ));

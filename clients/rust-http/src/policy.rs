@@ -19,6 +19,7 @@ use crate::key::IDEMPOTENCY_KEY;
 use crate::log::LogRate;
 use crate::principal::Principal;
 use crate::resolver::Resolver;
+use crate::scope::Scope;
 
 /// [`Policy::idle`] acquires all permits in one call, which takes a `u32`.
 const PERMITS_MAX: usize = if Semaphore::MAX_PERMITS < u32::MAX as usize {
@@ -50,6 +51,12 @@ pub enum ConfigError {
     #[error("the namespace has {bytes} bytes, expected 1 to {FIELD_BYTES_MAX}")]
     Namespace {
         /// The length of the namespace.
+        bytes: usize,
+    },
+    /// The constant scope is empty or too long.
+    #[error("the scope has {bytes} bytes, expected 1 to {FIELD_BYTES_MAX}")]
+    Scope {
+        /// The length of the scope.
         bytes: usize,
     },
     /// The key prefix is empty or too long, or has a character that marks a hash tag.
@@ -97,7 +104,6 @@ pub enum ConfigError {
 }
 
 pub(crate) type PrincipalFn = Box<dyn Fn(&Parts) -> Option<Principal> + Send + Sync>;
-pub(crate) type ScopeFn = Box<dyn Fn(&Parts) -> String + Send + Sync>;
 pub(crate) type CreatedAtFn = Box<dyn Fn(&Parts, &str) -> Option<SystemTime> + Send + Sync>;
 pub(crate) type StatusFilter = Box<dyn Fn(StatusCode) -> bool + Send + Sync>;
 
@@ -239,7 +245,7 @@ pub(crate) struct Policy<S> {
     pub(crate) settler: Settler<S>,
     pub(crate) namespace: String,
     pub(crate) principal: PrincipalFn,
-    pub(crate) scope: ScopeFn,
+    pub(crate) scope: Scope,
     pub(crate) settings: Settings,
     pub(crate) log_rate: LogRate,
     /// Each attempt in flight holds one permit.

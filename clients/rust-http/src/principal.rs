@@ -55,3 +55,16 @@ impl Principal {
             .all(|field| field.len() <= FIELD_BYTES_MAX)
     }
 }
+
+/// A plain id, with an empty authentication type and issuer. It suits a service whose callers all come from one table of users.
+impl From<String> for Principal {
+    fn from(id: String) -> Principal {
+        Principal::new("", "", id)
+    }
+}
+
+impl From<&str> for Principal {
+    fn from(id: &str) -> Principal {
+        Principal::new("", "", id)
+    }
+}

@@ -17,7 +17,6 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response};
 use http_body::Body;
 use idem_client::{Age, Store};
-use idem_http_format::limits::FIELD_BYTES_MAX;
 use tower_service::Service;
 use tracing::Instrument;
 
@@ -239,10 +238,7 @@ fn caller<S>(policy: &Policy<S>, parts: &Parts) -> Result<(Principal, String), P
     if !principal.fits() {
         return Err(Problem::InvalidPrincipal);
     }
-    let scope = (policy.scope)(parts);
-    if scope.is_empty() || scope.len() > FIELD_BYTES_MAX {
-        return Err(Problem::InvalidScope);
-    }
+    let scope = policy.scope.of(parts).ok_or(Problem::InvalidScope)?;
     Ok((principal, scope))
 }
 

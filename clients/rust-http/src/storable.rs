@@ -1,6 +1,9 @@
 //! Turns a handler's final response into the envelope for COMPLETE.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
+use http::header::LOCATION;
 use http::{Response, response};
 use http_body::Body;
 use idem_http_format::envelope::{StoredResponse, first_response, has_no_body};
@@ -43,12 +46,24 @@ impl Storable {
     }
 
     fn new(settings: &Settings, parts: response::Parts, body: Bytes) -> Result<Storable, Problem> {
-        let stored =
-            StoredResponse::new(&parts, body, &settings.replay_headers).map_err(Problem::Envelope)?;
+        let stored = stored_parts(settings, &parts, body)?;
         let (envelope, body) = stored.into_envelope();
         Ok(Storable {
             envelope,
             first_response: first_response(parts, body, settings.replay_header.as_ref()),
         })
     }
+}
+
+/// Selects the parts of a response that a replay has. A client needs the `Location` of a 2xx to find what it has created.
+pub(crate) fn stored_parts(
+    settings: &Settings,
+    parts: &response::Parts,
+    body: Bytes,
+) -> Result<StoredResponse, Problem> {
+    let mut named = Cow::from(&settings.replay_headers);
+    if parts.status.is_success() && parts.headers.contains_key(LOCATION) && !named.contains(&LOCATION) {
+        named.to_mut().push(LOCATION);
+    }
+    StoredResponse::new(parts, body, &named).map_err(Problem::Envelope)
 }

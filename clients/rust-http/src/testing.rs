@@ -3,6 +3,11 @@
 //! The layer cannot see a route that lacks it, authorization inside it, or an outer layer that needs the handler. A retry
 //! through the whole application shows all three.
 //!
+//! Nor can the layer see whether a handler keeps the promise of [`repeatable`](crate::Builder::repeatable). For such a route, the
+//! test therefore removes the record from its store, and lets the handler run a second time. That cannot show a crash between the
+//! charge and the row: a handler that returns its existing row, but gives the provider no key, passes.
+//! Put the id of the row into the body or the Location, because only they show a second row.
+//!
 //! ```
 //! # #[cfg(feature = "axum")]
 //! # #[tokio::main] async fn main() {
@@ -10,9 +15,10 @@
 //! # static SUSPENDED: AtomicUsize = AtomicUsize::new(0);
 //! # async fn suspend(_: &str) { SUSPENDED.store(1, Relaxed) }
 //! # static CHARGES: AtomicUsize = AtomicUsize::new(0);
-//! # let once = idem_http::IdempotencyLayer::new(idem_client::MemoryStore::new(), "shop",
-//! #     |request| request.headers.get("authorization").filter(|user| *user == "Bearer ada" && SUSPENDED.load(Relaxed) == 0).map(|_| idem_http::Principal::new("", "", "ada")),
-//! #     |_| "shop".into()).unwrap();
+//! # let store = idem_client::MemoryStore::new();
+//! # let once = idem_http::IdempotencyLayer::new(store.clone(), "shop",
+//! #     |request| request.headers.get("authorization").filter(|user| *user == "Bearer ada" && SUSPENDED.load(Relaxed) == 0).map(|_| "ada"),
+//! #     "shop").unwrap();
 //! # let pay = async || { CHARGES.fetch_add(1, Relaxed); "paid" };
 //! # let app = axum::Router::new().route("/payments", axum::routing::post(pay).route_layer(once));
 //! use idem_http::testing::Retry;
@@ -21,7 +27,7 @@
 //! Retry::of(request)
 //!     .ignore("request_id")
 //!     .revoke(|| suspend("ada"))
-//!     .assert_idempotent(app, async || CHARGES.load(Relaxed))
+//!     .assert_idempotent(app, &store, async || CHARGES.load(Relaxed))
 //!     .await;
 //! # }
 //! # #[cfg(not(feature = "axum"))] fn main() {}
@@ -32,16 +38,20 @@ use std::future::poll_fn;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use http::header::LOCATION;
 use http::{HeaderName, HeaderValue, Request, Response};
 use http_body::Body;
 use http_body_util::{BodyExt, Full};
-use idem_client::OwnerToken;
+use idem_client::internal::{OwnerKind, OwnerMarks};
+use idem_client::{MemoryStore, OwnerToken};
 use serde_json::Value;
 use tower_service::Service;
 
 use crate::key::IDEMPOTENCY_KEY;
 
-/// Sends one request twice with a new key.
+const RECIPE: &str = "See \"The recipe\" in docs/guides/ask-or-repeat.md";
+
+/// Sends one request several times with a new key.
 #[must_use = "call `assert_idempotent`"]
 pub struct Retry {
     request: Request<Bytes>,
@@ -75,7 +85,7 @@ impl Retry {
         self
     }
 
-    /// Sets a callback that withdraws the caller's permission. The same request is then sent a third time, and must be refused.
+    /// Sets a callback that withdraws the caller's permission. The same request is then sent once more, and must be refused.
     /// Another user would prove nothing, because each user has separate keys.
     pub fn revoke<F>(mut self, revoke: impl FnOnce() -> F + Send + 'static) -> Retry
     where
@@ -92,13 +102,18 @@ impl Retry {
         self
     }
 
-    /// Calls the whole application, such as an axum `Router`. `count_effects` counts its charges or rows.
+    /// Calls the whole application, such as an axum `Router`. Its layer must use `store`, which no other test may use at the same
+    /// time. `count_effects` counts its charges or rows.
     ///
     /// # Panics
-    /// The two requests do not cause exactly one effect, the second response is not an equal replay, or the request after
-    /// [`revoke`](Self::revoke) gets a status other than 401, 403 or 404.
-    pub async fn assert_idempotent<S, B>(mut self, mut app: S, mut count_effects: impl AsyncFnMut() -> usize)
-    where
+    /// The requests do not cause exactly one effect, the second response is not an equal replay, a second run of a repeatable
+    /// handler gives another body, or the request after [`revoke`](Self::revoke) gets a status other than 401, 403 or 404.
+    pub async fn assert_idempotent<S, B>(
+        mut self,
+        mut app: S,
+        store: &MemoryStore,
+        mut count_effects: impl AsyncFnMut() -> usize,
+    ) where
         S: Service<Request<Full<Bytes>>, Response = Response<B>, Error: Debug>,
         B: Body<Error: Debug>,
     {
@@ -108,6 +123,7 @@ impl Retry {
         let revocation = self.revocation.take();
         let is_replay = |response: &Response<Bytes>| response.headers().contains_key(&self.replay_header);
 
+        let earlier_records = store.owners();
         let effects = count_effects().await + 1;
         let first = send(&mut app, self.request.clone()).await;
         assert!(
@@ -129,12 +145,41 @@ impl Retry {
             "the replay differs: an outer layer depends on the handler, so move it inside; first {first:?}, then {second:?}"
         );
 
+        // An executor inside the handler may share the store, and its records must keep protecting their effects.
+        let mut records = store.owners();
+        records.retain(|key, owner| {
+            !earlier_records.contains_key(key) && OwnerMarks::of(owner).kind == OwnerKind::Http
+        });
+        assert!(
+            !records.is_empty(),
+            "the request has left no record in this store; pass the store that the layer uses"
+        );
+        records.retain(|_, owner| OwnerMarks::of(owner).is_repeatable);
+        if !records.is_empty() {
+            records.keys().for_each(|key| store.remove(key));
+            let repeat = send(&mut app, self.request.clone()).await;
+            assert!(
+                count_effects().await == effects,
+                "the route is repeatable, but a second run of its handler had another effect. Give the provider the derived id as its \
+                 idempotency key, and write rows under that id. {RECIPE}"
+            );
+            // A handler may answer 200 without a Location for an existing row, and 201 for a new one.
+            let has_same_class = first.status().as_u16() / 100 == repeat.status().as_u16() / 100;
+            let [location, new_location] = [&first, &repeat].map(|response| response.headers().get(LOCATION));
+            let has_moved = new_location.is_some() && new_location != location;
+            assert!(
+                has_same_class && !has_moved && self.compared(first.body()) == self.compared(repeat.body()),
+                "the route is repeatable, but a second run of its handler responded with {repeat:?} instead of {first:?}. Keep the row \
+                 under the derived id, and build the response from that row. {RECIPE}"
+            );
+        }
+
         if let Some(revocation) = revocation {
             revocation.await;
-            let third = send(&mut app, self.request.clone()).await;
+            let revoked = send(&mut app, self.request.clone()).await;
             assert!(
-                matches!(third.status().as_u16(), 401 | 403 | 404) && !is_replay(&third),
-                "the caller was not refused: authorization must be outside the layer; the response is {third:?}"
+                matches!(revoked.status().as_u16(), 401 | 403 | 404) && !is_replay(&revoked),
+                "the caller was not refused: authorization must be outside the layer; the response is {revoked:?}"
             );
         }
     }

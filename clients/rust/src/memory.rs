@@ -132,6 +132,24 @@ impl MemoryStore {
         })
     }
 
+    /// The owner of each record by its key, for idem-http's test helper.
+    #[doc(hidden)]
+    pub fn owners(&self) -> HashMap<Vec<u8>, Vec<u8>> {
+        let records = self.lock();
+        HashMap::from_iter(
+            records
+                .by_key
+                .iter()
+                .map(|(key, entry)| (key.clone(), entry.owner.clone())),
+        )
+    }
+
+    /// Lets an operation run again, for idem-http's test helper.
+    #[doc(hidden)]
+    pub fn remove(&self, key: &[u8]) {
+        self.lock().by_key.remove(key);
+    }
+
     /// Ignores poisoning: each change is a single step, so a panic cannot leave partial state.
     fn lock(&self) -> MutexGuard<'_, Records> {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)

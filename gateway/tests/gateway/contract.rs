@@ -229,7 +229,7 @@ fn the_rust_layer_replays_the_record(site: &Site) {
     let first = site.gateway.call(&Message::post("/payments?a=1", "rust", "rust"));
     let store = RedisStore::open(format!("redis://{}", site.store.address)).unwrap();
     let principal = |_: &_| Some(Principal::new("gateway", "", "ada"));
-    let layer = IdempotencyLayer::builder(store, "shop", principal, |_| "shop.example".to_owned());
+    let layer = IdempotencyLayer::builder(store, "shop", principal, "shop.example");
     let layer = layer.retry_for(idem_harness::wait::TIMEOUT).build().unwrap();
     let handler = tower::service_fn(async |_| {
         Ok::<_, Infallible>(http::Response::new(Full::<Bytes>::from("ran again")))

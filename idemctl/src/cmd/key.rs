@@ -21,7 +21,7 @@ pub(crate) struct Args {
     /// The subject of the principal, such as a user's id.
     #[arg(long, value_name = "SUBJECT")]
     principal: String,
-    /// The authentication type of the principal. Omit it if the application sets none, as in Spring, or with a plain id in Node.
+    /// The authentication type of the principal. Omit it if the application sets none, as in Spring, or with a plain id.
     #[arg(long, value_name = "TYPE", default_value = "", hide_default_value = true)]
     auth_type: String,
     /// The issuer of the principal.

@@ -12,8 +12,15 @@ use crate::support::{
 async fn a_panic_before_begin_gives_500() {
     let store = TestStore::new();
     for panicking in [
-        IdempotencyLayer::builder(store.clone(), "tests", |_| panic!("deliberate panic"), tenant),
-        IdempotencyLayer::builder(store.clone(), "tests", principal, |_| panic!("deliberate panic")),
+        IdempotencyLayer::builder(
+            store.clone(),
+            "tests",
+            |_| -> Option<String> { panic!("deliberate panic") },
+            tenant,
+        ),
+        IdempotencyLayer::builder(store.clone(), "tests", principal, |_: &_| -> String {
+            panic!("deliberate panic")
+        }),
     ] {
         let (service, runs) = numbered_service(panicking.key_required(false));
         let response = send(&service, post("/", "k", "")).await;

@@ -65,8 +65,10 @@ async fn replay_headers_are_stored_as_in_the_vectors() {
     type Headers = Vec<(String, String)>;
     for index in 0..vectors::<Vec<Value>>("/replay_headers/cases").len() {
         let field = |name| format!("/replay_headers/cases/{index}/{name}");
-        let (store, headers) = (MemoryStore::new(), vectors::<Headers>(&field("response")));
+        let (store, mut headers) = (MemoryStore::new(), vectors::<Headers>(&field("response")));
         let option = names(&vectors::<Vec<String>>(&field("names"))).unwrap();
+        // The vectors describe the encoder, and the layer names the `Location` of a 2xx by itself.
+        headers.retain(|(name, _)| name != "Location" || option.contains(&http::header::LOCATION));
         let service = marked(builder(store.clone()).replay_headers(option), move |_| {
             let start = Response::builder().status(201);
             let response = headers

@@ -149,7 +149,8 @@ async fn marked_routes_run_once() {
         (201, true, &first.body)
     );
     assert_eq!(again.header("etag"), first.header("etag"));
-    assert!(!again.headers.contains_key("set-cookie") && !again.headers.contains_key("location"));
+    assert_eq!(again.header("location"), first.header("location"));
+    assert!(!again.headers.contains_key("set-cookie"));
     assert_eq!(
         payments
             .keyed("POST", "/payments", "create", r#"{"amount":6}"#)

@@ -64,12 +64,12 @@ async fn only_the_listed_headers_are_replayed() {
         (CONTENT_LANGUAGE, "de"),
         (ETAG, "\"v1\""),
         (LAST_MODIFIED, "Wed, 21 Oct 2015 07:28:00 GMT"),
+        (LOCATION, "/payments/1"),
     ];
     let dropped = [
         (SET_COOKIE, "session=secret"),
         (SET_COOKIE, "second=secret"),
         (WWW_AUTHENTICATE, "Bearer"),
-        (LOCATION, "/payments/1"),
         (HeaderName::from_static("cache-control"), "no-store"),
         (HeaderName::from_static("strict-transport-security"), "max-age=1"),
         (HeaderName::from_static("x-anything"), "1"),
@@ -91,7 +91,6 @@ async fn only_the_listed_headers_are_replayed() {
     });
     let first = send(&service, post("/", "k", "")).await;
     assert_eq!(first.headers.get_all(SET_COOKIE).iter().count(), 2);
-    assert_eq!(first.header("location"), Some("/payments/1"));
     assert!(!first.is_replay());
     let again = send(&service, post("/", "k", "")).await;
     for response in [&first, &again] {

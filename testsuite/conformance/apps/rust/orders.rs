@@ -124,7 +124,7 @@ fn principal(request: &Parts) -> Option<Principal> {
 #[tokio::main]
 async fn main() -> Result<()> {
     let store = RedisStore::open(std::env::var("IDEMD_URL")?.as_str())?;
-    let once = IdempotencyLayer::builder(store, "shop", principal, |_| "shop".to_owned())
+    let once = IdempotencyLayer::builder(store, "shop", principal, "shop")
         .repeatable(true)
         .hold(hold()?);
     let router = Router::new().route("/orders", post(create).route_layer(once.build()?));

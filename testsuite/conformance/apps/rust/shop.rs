@@ -201,9 +201,8 @@ fn options(store: RedisStore, route: &str) -> Builder<RedisStore> {
         let User(name) = request.extensions.get()?;
         Some(Principal::new("Bearer", "", name))
     };
-    let once = IdempotencyLayer::builder(store, "shop", principal, |_| "shop".to_owned())
+    let once = IdempotencyLayer::builder(store, "shop", principal, "shop")
         .key_prefix("payments:")
-        .replay_headers([LOCATION])
         .store_status(|status| status != StatusCode::LOCKED)
         .resolve_abandoned(resolve);
     match route {
