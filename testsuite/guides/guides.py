@@ -8,7 +8,7 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from support import PATIENCE, example, until
+from support import PATIENCE, example
 
 DAY = 86_400
 
@@ -41,21 +41,3 @@ def run_until_killed(moment, *arguments):
     """Runs Python until the provider kills it."""
     worker = subprocess.run([sys.executable, *arguments], env=os.environ | {"KILL_AT": moment}, timeout=PATIENCE)
     assert worker.returncode == -signal.SIGKILL
-
-
-def end_hold(server, key):
-    """Replaces a pending record with one whose hold has ended. A short hold could end too early on a busy machine."""
-    record = server.inspect(key)
-    assert record["state"] == b"pending"
-    begin = ("IDEM", key, "BEGIN", record["fingerprint"], record["owner"], 7 * DAY * 1000, "HOLD", 1, "KEEP")
-    transaction = server.redis.pipeline()
-    transaction.delete(key)
-    transaction.execute_command(*begin)
-    transaction.execute()
-    begun_ms = _now_ms(server)
-    until(lambda: _now_ms(server) > begun_ms + 1)
-
-
-def _now_ms(server):
-    seconds, microseconds = server.redis.time()
-    return seconds * 1000 + microseconds // 1000

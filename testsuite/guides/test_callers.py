@@ -10,7 +10,7 @@ from flask import Flask, abort, request
 from support import free_port, until
 from werkzeug.serving import make_server
 
-from guides import DAY, end_hold, load, running, save
+from guides import DAY, load, running, save
 from provider import charge, charges, hooks, new_order
 
 
@@ -64,7 +64,7 @@ def test_retries_pass_through_in_progress_and_abandoned_to_the_result(server, ca
         with pytest.raises(caller.RetryLater, match=reason):
             caller.send(payment, "ada")
     [key] = server.redis.scan_iter()
-    end_hold(server, key)
+    server.end_hold(key)
     with pytest.raises(caller.RetryLater, match="abandoned"):
         caller.send(payment, "ada")
 

@@ -13,7 +13,7 @@ import redis
 from idemd import AbandonedError, ConflictError, NoEffectError, PendingError
 from support import PATIENCE, ROOT
 
-from guides import DAY, end_hold, load, run_until_killed, save
+from guides import DAY, load, run_until_killed, save
 from provider import OUTAGE, Unreachable, charges, hooks, new_order, time_out
 
 PAGE = (ROOT / "docs/guides/migration.md").read_text()
@@ -119,7 +119,7 @@ def test_there_and_back_under_concurrent_duplicates(server, store):
         worker = load(following)
         for order in orders:
             if server.state(key := f"shop:charge:{order['id']}") == "pending":
-                end_hold(server, key)
+                server.end_hold(key)
             assert [worker.pay(order)] == charges(order["id"])
 
     roll_out("old", "bridge")
@@ -218,7 +218,7 @@ def test_the_bridge_waits_for_a_live_old_worker(server):
 
     def deliver_duplicates():
         assert failure("bridge", order) == "InProgress"
-        end_hold(server, KEY)
+        server.end_hold(KEY)
         with pytest.raises(AbandonedError):
             pay("bridge", order)
 
@@ -232,7 +232,7 @@ def test_the_resolver_repairs_the_claim_of_a_killed_worker(server, store, releas
     order = new_order()
     run_until_killed(moment, "-c", f"import {release}; {release}.pay({order})")
     assert failure("bridge", order) == first_error
-    end_hold(server, KEY)
+    server.end_hold(KEY)
     store.age_claims()
 
     OUTAGE.touch()
@@ -247,7 +247,7 @@ def test_the_resolver_repairs_the_claim_of_a_killed_worker(server, store, releas
 def test_the_bridge_and_the_new_release_resolve_each_other(server, first, second, moment):
     order = new_order()
     pay_until_timeout(first, order, moment)
-    end_hold(server, KEY)
+    server.end_hold(KEY)
     assert [pay(second, order)] == [pay(first, order)] == charges()
 
 
@@ -255,7 +255,7 @@ def test_the_bridge_and_the_new_release_resolve_each_other(server, first, second
 def test_a_slow_resolver_does_not_release_a_later_claim(server, store):
     order = new_order()
     pay_until_timeout("bridge", order, "before_charge")
-    end_hold(server, KEY)
+    server.end_hold(KEY)
     store.age_claims()
     hooks["after_search"] = lambda: pay_until_timeout("bridge", order, "after_charge")
     assert failure("bridge", order) == "PendingError"
@@ -273,7 +273,7 @@ def test_the_moved_horizon_protects_orders_that_only_the_table_knows(server):
     run_command("idemctl", server)
     with pytest.raises(PendingError):
         pay("new", order)
-    end_hold(server, KEY)
+    server.end_hold(KEY)
     assert [pay("new", order)] == charges()
 
 
@@ -291,7 +291,7 @@ def test_the_resolvers_recover_what_a_restore_has_lost(server, release):
     shutil.rmtree("backup")
     server.start()
     assert failure(release, order) == "PendingError"
-    end_hold(server, KEY)
+    server.end_hold(KEY)
     assert [pay(release, order)] == [receipt] == charges()
 
 
@@ -304,7 +304,7 @@ def test_the_import_covers_unfinished_and_later_operations(server, store):
     pay_until_timeout("new", charged, "after_charge")
     pay_until_timeout("new", not_charged, "before_charge")
     pay_until_timeout("new", released, "before_charge")
-    end_hold(server, "shop:charge:released")
+    server.end_hold("shop:charge:released")
     subprocess.run(["idemctl", "resolve", f"127.0.0.1:{server.port}", "shop:charge:released", "--abort"], check=True)
     server.abandon("shop:refund:17")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from support import until
 
-from guides import DAY, end_hold, load, run_until_killed, running, save
+from guides import DAY, load, run_until_killed, running, save
 from provider import OUTAGE, charge, charges, new_order
 
 KEY = "shop:charge:17"
@@ -57,7 +57,7 @@ def test_the_order_of_a_killed_worker_is_charged_once(server, queues, moment):
     run_until_killed(moment, "worker.py")
     with worker(), worker():
         until(lambda: queues.channel.queue_declare("charges.retry", passive=True).method.message_count)
-        end_hold(server, KEY)
+        server.end_hold(KEY)
         until(lambda: server.state(KEY) == "completed")
     assert len(charges()) == 1
 

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from guides import DAY, end_hold, load, save
+from guides import DAY, load, save
 from provider import charges as shipments
 from provider import hooks, time_out
 
@@ -48,7 +48,7 @@ def test_the_sender_retries_until_a_failure_is_resolved(server, deliver, moment)
     hooks[moment] = time_out
     assert deliver() == 500
     assert deliver() == 503
-    end_hold(server, KEY)
+    server.end_hold(KEY)
     assert deliver() == 204
     assert len(shipments()) == 1
 

@@ -20,9 +20,9 @@ settings.configure(
 django.setup()
 
 
-def route(view):
-    """Serves a view at /pay, or the URLs of a Ninja API."""
-    urlpatterns[:] = [path("", view) if isinstance(view, tuple) else path("pay", view)]
+def route(view, name="pay"):
+    """Serves a view at /pay or another name, or the URLs of a Ninja API."""
+    urlpatterns[:] = [path("", view) if isinstance(view, tuple) else path(name, view)]
     clear_url_caches()
 
 

@@ -64,13 +64,6 @@ def example(name, url, broker_url="", page="clients/python/README.md"):
     return re.sub(r"redis://127.0.0.1:(\d+)", lambda found: url if found[1] == "7379" else broker_url, code)
 
 
-class Payments(dict):
-    """The `db` of the pages' workers."""
-
-    find_payment = dict.get
-    insert_payment = dict.setdefault
-
-
 class Server:
     def __init__(self, directory, *options, port=None, **login):
         self.directory = Path(directory)
@@ -104,6 +97,22 @@ class Server:
     def abandon(self, key, fingerprint="-", owner="dead"):
         begin = ("IDEM", key, "BEGIN", fingerprint, owner, 600_000, "HOLD", 1)
         until(lambda: self.redis.execute_command(*begin)[0] == b"abandoned")
+
+    def end_hold(self, key):
+        """Replaces a pending record with one whose hold has ended. A short hold could end too early under load."""
+        record = self.inspect(key)
+        assert record["state"] == b"pending"
+        begin = ("IDEM", key, "BEGIN", record["fingerprint"], record["owner"], 7 * 86_400_000, "HOLD", 1, "KEEP")
+        transaction = self.redis.pipeline()
+        transaction.delete(key)
+        transaction.execute_command(*begin)
+        transaction.execute()
+        begun_ms = self._now_ms()
+        until(lambda: self._now_ms() > begun_ms + 1)
+
+    def _now_ms(self):
+        seconds, microseconds = self.redis.time()
+        return seconds * 1000 + microseconds // 1000
 
     @contextmanager
     def unreadable_results(self):

@@ -4,6 +4,7 @@ import asyncio
 import gzip
 import json
 import time
+import uuid
 from types import SimpleNamespace
 
 import brotli
@@ -89,6 +90,7 @@ def test_problem_documents_match_the_rust_layer(server):
         (Problem.METHOD, {"principal": never}, {"method": "GET"}),
         (Problem.UNAUTHENTICATED, {"principal": lambda _: None}, {"key": None}),
         (Problem.UNAUTHENTICATED, {"principal": lambda _: Principal("a", "b", "")}, {}),
+        (Problem.UNAUTHENTICATED, {"principal": lambda _: ""}, {}),
         (Problem.PRINCIPAL, {"principal": lambda _: Principal("", "", "é" * 4097)}, {}),
         (Problem.SCOPE, {"scope": lambda _: ""}, {}),
         (Problem.KEY_MISSING, {}, {"key": None, "chunks": [None]}),
@@ -137,8 +139,10 @@ def test_invalid_options(server):
 @pytest.mark.parametrize("case", VECTORS["replay_headers"]["cases"])
 def test_replay_headers(server, case):
     headers = [(name.encode(), value.encode()) for name, value in case["response"]]
-    call(layer(server, raw(201, headers, b"ok"), replay_headers=case["names"]))
-    assert server.redis.execute_command("IDEM", KEY, "BEGIN", FINGERPRINT, "o", 1)[1].hex() == case["envelope"]
+    # The vectors have the status 201, with which an adapter would add `Location` to their names.
+    call(layer(server, raw(402, headers, b"ok"), replay_headers=case["names"]))
+    envelope = case["envelope"].replace(f"{201:04x}", f"{402:04x}", 1)
+    assert server.redis.execute_command("IDEM", KEY, "BEGIN", FINGERPRINT, "o", 1)[1].hex() == envelope
     assert call(layer(server, never, replay_header=None)).pairs == [*case["replayed"], ["content-length", "2"]]
 
 
@@ -205,11 +209,26 @@ def test_another_request_conflicts_and_another_caller_does_not(server):
     assert call(layer(server, raw(201), scope=lambda _: "other"), "/a/b").status == 201
 
 
+@pytest.mark.parametrize(
+    ("status", "listed", "count"), [(201, [], 1), (201, ["Location"], 1), (303, [], 0), (303, ["Location"], 1)]
+)
+def test_a_success_replays_its_location(server, status, listed, count):
+    call(layer(server, raw(status, [(b"location", b"/a")]), replay_headers=listed))
+    assert call(layer(server, never)).pairs.count(["location", "/a"]) == count
+
+
+@pytest.mark.parametrize("caller", ["ada", 0, 42, uuid.UUID(int=1)])
+def test_a_plain_id_and_a_constant_scope(server, caller):
+    call(layer(server, raw(201), principal=lambda _: caller, scope="acme"), key="k")
+    key = storage_key("shop", Principal("", "", str(caller)), "acme", "k")
+    assert (server.state(key), storage_key("shop", caller, "acme", "k")) == ("completed", key)
+
+
 def test_other_headers_are_not_replayed(server):
     outcomes = []
-    response = Response(headers={"set-cookie": "a", "location": "/", "idempotent-replayed": "true"})
+    response = Response(headers={"set-cookie": "a", "link": "<a>", "idempotent-replayed": "true"})
     app = layer(server, response, on_outcome=outcomes.append)
-    assert set(call(app).headers) == {"set-cookie", "location", "content-length"}
+    assert set(call(app).headers) == {"set-cookie", "link", "content-length"}
     assert set(call(app).headers) == {"idempotent-replayed", "content-length"}
     assert set(call(layer(server, never, replay_header=None)).headers) == {"content-length"}
     assert outcomes == ["executed", "replayed"]

@@ -3,12 +3,15 @@
 import sys
 import time
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
+import pytest
 from fastapi import HTTPException
 from fastapi.testclient import TestClient
 from pydantic import create_model
-from support import Payments, example, fail, never
+from support import example, fail, never
+
+from idemd import MemoryStore
 
 RECEIPT = {"charge": "ch_1"}
 
@@ -29,35 +32,56 @@ def test_an_order_whose_record_has_expired_gets_the_providers_receipt(server):
     assert shop.handle(order("1001", age_days=10)) == RECEIPT
 
 
-def test_the_worker_acknowledges_only_finished_orders(server):
-    provider, queue = Mock(), Mock()
-    provider.charge.side_effect = [RECEIPT, TimeoutError]
-    worker = load(server, "docs/guides/clients.md", "worker.py", provider=provider, queue=queue, db=Payments())
-    for delivery, action in [
-        (order("paid"), "ack"),
-        (order("paid"), "ack"),
-        (order("paid", cents=3000), "dead_letter"),
-        (order("timed-out"), "retry_later"),
-        (order("timed-out"), "retry_later"),
-        (order("forgotten", age_days=10), "retry_later"),
-    ]:
-        queue.reset_mock()
-        worker.handle(delivery)
-        assert [name for name, _, _ in queue.method_calls] == [action], delivery
-    assert provider.charge.call_count == 2
+def test_a_late_delivery_asks_the_bank(server, monkeypatch):
+    bank = SimpleNamespace(charge=never, find_charge=lambda reference: RECEIPT)
+    monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(bank=bank, queue=None))
+    late = SimpleNamespace(id="1001", card="visa", cents=2000, shipped_at=time.time() - 10 * 86_400)
+    assert load(server, "docs/guides/clients.md", "worker.py", "late.py", order=late).receipt == RECEIPT
 
 
-def test_the_route_charges_once(server, monkeypatch):
-    rows, users, bank = {}, [SimpleNamespace(id=42)], SimpleNamespace(charge=Mock(return_value=RECEIPT))
+def test_the_route_charges_once(monkeypatch):
+    users, store, bank = [SimpleNamespace(id=42)], MemoryStore(), Mock(Declined=PermissionError)
+    bank.charge.side_effect = [bank.Declined, RECEIPT]
     shop = SimpleNamespace(
-        Cart=create_model("Cart", card=str, cents=int),
-        Declined=PermissionError,
+        Payment=create_model("Payment", card=str, cents=int),
         bank=bank,
-        db=SimpleNamespace(find_order=rows.get, insert_order=rows.setdefault),
-        may_order=lambda: users[0] if users else fail(HTTPException(403)),
+        may_pay=lambda: users[0] if users else fail(HTTPException(403)),
     )
     monkeypatch.setitem(sys.modules, "shop", shop)
-    client, cart = TestClient(load(server, "docs/guides/http.md", "app.py").app), {"card": "visa", "cents": 2000}
-    names = {"client": client, "cart": cart, "count_charges": lambda: bank.charge.call_count, "suspend": users.clear}
-    load(server, "docs/guides/http.md", "test_app.py", **names)
-    assert list(rows.values()) == [RECEIPT]
+    exec(example("app.py", "URL", page="docs/guides/http.md").replace('"URL"', "store"), module := {"store": store})
+    client, payment = TestClient(module["app"]), {"card": "visa", "cents": 2000}
+    for _ in range(2):
+        assert client.post("/payments", json=payment, headers={"Idempotency-Key": "k"}).status_code == 402
+    module.update(client=client, payment=payment, count_charges=lambda: bank.charge.call_count, suspend=users.clear)
+    exec(example("test_app.py", "", page="docs/guides/http.md"), module)
+
+
+def test_the_routes_resolver_finds_the_charge_of_a_timeout(monkeypatch):
+    store, bank = MemoryStore(), Mock(Declined=PermissionError, find_charge_async=AsyncMock(return_value=RECEIPT))
+    bank.charge.side_effect = TimeoutError
+    payment = create_model("Payment", card=str, cents=int)
+    shop = SimpleNamespace(Payment=payment, bank=bank, may_pay=lambda: SimpleNamespace(id=42))
+    monkeypatch.setitem(sys.modules, "shop", shop)
+    exec(example("resolver.py", "", page="docs/guides/http.md"), module := {"store": store})
+    app = example("app.py", "URL", page="docs/guides/http.md")
+    exec(app.replace('"URL"', "store, resolve_abandoned=ask_bank"), module)
+    client = TestClient(module["app"], raise_server_exceptions=False)
+    request = {"json": {"card": "visa", "cents": 2000}, "headers": {"Idempotency-Key": "k"}}
+    assert [client.post("/payments", **request).status_code for _ in range(2)] == [500, 409]
+    store.advance(120)
+    assert client.post("/payments", **request).json() == {"receipt": RECEIPT}
+    bank.charge.assert_called_once()
+    bank.find_charge_async.assert_awaited_once_with(reference=bank.charge.call_args.kwargs["reference"])
+
+
+def test_a_failed_insert_after_the_call_is_repeated_without_a_charge(server, monkeypatch):
+    bank, db, queue = Mock(Declined=PermissionError), Mock(), Mock()
+    bank.charge.side_effect, db.insert_payment.side_effect = [RECEIPT], [ConnectionError, None]
+    monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(bank=bank, queue=queue))
+    worker = vars(load(server, "docs/guides/clients.md", "worker.py", db=db, order=order(1002)))
+    code = example("charge_and_row.py", "", page="docs/guides/ask-or-repeat.md")
+    with pytest.raises(ConnectionError):
+        exec(code, worker)
+    exec(code, worker)
+    db.insert_payment.assert_called_with(1002, RECEIPT)
+    queue.ack.assert_called_once()

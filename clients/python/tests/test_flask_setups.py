@@ -116,6 +116,9 @@ async def coroutine(*_):
     [
         {"principal": coroutine},
         {"scope": coroutine},
+        {"scope": ""},
+        {"scope": None},
+        {"scope": "é" * 4097},
         {"resolve_abandoned": coroutine},
         {"on_outcome": coroutine},
         {"store_status": lambda status: None},
@@ -130,7 +133,7 @@ def test_a_faulty_option_fails_at_construction(policy, options):
 
 @pytest.mark.parametrize("name", ["principal", "scope"])
 @pytest.mark.parametrize(
-    "result", [None, "", 7, b"x", Principal("", "", 7), Principal(None, "", "a"), coroutine, never]
+    "result", [None, "", True, 7.0, b"x", Principal("", "", 7), Principal(None, "", "a"), coroutine, never]
 )
 def test_a_faulty_callback_stops_the_request(policy, server, name, result):
     app, runs = flask.Flask("shop"), []

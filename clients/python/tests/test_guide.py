@@ -50,7 +50,7 @@ def db():
 @pytest.fixture
 def providers(db):
     effects = []
-    bank = SimpleNamespace(authorize=lambda _, key: effects.append("bank") or AUTHORIZED)
+    bank = SimpleNamespace(authorize=lambda _, **options: effects.append("bank") or AUTHORIZED, Declined=KeyError)
     mail = SimpleNamespace(send=lambda _: effects.append("mail"))
     return {"db": db, "bank": bank, "mail": mail, "effects": effects}
 
@@ -121,9 +121,15 @@ def test_a_delivery_stops_at_an_effect_that_another_has_begun(shop):
     assert effects_of(shop) == (["bank"], 0)
 
 
+def test_a_decline_is_stored_and_ends_the_payment(shop):
+    shop.bank.authorize = lambda _, **options: fail(shop.bank.Declined)
+    assert shop.pay(new_order()) == shop.pay(new_order()) == {"declined": True}
+    assert effects_of(shop) == ([], 0)
+
+
 def test_an_abandoned_authorization_is_repeated_with_the_same_key(shop):
     keys = []
-    shop.bank.authorize = lambda _, key: keys.append(key) or (AUTHORIZED if keys[1:] else fail(TimeoutError))
+    shop.bank.authorize = lambda _, key, **limits: keys.append(key) or (AUTHORIZED if keys[1:] else fail(TimeoutError))
     for error in (TimeoutError, idemd.PendingError):
         with pytest.raises(error):
             shop.pay(new_order())

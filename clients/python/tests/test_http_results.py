@@ -6,6 +6,8 @@ The conformance suite lacks Starlette and Ninja, so they run the whole table. Th
 import asyncio
 import itertools
 from contextlib import nullcontext
+from functools import partial
+from types import SimpleNamespace
 
 import django_client
 import fastapi
@@ -28,7 +30,7 @@ import idemd.asgi
 import idemd.django
 import idemd.fastapi
 import idemd.flask
-from idemd import MemoryStore, NoEffect
+from idemd import Executor, MemoryStore, NoEffect
 from idemd._http._fate import Fate, fate_of
 from idemd.testing import assert_idempotent, assert_idempotent_async
 
@@ -43,8 +45,8 @@ class RefusedError(ShopError):
     pass
 
 
-def policy(module, **options):
-    return module.Policy(MemoryStore(), namespace="shop", principal=lambda _: ADA, scope=lambda _: "acme", **options)
+def policy(module, store=None, **options):
+    return module.Policy(store or MemoryStore(), namespace="shop", principal=lambda _: ADA, scope="acme", **options)
 
 
 # Each shop returns a function that posts. `pay()` returns a status, and `render(error)` returns an error's status.
@@ -95,7 +97,7 @@ def ninja_shop(pay, render, **options):
     api.add_exception_handler(ShopError, lambda _, error: JsonResponse({}, status=render(error)))
     # Older versions have only the pair.
     reply = getattr(ninja, "Status", lambda *pair: pair)
-    api.post("/pay", response={frozenset([201, 401, 423, 503]): dict})(cover(lambda request: reply(pay(), {})))
+    api.post("/pay", response={frozenset([201, 400, 401, 423, 503]): dict})(cover(lambda request: reply(pay(), {})))
     django_client.route(api.urls)
     return Client(raise_request_exception=False).post
 
@@ -189,6 +191,33 @@ def test_the_fate_of_a_response(facts, completed, others):
 
 
 @pytest.mark.parametrize("shop", SHOPS)
+def test_a_refusal_of_a_repeat_reaches_the_client_as_in_progress(shop, caplog):
+    def send():
+        reply = post("/pay", headers={"Idempotency-Key": "k"})
+        body = reply.data if shop is flask_shop else reply.content
+        return reply.status_code, reply.headers.get("Retry-After"), reply.headers["Content-Type"], body
+
+    store, handler = MemoryStore(), lambda: 503
+    options = {"no_effect_for": [RefusedError], "store_status": lambda status: status != 423}
+    post = shop(lambda: handler(), lambda error: error.args[0], store=store, repeatable=True, **options)
+    assert send()[0] == 503
+    in_progress = send()
+    for handler, status in [  # noqa: B007 - the shop calls it
+        (lambda: 400, 400),
+        (lambda: 423, 423),
+        (lambda: fail(ShopError(404)), 404),
+        (lambda: fail(RefusedError(402)), 402),
+    ]:
+        store.advance(120)
+        assert send() == in_progress
+        assert f"with {status}." in [each.getMessage() for each in caplog.records if each.name == "idemd"][-1]
+    for status in (303, 401, 408, 429, 500):
+        store.advance(120)
+        handler = partial(fail, ShopError(status))
+        assert send()[0] == status
+
+
+@pytest.mark.parametrize("shop", SHOPS)
 def test_the_log_has_the_route_and_no_text_of_the_error(shop, caplog):
     shop(lambda: fail(ShopError("secret")), lambda _: 503)("/pay?secret", headers={"Idempotency-Key": "secret"})
     [line] = [each.getMessage() for each in caplog.records if each.name == "idemd"]
@@ -220,13 +249,14 @@ def test_flask_restful_stores_an_error_that_it_also_reports_as_unhandled():
 
 @pytest.mark.parametrize("shop", SHOPS)
 def test_the_helper_accepts_a_covered_route(shop):
-    charges = []
-    post = shop(lambda: charges.append(1) or 201, None)
+    """The handler is not repeatable, so a second run would fail the helper."""
+    store, charges = MemoryStore(), []
+    post = shop(lambda: charges.append(1) or 201, None, store=store)
     for _ in range(2):
-        assert_idempotent(lambda key: post("/pay", headers=key), lambda: len(charges))
+        assert_idempotent(lambda key: post("/pay", headers=key), lambda: len(charges), store)
     asyncio.run(
         assert_idempotent_async(
-            lambda key: asyncio.to_thread(post, "/pay", headers=key), lambda: asyncio.sleep(0, len(charges))
+            lambda key: asyncio.to_thread(post, "/pay", headers=key), lambda: asyncio.sleep(0, len(charges)), store
         )
     )
 
@@ -241,11 +271,12 @@ def test_the_helper_accepts_a_covered_route(shop):
         ("authorization inside", "authorization may be inside"),
         ("another header", "the adapter refused the first request"),
         ("no effect", "0 effects"),
+        ("another store", "uses another store"),
     ],
 )
 def test_the_helper_names_the_cause(fault, cause):
     app, charges, numbers = flask.Flask("shop"), [], itertools.count()
-    app.testing, revoked = True, []
+    app.testing, revoked, store = True, [], MemoryStore()
 
     def authorize():
         if revoked:
@@ -266,13 +297,88 @@ def test_the_helper_names_the_cause(fault, cause):
 
     if fault != "authorization inside":
         app.before_request(authorize)
-    cover = idemd.flask.idempotent(policy(idemd.flask))
+    cover = idemd.flask.idempotent(policy(idemd.flask, None if fault == "another store" else store))
     app.post("/pay")(pay if fault == "uncovered" else cover(pay))
     post = app.test_client().post
     with pytest.raises(AssertionError, match=cause) if fault else nullcontext():
         assert_idempotent(
             lambda key: post("/pay", headers={} if fault == "another header" else key),
             lambda: len(charges),
+            store,
             ignore=["n"],
             revoke=lambda: revoked.append(True),
         )
+
+
+class Orders:
+    """A provider with idempotency keys, a table, and the handlers of a repeatable route. Each gets the derived id."""
+
+    def __init__(self):
+        self.store, self.charges, self.rows, self.serials = MemoryStore(), {}, {}, itertools.count()
+
+    def charge(self, key=None):
+        return self.charges.setdefault(key or object(), len(self.charges))
+
+    def without_a_key(self, derived):
+        return self.rows.setdefault(derived, {"charge": self.charge()})
+
+    def with_a_serial_key(self, derived):
+        return {"charge": self.charge(f"order-{next(self.serials)}")}
+
+    def with_a_serial_row(self, derived):
+        return {"id": next(self.serials), "charge": self.charge(derived)}
+
+    def with_a_plain_insert(self, derived):
+        return fail(KeyError()) if derived in self.rows else self.with_the_derived_id(derived)
+
+    def with_the_derived_id(self, derived):
+        status = 200 if derived in self.rows else 201
+        return self.rows.setdefault(derived, {"id": derived, "charge": self.charge(derived)}), status
+
+    def with_an_unpaid_row(self, derived):
+        row = self.rows.setdefault(derived, {"id": derived, "charge": None})
+        if row["charge"] is None:
+            row["charge"] = self.charge(derived)
+        return row
+
+    def with_an_executor(self, derived):
+        return {"charge": Executor(self.store, prefix="t:", repeatable=True).run_once(derived, self.charge)}
+
+
+RING = SimpleNamespace(fingerprint_secret=bytes(32), current=lambda _: ("id", bytes(32)), lookup=lambda _: bytes(32))
+ANOTHER_EFFECT = "had another effect. Give the provider the derived id"
+
+
+@pytest.mark.parametrize(
+    ("handler", "options", "failure"),
+    [
+        (Orders.without_a_key, {}, ANOTHER_EFFECT),
+        (Orders.without_a_key, {"key_ring": RING}, ANOTHER_EFFECT),
+        (Orders.with_a_serial_key, {}, ANOTHER_EFFECT),
+        (Orders.with_a_serial_row, {}, "responded with .*'id': 2.* instead of .*'id': 1.* Keep the row"),
+        (Orders.with_a_plain_insert, {}, "raised KeyError.* Keep the row"),
+        (Orders.with_the_derived_id, {}, None),
+        (Orders.with_an_unpaid_row, {}, None),
+        (Orders.with_an_executor, {}, None),
+    ],
+)
+def test_the_helper_runs_a_repeatable_handler_again(handler, options, failure):
+    app, orders, runs = flask.Flask("shop"), Orders(), []
+    app.testing = True
+
+    @app.post("/pay")
+    @idemd.flask.idempotent(policy(idemd.flask, orders.store, repeatable=True, **options))
+    def pay():
+        runs.append(1)
+        return handler(orders, idemd.flask.operation_key(flask.request).derive("order"))
+
+    def send(key):
+        return app.test_client().post("/pay", headers=key)
+
+    send({"Idempotency-Key": "earlier"})
+    message = f"the route is repeatable, but a second run of its handler {failure}.*ask-or-repeat.md$"
+    with pytest.raises(AssertionError, match=message) if failure else nullcontext():
+        assert_idempotent(send, lambda: len(orders.charges), orders.store)
+    # The record of the earlier request is still there.
+    assert "Idempotent-Replayed" in send({"Idempotency-Key": "earlier"}).headers
+    assert len(runs) == 3

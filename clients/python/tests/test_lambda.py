@@ -12,17 +12,24 @@ import pytest
 from support import PATIENCE, example, lose_command, lose_reply
 
 SHOP = """
-import json, os, signal, sqlite3, sys
+import json, os, signal, sqlite3, sys, types
 URL, database = sys.argv[1], sqlite3.connect(sys.argv[2], isolation_level=None)
 
-def place_order(order_id, cents):
-    # The provider deduplicates by the id.
-    database.execute("INSERT OR IGNORE INTO charges VALUES (?)", [order_id])
-    database.execute("INSERT INTO runs VALUES (?)", [order_id])
-    if event.get("times_out"):
-        os.kill(os.getpid(), signal.SIGKILL)
-    database.execute("INSERT OR IGNORE INTO orders VALUES (?)", [order_id])
-    return "paid"
+class Bank:
+    Declined = PermissionError
+
+    def charge(self, card, cents, reference, timeout):
+        if card == "empty":
+            raise self.Declined
+        database.execute("INSERT INTO charges VALUES (?)", [reference])
+        if event.get("times_out"):
+            os.kill(os.getpid(), signal.SIGKILL)
+        return "paid"
+
+    def find_charge(self, reference):
+        return database.execute("SELECT * FROM charges WHERE id = ?", [reference]).fetchone() and "paid"
+
+sys.modules["shop"] = types.SimpleNamespace(bank=Bank(), queue=None)
 """
 RUNTIME = """
 for line in sys.stdin:
@@ -38,14 +45,16 @@ class Sandbox:
     """Runs only during a call."""
 
     def __init__(self, url, database):
-        code = example("handler.py", "", page="docs/guides/clients.md")
-        code = code.replace("hold=30", "hold=2").replace("settle_for=5", "settle_for=0.5")
+        # The handler uses the bank and the resolver of the page's worker.
+        code = "".join(example(name, url, page="docs/guides/clients.md") for name in ("worker.py", "handler.py"))
+        code = code.replace("settle_for=5", "settle_for=0.5")
         command = [sys.executable, "-c", SHOP + code + RUNTIME, url, database]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     def invoke(self, order_id, **fields):
         self.process.send_signal(signal.SIGCONT)
-        print(json.dumps({"order_id": order_id, "cents": 5, **fields}), file=self.process.stdin, flush=True)
+        event = {"order_id": order_id, "card": "visa", "cents": 5, **fields}
+        print(json.dumps(event), file=self.process.stdin, flush=True)
         answer = self.process.stdout.readline().strip()
         self.process.send_signal(signal.SIGSTOP)
         return answer
@@ -54,9 +63,7 @@ class Sandbox:
 @pytest.fixture
 def database(tmp_path):
     with closing(sqlite3.connect(tmp_path / "shop.db")) as database:
-        database.executescript(
-            "CREATE TABLE runs (id); CREATE TABLE charges (id UNIQUE); CREATE TABLE orders (id UNIQUE)"
-        )
+        database.executescript("CREATE TABLE charges (id)")
         yield database
 
 
@@ -69,21 +76,17 @@ def start(proxy, database, tmp_path):
         each.process.communicate(timeout=PATIENCE)
 
 
-def counts(database):
-    return [database.execute(f"SELECT count(*) FROM {name}").fetchone()[0] for name in ("runs", "charges", "orders")]
+def charges(database):
+    return [order_id for (order_id,) in database.execute("SELECT * FROM charges")]
 
 
-def outlast_hold(server, order_id):
-    key = f"lambda:charge:{order_id}"
-    server.abandon(key, server.inspect(key)["fingerprint"])
-
-
-def test_a_handler_that_times_out_charges_once(server, start, database):
+def test_a_handler_that_times_out_charges_once(server, proxy, start, database):
     first, second = start(), start()
-    assert (first.invoke("a", times_out=True), counts(database)) == ("", [1, 1, 0])
-    outlast_hold(server, "a")
+    assert (first.invoke("a", times_out=True), charges(database)) == ("", ["a"])
+    assert (second.invoke("a"), proxy.actions) == ("PendingError", ["BEGIN"] * 2)
+    server.end_hold("lambda:charge:a")
     assert [second.invoke("a") for _ in range(2)] == ["paid"] * 2
-    assert counts(database) == [2, 1, 1]
+    assert (second.invoke("b", card="empty"), charges(database)) == ("declined", ["a"])
 
 
 def test_connections_break_while_the_process_is_frozen(proxy, start, database):
@@ -96,7 +99,7 @@ def test_connections_break_while_the_process_is_frozen(proxy, start, database):
     for order_id, fault in [("c", lose_command), ("d", lose_reply)]:
         proxy.once("BEGIN", fault)
         assert sandbox.invoke(order_id) == "paid"
-    assert counts(database) == [4, 4, 4]
+    assert charges(database) == ["a", "b", "c", "d"]
 
 
 @pytest.mark.parametrize("retried_elsewhere", [False, True])
@@ -104,9 +107,9 @@ def test_a_result_is_unsettled_when_the_process_freezes(server, proxy, start, da
     sandbox = start()
     proxy.faults["COMPLETE"] = lose_command
     assert sandbox.invoke("a") == "UnsettledError"
-    outlast_hold(server, "a")
+    server.end_hold("lambda:charge:a")
     proxy.faults.clear()
     if retried_elsewhere:
         assert start().invoke("a") == "paid"
     assert [sandbox.invoke(order_id) for order_id in "ab"] == ["paid"] * 2
-    assert counts(database) == [3 if retried_elsewhere else 2, 2, 2]
+    assert charges(database) == ["a", "b"]

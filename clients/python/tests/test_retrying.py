@@ -3,7 +3,8 @@
 import pytest
 from support import PATIENCE, VECTORS, never
 
-from idemd import Executor, Pending, StoreError, _attempts, _runtime
+from idemd import Executor, MemoryStore, Pending, PendingError, StoreError, _attempts, _runtime
+from idemd._base_executor import CallOptions
 
 
 @pytest.fixture
@@ -26,9 +27,9 @@ def refuse(error):
 
 def test_defaults(proxy):
     for store, name in [(proxy.url, "retry_for_server_ms"), ([proxy.url], "retry_for_cluster_ms")]:
-        operations = Executor(store, prefix="t:")._attempts
-        assert operations._retry_for * 1000 == VECTORS["defaults"][name]
-        assert operations._wait * 1000 == VECTORS["defaults"]["wait_ms"]
+        once = Executor(store, prefix="t:")
+        assert once._attempts._retry_for * 1000 == VECTORS["defaults"][name]
+        assert once._wait_seconds(CallOptions(None, None, None)) * 1000 == VECTORS["defaults"]["wait_ms"]
 
 
 def test_noauth_ends_the_call_although_redis_py_calls_it_a_connection_error(executor, proxy):
@@ -53,6 +54,26 @@ def test_the_last_begin_goes_out_at_the_end_of_wait(executor, proxy, server, pau
     assert executor(proxy.url, wait=1, on_outcome=outcomes.append).execute_once("k", never) == Pending()
     assert pauses == pytest.approx([*VECTORS["wait"]["pauses_ms"], 250, 190])
     assert (len(set(proxy.owners("BEGIN"))), outcomes) == (len(pauses) + 1, ["pending"])
+
+
+@pytest.mark.parametrize(
+    ("of_executor", "of_task", "seconds"),
+    [
+        ({}, {}, 65),
+        ({"hold": 10}, {}, 15),
+        ({"hold": 10}, {"hold": 2}, 7),
+        ({"wait": 0}, {}, 0),
+        ({"wait": 3}, {}, 3),
+        ({"wait": 3}, {"wait": 0}, 0),
+    ],
+)
+def test_a_task_waits_for_longer_than_its_hold_by_default(pauses, of_executor, of_task, seconds):
+    once = Executor(MemoryStore(), prefix="t:", **of_executor)
+    task = once.task("{order}", **of_task)(lambda order: 1 / 0)
+    for error in (ZeroDivisionError, PendingError):
+        with pytest.raises(error):
+            task(1)
+    assert sum(pauses) == pytest.approx(1000 * seconds)
 
 
 def test_a_token_is_not_replaced_after_retry_for(executor, proxy, server, pauses):

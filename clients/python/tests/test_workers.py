@@ -7,20 +7,17 @@ import shutil
 import signal
 import sys
 import time
-from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import redis
 import rq
-from support import PATIENCE, ROOT, Payments, example, fail, free_port, lose_command, lose_reply, never, until
+from support import PATIENCE, ROOT, example, free_port, lose_command, lose_reply, until
 
-from idemd import AbandonedError, ConflictError, MemoryStore, PendingError, UnstorableError
-
-NOW = time.time()
+from idemd import ConflictError, MemoryStore, UnstorableError
 
 
 @pytest.fixture
@@ -42,59 +39,47 @@ def test_the_first_call(server, capsys):
     assert f"```text\n{capsys.readouterr().out}```" in (ROOT / "clients/python/README.md").read_text()
 
 
-def test_the_payment(monkeypatch):
-    def pay(order, cents=5, created_at=NOW):
-        return module["pay"](SimpleNamespace(id=order, cents=cents, created_at=created_at))
+@pytest.mark.parametrize("page", ["README.md", "docs/guides/clients.md"])
+def test_the_first_pages_have_the_same_worker(page):
+    assert example("worker.py", "URL", page=page) == example("worker.py", "URL")
 
-    store, rows, bank = MemoryStore(), {}, Mock(Declined=PermissionError)
-    db = SimpleNamespace(find_order=rows.get, insert_order=lambda *_: fail(OSError))
-    exec(example("shop.py", ""), shop := {"bank": bank, "db": db})
-    monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(**shop))
-    exec(example("payments.py", "URL").replace('"URL"', "store"), module := {"store": store})
-    bank.charge.side_effect = [bank.Declined, TimeoutError, "ch_1", "ch_1"]
-    assert pay("a") == pay("a") == {"declined": True}
-    for error in (TimeoutError, OSError):
-        with pytest.raises(error):
-            pay("b")
-        with pytest.raises(PendingError) as pending:
-            pay("b")
-        store.advance(pending.value.retry_after)
-    db.insert_order = lambda order_id, charge, cents: rows.setdefault(order_id, {"charge": charge})
-    assert pay("b") == pay("b") == {"charge": "ch_1"}
-    assert [call.kwargs["idempotency_key"] for call in bank.charge.call_args_list[1:]] == [*rows] * 3
+
+def test_the_worker(monkeypatch):
+    def deliver(order_id, cents=5):
+        worker["handle"](SimpleNamespace(id=order_id, card="visa", cents=cents))
+        action, (_, *receipt), _ = queue.method_calls[-1]
+        return action, *receipt
+
+    store, bank, queue = MemoryStore(), Mock(Declined=PermissionError), Mock()
+    monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(bank=bank, queue=queue))
+    exec(example("worker.py", "URL").replace('"URL"', "store"), worker := {"store": store})
+    bank.charge.side_effect = [bank.Declined, TimeoutError, TimeoutError, "ch_2"]
+    bank.find_charge.side_effect = lambda reference: {"charged": "ch_1"}.get(reference)
+    assert deliver("declined") == deliver("declined") == ("ack", "declined")
+    for order_id, receipt in [("charged", "ch_1"), ("dropped", "ch_2")]:
+        assert deliver(order_id) == deliver(order_id) == ("retry_later",)
+        # Unlike a result, an unresolved order outlasts the retention.
+        store.advance(8 * 86_400)
+        assert deliver(order_id) == deliver(order_id) == ("ack", receipt)
+        assert deliver(order_id, cents=6) == ("reject",)
+    assert bank.charge.call_count == 4
+
+
+def test_the_async_worker(monkeypatch):
+    def deliver(order_id, cents=5):
+        return asyncio.run(worker["handle"](SimpleNamespace(id=order_id, card="visa", cents=cents)))
+
+    store, bank = MemoryStore(), AsyncMock(Declined=PermissionError)
+    monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(bank=bank))
+    exec(example("async_worker.py", "URL").replace('"URL"', "store"), worker := {"store": store})
+    bank.charge.side_effect, bank.find_charge.return_value = [bank.Declined, TimeoutError], "ch_1"
+    assert deliver("a") == deliver("a") == "declined"
+    with pytest.raises(TimeoutError):
+        deliver("b")
+    store.advance(60)
+    assert deliver("b") == "ch_1"
     with pytest.raises(ConflictError):
-        pay("b", cents=6)
-    with pytest.raises(AbandonedError):
-        pay("forgotten", created_at=NOW - 30 * 86_400)
-
-
-def test_worker(server):
-    class Queue(list):
-        def ack(self, order):
-            acknowledged.append(order.id)
-
-        def reject(self, order):
-            raise ConflictError(order.id)
-
-    charged, acknowledged = [], []
-    orders = [("a", 5), ("a", 5), ("b", 5), ("a", 6)]
-    queue = Queue(SimpleNamespace(id=name, card="visa", cents=cents, created_at=NOW) for name, cents in orders)
-    code = example("worker.py", server.url, page="README.md")
-    with pytest.raises(ConflictError):
-        exec(
-            code,
-            {"queue": queue, "db": Payments(), "charge": lambda _, idempotency_key: charged.append(idempotency_key)},
-        )
-    assert (charged, acknowledged) == (["a", "b"], ["a", "a", "b"])
-
-
-def test_async_worker(server):
-    module = {}
-    exec(example("async_worker.py", server.url), module)
-    for module["charge"] in (lambda _: asyncio.sleep(0, "receipt"), never):
-        assert asyncio.run(module["handle"]({"id": "a", "cents": 5, "created_at": NOW})) == "receipt"
-    with pytest.raises(ConflictError):
-        asyncio.run(module["handle"]({"id": "a", "cents": 6, "created_at": NOW}))
+        deliver("b", cents=6)
 
 
 def test_parent_and_forked_child_each_settle_before_they_exit(server, proxy, spawn):
@@ -152,52 +137,61 @@ running.wait()
 
 
 def test_celery(server, proxy, redis_url, spawn, charges, tmp_path):
-    # Celery publishes a retry before it stores the state RETRY, which can thus overwrite the result of that retry.
+    def enqueue(card):
+        return task.delay(card, card, cents=5).id
+
+    def result(task_id):
+        until(lambda: task.backend.get_task_meta(task_id)["status"] in ("SUCCESS", "FAILURE"))
+        return task.backend.get_task_meta(task_id)["result"]
+
+    # Celery publishes a lost task again before it stores the state RETRY, which can thus overwrite the next result.
     results_only = f"""
 app.conf.result_backend = {redis_url!r}
 type(app.backend).mark_as_retry = lambda *args, **options: None
 """
     (tmp_path / "tasks.py").write_text(example("tasks.py", proxy.url, redis_url) + results_only)
-    proxy.once("BEGIN", lose_reply)
     options = "--concurrency", 2, "--loglevel", "INFO", "--without-mingle", "--without-gossip"
     spawn(sys.executable, "-m", "celery", "-A", "tasks", "worker", *options)
     task = runpy.run_path(str(tmp_path / "tasks.py"), run_name="tasks")["charge_order"]
 
-    amounts = {"a": 5, "rich": 7, "unstorable": 8}
+    # The child is killed after its charge. Its redelivery asks again and again, until the hold has ended.
+    killed = enqueue("killing")
+    until(lambda: proxy.actions.count("BEGIN") > 3)
+    server.end_hold("shop:charge:killing")
+    assert result(killed) == "found"
 
-    def results(*orders):
-        ids = [task.delay(order, cents=amounts[order], created=datetime.now(UTC)).id for order in orders]
-        return [
-            until(
-                lambda id=id: (
-                    (meta := task.backend.get_task_meta(id))["status"] in ("SUCCESS", "FAILURE") and meta["result"]
-                )
-            )
-            for id in ids
-        ]
-
-    assert results("a", "rich", "a", "rich") == [{"cents": 5}, list(sys.modules["shop"].RICH)] * 2
-    # A retry would end with another error, or only after it had run the work again.
-    assert isinstance(results("unstorable")[0], UnstorableError)
+    tasks = [enqueue(card) for card in ["visa", "rich", "empty"] * 2]
+    assert [result(each) for each in tasks] == [{"cents": 5}, list(sys.modules["shop"].RICH), "declined"] * 2
+    assert isinstance(result(enqueue("unstorable")), UnstorableError)
     with pytest.raises(ConflictError):
-        task("a", cents=6, created=NOW)
-    assert charges() == ["plain", "rich", "unstorable"]
+        task("visa", "visa", cents=6)
+    assert charges() == ["killing", "rich", "unstorable", "visa"]
 
 
 def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
-    (tmp_path / "jobs.py").write_text(example("jobs.py", proxy.url))
+    def enqueue(card):
+        return module["enqueue"](queue, card, card, 5)
+
+    for name in ("jobs.py", "worker.py"):
+        (tmp_path / name).write_text(example(name, proxy.url))
     module = runpy.run_path(str(tmp_path / "jobs.py"), run_name="jobs")
     queue = rq.Queue(connection=redis.from_url(redis_url))
-    jobs = [module["enqueue"](queue, "a", 5, NOW) for _ in range(3)]
-    permanent = [module["enqueue"](queue, "unstorable", 8, NOW), module["enqueue"](queue, "a", 6, NOW)]
+    jobs = [enqueue(card) for card in ("visa", "visa", "visa", "empty", "killing")]
     proxy.once("BEGIN", lose_reply)
     proxy.once("ABORT", slowly_lose_command)
     spawn(sys.executable, "-m", "rq.cli", "worker", "--url", redis_url)
     # The test does not wait for an exit. With redis-py 8.2, RQ can hang when it stops its own subscription.
-    until(lambda: permanent[-1].get_status() == "failed")
-    assert [job.return_value() for job in jobs] == [None, {"cents": 5}, {"cents": 5}]
-    assert [job.get_status() for job in [jobs[0], *permanent]] == ["scheduled", "failed", "failed"]
-    assert charges() == ["plain", "unstorable"]
+    until(lambda: jobs[-1].get_status() == "scheduled")
+    assert [job.return_value() for job in jobs[:-1]] == [None, {"cents": 5}, {"cents": 5}, "declined"]
+    assert jobs[0].get_status() == "scheduled"
+
+    # The test takes the scheduler's place, so that it need not wait for the interval.
+    begun = proxy.actions.count("BEGIN")
+    queue.scheduled_job_registry.requeue(jobs[-1].id)
+    until(lambda: proxy.actions.count("BEGIN") > begun + 1)
+    server.end_hold("shop:charge:killing")
+    assert until(lambda: jobs[-1].return_value(refresh=True)) == "found"
+    assert charges() == ["killing", "visa"]
 
 
 @pytest.mark.parametrize("queue", ["celery", "rq"])
@@ -256,7 +250,7 @@ def test_uvicorn(server, proxy, spawn, charges, tmp_path):
     assert until(lambda: post("a"), ConnectionRefusedError).getresponse().status == 503
     for marker in (None, "true"):
         response = post("a").getresponse()
-        assert (response.status, response.read()) == (201, b'{"cents":5}')
+        assert (response.status, response.read()) == (201, b'{"receipt":{"cents":5}}')
         assert response.getheader("Idempotent-Replayed") == marker
     assert post("a", cents=6).getresponse().status == 409
     assert post("large", body=bytes(4 << 20)).getresponse().status == 413
@@ -279,32 +273,3 @@ def test_uvicorn(server, proxy, spawn, charges, tmp_path):
     until(lambda: len(proxy.actions) > tries + 1)
     proxy.faults.clear()
     until(lambda: server.redis.info()["idem_pending_records"] == 0)
-
-
-def test_the_readmes_worker_survives_a_failed_charge_for_longer_than_its_retention(server):
-    class Queue(list):
-        def ack(self, order):
-            acknowledged.append(order.id)
-
-        def retry_later(self, order, reason):
-            reasons.append(reason)
-
-    def deliver(charge):
-        exec(code, {"queue": Queue([order]), "charge": charge, "db": db})
-        return acknowledged
-
-    def time_out(order, idempotency_key):
-        keys.add(idempotency_key)
-        raise TimeoutError("the provider did not answer")
-
-    db, keys, acknowledged, reasons = Payments(), set(), [], []
-    order = SimpleNamespace(id="a", card="visa", cents=5, created_at=time.time())
-    code = example("worker.py", server.url, page="README.md")
-    code = code.replace("hold=60, retention=7 * 86_400", "hold=0.5, retention=1")
-    until(lambda: deliver(time_out) or keys)
-    server.redis.set("timer", 1, px=1100)
-    until(lambda: deliver(time_out) or not server.redis.exists("timer"))
-    assert (keys, acknowledged, server.state("shop:charge:a")) == ({"a"}, [], "pending")
-    assert any(isinstance(reason, TimeoutError) for reason in reasons)
-    until(lambda: deliver(lambda order, idempotency_key: "receipt"))
-    assert (db, acknowledged) == ({"a": "receipt"}, ["a"])

@@ -16,10 +16,10 @@ from support import PATIENCE, example, free_port, lose_command, until
 
 from idemd import Executor, MemoryStore
 from idemd._http._problems import Problem
-from idemd.flask import Principal, storage_key
+from idemd.flask import storage_key
 
 CSRF = {"Cookie": f"csrftoken={'a' * 32}", "X-CSRFToken": "a" * 32}
-KEY = storage_key("shop", Principal("Bearer", "https://login.example", "ada"), "default", "k", "payments:")
+KEY = storage_key("shop", "ada", "default", "k")
 COMMANDS = {
     "django": "gunicorn --no-control-socket django_site:app --bind 127.0.0.1:{}",
     "flask": "gunicorn --no-control-socket flask_site:app --bind 127.0.0.1:{}",
@@ -86,8 +86,19 @@ def test_a_record_replays_in_the_other_adapters(site, writer):
     for reader in readers:
         replay = site.post(reader, **request)
         assert (replay.status, replay.body, replay.replayed) == (201, first.body, "true")
-        assert replay.headers["Location"] == first.headers["Location"]
+        assert replay.headers["Location"] == (None if writer == "fastapi" else "/a")
     check(site.post("flask", **request | {"target": target.replace("%2F", "/").replace("=5", "=6")}), Problem.REUSED)
+    assert site.runs() == 1
+
+
+@pytest.mark.parametrize("name", ["django", "flask", "fastapi"])
+def test_the_readmes_route_stores_a_decline_and_keeps_a_timeout_pending(site, server, name):
+    declines = [site.post(name, "/payments?cents=5", user="empty") for _ in range(2)]
+    assert [(each.status, each.replayed) for each in declines] == [(402, None), (402, "true")]
+    assert site.post(name, "/payments?cents=5", user="slow").status == 500
+    check(site.post(name, "/payments?cents=5", user="slow"), Problem.PENDING)
+    assert server.redis.ttl(storage_key("shop", "slow", "default", "k")) not in range(86_400 + 1)
+    assert site.post(name, "/payments?cents=five", key="other").status in (400, 422)
     assert site.runs() == 1
 
 
@@ -121,7 +132,7 @@ def test_invalid_requests_leave_no_record(site, server, name):
     check(site.post(name, "/function/echo", headers=CSRF | {"idempotency-key": "k"}), Problem.KEY_REPEATED)
     check(site.post(name, "/function/echo", headers=CSRF | {"Content-Length": "65537"}), Problem.REQUEST_TOO_LARGE)
     check(site.post(name, "/optional/echo", key=""), Problem.KEY_EMPTY)
-    assert [site.post(name, "/optional/echo", key=None, user="").replayed for _ in range(2)] == ["forged"] * 2
+    assert [site.post(name, "/optional/echo", key=None).replayed for _ in range(2)] == ["forged"] * 2
     assert (site.runs(), server.redis.dbsize()) == (2, 0)
 
 
@@ -202,7 +213,7 @@ def test_gevent_patches_a_worker_that_has_already_loaded_the_policy(server, prox
         return client
 
     shutil.copy(Path(__file__).parent / "sites/shop.py", tmp_path)
-    code = example("app.py", proxy.url).replace("hold=30", f"hold={PATIENCE}, wait={PATIENCE}")
+    code = example("app.py", proxy.url).replace("keep_unresolved=True", f"wait={PATIENCE}")
     (tmp_path / "app.py").write_text(code)
     port = free_port()
     options = "--no-control-socket", "-k", "gevent", "--preload", "--bind", f"127.0.0.1:{port}"
@@ -243,9 +254,14 @@ def TestClient(app, headers):
 
 
 @pytest.mark.parametrize("name", TEST_CLIENTS)
-def test_the_readmes_test_with_each_client(site, sites, name):
+def test_the_readmes_test_with_each_client(tmp_path, name):
+    shutil.copytree(Path(__file__).parent / "sites", tmp_path, dirs_exist_ok=True)
+    (tmp_path / "charges").touch()
+    (tmp_path / "settings.py").write_text("import idemd\nstore = idemd.MemoryStore()")
+    for file in ("views.py", "app.py", "api.py"):
+        (tmp_path / file).write_text("import settings\n" + example(file, "URL").replace('"URL"', "settings.store"))
     code = example("test_api.py", "") + TEST_CLIENTS[name] + "test_payments()"
-    subprocess.run([sys.executable, "-c", code], cwd=sites.directory, check=True)
+    subprocess.run([sys.executable, "-c", code], cwd=tmp_path, check=True)
 
 
 @both

@@ -53,6 +53,8 @@ class Attempt:
     retention_ms: int
     hold_ms: int
     renew_for_ms: int = 0
+    wait: float = 0
+    """The seconds for which the call asks again while the operation is pending."""
     keep: bool = False
     age: Age | None = None
     fenced: bool = False
@@ -99,7 +101,6 @@ class Attempts:
         settle_for: float,
         on_outcome: Callable[[str], object] | None,
         retry_for: validate.Duration | None,
-        wait: validate.Duration,
     ) -> None:
         self.runtime = runtime
         self.encryption = encryption
@@ -111,7 +112,6 @@ class Attempts:
         if retry_for is None:
             retry_for = RETRY_FOR_CLUSTER if self.store.is_cluster else 0
         self._retry_for = validate.seconds_or_zero("retry_for", retry_for)
-        self._wait = validate.seconds_or_zero("wait", wait)
 
     def count(self, outcome: str) -> None:
         try:
@@ -131,7 +131,7 @@ class Attempts:
         return Conflict()
 
     async def _begin_and_wait(self, attempt: Attempt, resolve: Resolver) -> Begin:
-        until, pauses = monotonic() + self._wait, growing_pauses()
+        until, pauses = monotonic() + attempt.wait, growing_pauses()
         while True:
             reply = await self._begin_or_resolve(attempt, resolve)
             if not isinstance(reply, Pending) or not await self._pause(pauses, until):

@@ -19,6 +19,7 @@ from ._tracing import Span
 from ._validate import DAY, WEEK, Duration
 
 HOLD_MS_DEFAULT = 60_000
+TASK_WAIT_MARGIN_SECONDS = 5
 
 
 class CallOptions(NamedTuple):
@@ -32,6 +33,8 @@ class CallOptions(NamedTuple):
     repeatable: bool | None = None
     repeat_for: Duration | None = None
     takes_operation: bool = False
+    wait: Duration | None = None
+    is_task: bool = False
 
 
 class BaseExecutor:
@@ -49,7 +52,7 @@ class BaseExecutor:
         keep_unresolved: bool = True,
         renew_for: Duration = 0,
         retry_for: Duration | None = None,
-        wait: Duration = 0,
+        wait: Duration | None = None,
         settle_for: Duration = 30,
         abort_on_error: bool = False,
         resolve_abandoned: ResolveAbandoned | None = None,
@@ -75,7 +78,7 @@ class BaseExecutor:
                 one retention after BEGIN, and the work can then run again. `created_at` needs `True`.
             renew_for: How long a call renews its hold while the work runs. With the hold, at most the retention.
             retry_for: How long a call repeats BEGIN during an outage: 15 s for a cluster or shards, otherwise 0.
-            wait: How long a call asks again while the operation is pending.
+            wait: How long a call asks again while the operation is pending: 0 by default, except in `task`.
             settle_for: How long a call waits for repeats of COMPLETE.
             abort_on_error: Frees the key when the work raises or is cancelled. A retry then runs the work again.
             resolve_abandoned: Gets the key without the prefix, and finds out whether abandoned or forgotten work took
@@ -102,13 +105,14 @@ class BaseExecutor:
         self._resolve_abandoned = resolve_abandoned
         self._repeatable, self._repeat_for = validate.flag("repeatable", repeatable), repeat_for
         self._repeat_for_ms(CallOptions(hold, retention, renew_for, repeat_for=repeat_for))
+        self._wait = None if wait is None else validate.seconds_or_zero("wait", wait)
         self._own_codec = codec
         self._task_keys = TaskKeys()
         store = open_store(store, deployment)
         settle_for = validate.seconds("settle_for", settle_for)
         runtime = self._runtime_class()
         encryption = Encryption(runtime, key_ring, key_file, allow_plaintext)
-        self._attempts = Attempts(store, runtime, encryption, settle_for, on_outcome, retry_for, wait)
+        self._attempts = Attempts(store, runtime, encryption, settle_for, on_outcome, retry_for)
 
     @property
     def unsettled(self) -> int:
@@ -133,6 +137,14 @@ class BaseExecutor:
             validate.excluded_by_repeatable("keep_unresolved=False", not self._keep_unresolved)
         return validate.repeat_for_ms(repeat_for, repeatable)
 
+    def _wait_seconds(self, options: CallOptions) -> float:
+        wait = self._wait if options.wait is None else validate.seconds_or_zero("wait", options.wait)
+        if wait is not None:
+            return wait
+        # A queue redelivers the task of a killed worker at once, and only once. That call must outlast the hold.
+        _, hold_ms, _ = self._durations_ms(options)
+        return hold_ms / 1000 + TASK_WAIT_MARGIN_SECONDS if options.is_task else 0
+
     async def _execute(
         self, key: str, work: Callable[..., Any], fingerprint: str | bytes | None, options: CallOptions
     ) -> Outcome[Any]:
@@ -153,7 +165,7 @@ class BaseExecutor:
         durations_ms = self._durations_ms(options)
         attempt = Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms)
         attempt.keep, attempt.fenced = self._keep_unresolved, options.takes_operation
-        attempt.repeat_for_ms = self._repeat_for_ms(options)
+        attempt.repeat_for_ms, attempt.wait = self._repeat_for_ms(options), self._wait_seconds(options)
         if options.created_at is not None:
             validate.needs_keep("created_at", self._keep_unresolved)
             attempt.age = age_since(options.created_at)

@@ -242,6 +242,7 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         renew_for: Duration | None = None,
+        wait: Duration | None = None,
         repeatable: bool | None = None,
         repeat_for: Duration | None = None,
         result_type: object = None,
@@ -258,6 +259,7 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         renew_for: Duration | None = None,
+        wait: Duration | None = None,
         repeatable: bool | None = None,
         repeat_for: Duration | None = None,
         result_type: object = None,
@@ -273,6 +275,7 @@ class Executor(BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
         renew_for: Duration | None = None,
+        wait: Duration | None = None,
         repeatable: bool | None = None,
         repeat_for: Duration | None = None,
         result_type: object = None,
@@ -284,9 +287,12 @@ class Executor(BaseExecutor):
         That function, `fingerprint` and `created_at` get the task's arguments.
         With `operation`, the function's first parameter is the `Operation`. The queue does not see that parameter.
         `result_type` is the function's return annotation by default.
+
+        Unless the task or its executor sets `wait`, a call waits for a pending operation for the hold plus 5 seconds.
+        The redelivery of a killed task thus reaches the resolver or the repeat, and does not raise `PendingError`.
         """
         if isinstance(key, str) and all(field is None for _, field, _, _ in KeyFormatter().parse(key)):
-            raise InvalidError(f"all calls would share the key {key!r}; name a parameter, as in 'charge:{{order_id}}'")
+            raise InvalidError(f"all calls would share the key {key!r}; name a parameter, as in '{{order_id}}'")
         validate.callback("key", None if isinstance(key, str) else key)
         validate.callback("fingerprint", fingerprint)
         validate.callback("created_at", created_at)
@@ -294,10 +300,18 @@ class Executor(BaseExecutor):
             validate.needs_keep("created_at", self._keep_unresolved)
         validate.flag("operation", operation)
         options = CallOptions(
-            hold, retention, renew_for, repeatable=repeatable, repeat_for=repeat_for, takes_operation=operation
+            hold,
+            retention,
+            renew_for,
+            repeatable=repeatable,
+            repeat_for=repeat_for,
+            takes_operation=operation,
+            wait=wait,
+            is_task=True,
         )
         self._repeat_for_ms(options)
         self._durations_ms(options)
+        self._wait_seconds(options)
 
         def decorate(function: Callable[..., T]) -> Callable[..., T]:
             _check_is_function(function)

@@ -150,6 +150,16 @@ class MemoryStore:
     def close(self) -> None:
         """Does nothing. The records stay, as they do on a server."""
 
+    def _owners(self) -> dict[bytes, bytes]:
+        """Returns the owner token of each record by its key, for `idemd.testing`."""
+        with self._lock:
+            return {key: each.owner for key, each in self._records.items() if isinstance(each, _Record)}
+
+    def _remove(self, key: bytes) -> None:
+        """Lets `idemd.testing` run a handler again."""
+        with self._lock:
+            del self._records[key]
+
     def _keep(self, record: _Record, ttl_ms: int, age_ms: int, released: _Released | None) -> None:
         """Makes a new record kept, or forgotten if an earlier record of its operation may have expired."""
         created_ms = max(0, self._now_ms - age_ms)

@@ -11,6 +11,7 @@ import secrets
 # The server appends this mark.
 FORGOTTEN_SUFFIX = b"-forgotten"
 
+_HTTP = re.compile(rb"(?:enc-[0-9a-f]{8}-)?http-")
 _REPEATABLE = re.compile(rb"(?:enc-[0-9a-f]{8}-)?(?:http-|http-gateway-)?repeatable-")
 
 
@@ -19,6 +20,10 @@ def new_owner(ring_id: bytes | None, *, is_http: bool, is_repeatable: bool) -> b
     http = b"http-" if is_http else b""
     repeatable = b"repeatable-" if is_repeatable else b""
     return encrypted + http + repeatable + secrets.token_hex(16).encode()
+
+
+def is_http(owner: bytes) -> bool:
+    return _HTTP.match(owner) is not None
 
 
 def is_repeatable(owner: bytes) -> bool:

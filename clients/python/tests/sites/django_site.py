@@ -41,19 +41,16 @@ from django.views import View
 from rest_framework import decorators, permissions, response, viewsets
 from shop import charge, find_user
 
-from idemd.django import Principal, idempotent
+from idemd.django import idempotent
 
-policy = replace(
-    views.policy,
-    principal=lambda request: Principal("Bearer", "https://login.example", request.user.pk or ""),
-    replay_headers=["Link"],
-)
+policy = replace(views.policy, replay_headers=["Link"])
 
 
 class Middleware(MiddlewareMixin):
     def process_request(self, request):
-        name = find_user(request.headers.get("Authorization"))
-        request.user = SimpleNamespace(pk=name, is_authenticated=bool(name), is_active=bool(name))
+        user = find_user(request.headers.get("Authorization"))
+        name = user and user.id
+        request.user = SimpleNamespace(pk=name, card=name, is_authenticated=bool(name), is_active=bool(name))
 
     def process_template_response(self, request, response):
         response.context_data = {"secret": "filtered"}
@@ -85,7 +82,7 @@ def act(request, kind):
             return http.HttpResponse(str([each.in_atomic_block for each in connections.all()]))
         case ["insert", alias, customer]:
             connections[alias].cursor().execute("INSERT INTO payment VALUES (%s)", [int(customer)])
-    headers = {"Set-Cookie": "a=1", "Link": "<a>", "Idempotent-Replayed": "forged"}
+    headers = {"Set-Cookie": "a=1", "Link": "<a>", "Location": "/a", "Idempotent-Replayed": "forged"}
     return http.HttpResponse(request.body, status=201, headers=headers)
 
 

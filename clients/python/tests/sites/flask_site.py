@@ -33,7 +33,8 @@ def act(kind):
             )
         case "upload":
             return request.files["file"].read()
-    return request.get_data(), 201, {"Set-Cookie": "a=1", "Link": "<a>", "Idempotent-Replayed": "forged"}
+    headers = {"Set-Cookie": "a=1", "Link": "<a>", "Location": "/a", "Idempotent-Replayed": "forged"}
+    return request.get_data(), 201, headers
 
 
 class Payments(MethodView):

@@ -2,8 +2,11 @@
 
 import datetime
 import decimal
+import os
+import signal
 import uuid
 from pathlib import Path
+from types import SimpleNamespace
 
 Receipt = dict[str, int] | tuple[decimal.Decimal, uuid.UUID, datetime.datetime, bytes]
 RICH = (decimal.Decimal("0.10"), uuid.UUID(int=1), datetime.datetime(2030, 1, 2, tzinfo=datetime.UTC), b"\xff")
@@ -15,10 +18,27 @@ def charge(order, cents=5):
     return {"cents": cents}
 
 
-def place_order(order_id, cents):
-    """The amount selects a result that is not JSON."""
-    name = {7: "rich", 8: "unstorable"}.get(cents, "plain")
-    return {"rich": RICH, "unstorable": object()}.get(name, charge(name, cents))
+class Bank:
+    """Has no idempotency keys. The card selects a failure, or a receipt that is not JSON."""
+
+    class Declined(Exception):
+        pass
+
+    def charge(self, card, cents, *, reference, timeout):
+        if card == "empty":
+            raise self.Declined
+        receipt = charge(reference, cents)
+        if card == "slow":
+            raise TimeoutError
+        if card == "killing":
+            os.kill(os.getpid(), signal.SIGKILL)
+        return {"rich": RICH, "unstorable": object()}.get(card, receipt)
+
+    def find_charge(self, *, reference):
+        return "found" if reference in Path("charges").read_text().split() else None
+
+
+bank, queue = Bank(), None
 
 
 def count_charges():
@@ -26,7 +46,8 @@ def count_charges():
 
 
 def find_user(header):
-    return None if Path(f"revoked-{header}").exists() else header
+    """Each user's card has the user's name."""
+    return SimpleNamespace(id=header, card=header) if header and not Path(f"revoked-{header}").exists() else None
 
 
 async def verify_token(header):

@@ -12,7 +12,7 @@ import shop
 from fastapi import APIRouter, FastAPI, HTTPException, Request, Response
 from pydantic import BaseModel, PositiveInt
 
-from idemd.fastapi import Policy, Principal, idempotent_route, operation_key
+from idemd.fastapi import Policy, idempotent_route, operation_key
 
 HOLD = int(os.environ["HOLD_MS"]) / 1000
 
@@ -47,11 +47,10 @@ def charge(order_id, order):
 policy = Policy(
     shop.IDEMD_URL,
     namespace="shop",
-    scope=lambda request: "shop",
-    principal=lambda request: Principal("Bearer", "", shop.bearer(request) or ""),
+    scope="shop",
+    principal=shop.bearer,
     repeatable=True,
     hold=HOLD,
-    replay_headers=["Location"],
 )
 router = APIRouter(route_class=idempotent_route(policy))
 

@@ -14,9 +14,8 @@ IDEMD_URL = os.environ.get("IDEMD_URL")
 TELEMETRY = os.environ.get("TELEMETRY") == "1"
 OPTIONS = {
     "namespace": "shop",
-    "scope": lambda request: "shop",
+    "scope": "shop",
     "key_prefix": "payments:",
-    "replay_headers": ["Location"],
     "store_status": lambda status: status != 423,
     "no_effect_for": [ConnectionRefusedError],
 }

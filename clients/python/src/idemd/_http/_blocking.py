@@ -216,7 +216,7 @@ class BlockingCall(ABC):
         problem = None
         try:
             if not exchange.stores(status):
-                Blocking.run(exchange.leave_unstored(status))
+                problem = Blocking.run(exchange.leave_unstored(status))
             elif self.is_rolled_back and status < 400:
                 problem = exchange.problem(Problem.ROLLED_BACK)
             else:

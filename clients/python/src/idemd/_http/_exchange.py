@@ -15,8 +15,17 @@ from .._errors import InvalidError, KeyDestroyedError, NoEffect, NotCompleted, S
 from .._hold import Hold
 from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resolution
 from .._tracing import record_span
-from ._fate import Fate, fate_of
-from ._keys import FIELD_BYTES_MAX, OPERATION, AbandonedRequest, OperationKey, Principal, hash_fields, storage_key
+from ._fate import Fate, fate_of, is_doubtful_refusal
+from ._keys import (
+    FIELD_BYTES_MAX,
+    OPERATION,
+    AbandonedRequest,
+    OperationKey,
+    Principal,
+    as_principal,
+    hash_fields,
+    storage_key,
+)
 from ._policy import RESOLVER_SECONDS_MAX, BasePolicy
 from ._problems import METHODS, OVERFLOWS, Problem, ProblemError
 from ._request import Head
@@ -68,7 +77,7 @@ class Exchange:
             return self.problem(error.problem, "refused")
         self._attempt = Attempt(key.encode(), fingerprint.encode(), policy._retention_ms, policy._hold_ms)
         self._attempt.keep, self._attempt.is_http = policy._keeps, True
-        self._attempt.repeat_for_ms = policy._repeat_for_ms
+        self._attempt.repeat_for_ms, self._attempt.wait = policy._repeat_for_ms, policy._wait
         return None
 
     async def begin(self, request: Any, buffer: Buffer) -> Response | None:
@@ -116,8 +125,11 @@ class Exchange:
         """Returns whether the application's response is a result."""
         return self._fate(status) is Fate.COMPLETE
 
-    async def leave_unstored(self, status: int | None) -> None:
-        """Frees the key, or leaves the record pending. `status` is `None` if no error handler rendered the error."""
+    async def leave_unstored(self, status: int | None) -> Response | None:
+        """Frees the key, or leaves the record pending. `status` is `None` if no error handler rendered the error.
+
+        Returns `None` if the adapter may send the response, and otherwise its replacement.
+        """
         if self._fate(status) is Fate.ABORT:
             if not await self._attempts.abort(self._attempt):
                 self._warn("The handler had no effect, but the store has not confirmed ABORT.")
@@ -126,6 +138,9 @@ class Exchange:
             ending = "raised an error" if self.failed or status is None else "responded"
             self._warn(f"The record stays pending: the handler {ending}{f' with {status}' if status else ''}.")
             self._end("failed")
+        if is_doubtful_refusal(status, is_takeover=self._attempt.is_takeover):
+            return self._policy._problem_response(Problem.PENDING)
+        return None
 
     async def complete(self, response: Response) -> Response | None:
         """Stores a result. Returns `None` if the adapter may send it, and otherwise its replacement."""
@@ -174,16 +189,15 @@ class Exchange:
 
     async def _find_caller(self, request: Any) -> tuple[Principal, str]:
         policy, call = self._policy, self._attempts.runtime.call
-        principal = await call(lambda: policy.principal(request))
-        if not isinstance(principal, Principal | None):
-            raise InvalidError("the principal function must return a Principal or None")
+        caller = await call(lambda: policy.principal(request))
+        principal = None if caller is None else as_principal(caller)
         if principal is None or not principal.subject:
             raise ProblemError(Problem.UNAUTHENTICATED)
         if not all(isinstance(field, str) for field in principal):
             raise InvalidError("each field of a Principal must be a str; convert an id with str()")
         if any(len(field.encode()) > FIELD_BYTES_MAX for field in principal):
             raise ProblemError(Problem.PRINCIPAL)
-        tenant = await call(lambda: policy.scope(request))
+        tenant = policy.scope if isinstance(policy.scope, str) else await call(partial(policy.scope, request))
         if not isinstance(tenant, str) or not tenant or len(tenant.encode()) > FIELD_BYTES_MAX:
             raise ProblemError(Problem.SCOPE)
         return principal, tenant
@@ -208,7 +222,10 @@ class Exchange:
     def _envelope(self, response: Response) -> bytes:
         if response.is_too_large:
             raise ProblemError(Problem.RESPONSE_TOO_LARGE)
-        return response.decompressed(self._policy.max_response_bytes).encode(self._policy._extra_names)
+        names = self._policy._extra_names
+        if 200 <= response.status < 300:
+            names = [*names, b"location"]
+        return response.decompressed(self._policy.max_response_bytes).encode(names)
 
     def _replay(self, stored: Response) -> Response:
         headers = [each for each in stored.headers if not each[0].startswith(RESERVED)]

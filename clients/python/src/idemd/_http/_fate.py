@@ -35,3 +35,12 @@ def fate_of(
     if is_takeover and status >= 300 and status != 402:
         return Fate.PENDING
     return Fate.COMPLETE
+
+
+def is_doubtful_refusal(status: int | None, *, is_takeover: bool) -> bool:
+    """Takes the status of a response that is not stored.
+
+    The earlier attempt may have charged, and a client that believed "the cart is empty" would pay again with a new key.
+    A 401, 408 or 429 only tells the client how to retry.
+    """
+    return is_takeover and status is not None and 400 <= status < 500 and status not in (401, 408, 429)

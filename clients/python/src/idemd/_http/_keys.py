@@ -3,9 +3,11 @@
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, TypeAlias, cast
+from uuid import UUID
 
 from .._derive import derive
+from .._errors import InvalidError
 from .._outcomes import Abandoned
 
 KEY_PREFIX = "idem:http:v1:"
@@ -19,6 +21,19 @@ class Principal(NamedTuple):
     authentication_type: str
     issuer: str
     subject: str
+
+
+Caller: TypeAlias = Principal | str | int | UUID
+"""A plain id is the subject of a `Principal` with an empty type and issuer."""
+
+
+def as_principal(caller: Caller) -> Principal:
+    if isinstance(caller, Principal):
+        return caller
+    # The text of another value, such as `True` or a user object, could be the same for several callers.
+    if isinstance(caller, bool) or not isinstance(caller, str | int | UUID):
+        raise InvalidError(f"the principal has the type {type(caller).__name__}, expected str, int, UUID or Principal")
+    return Principal("", "", str(caller))
 
 
 @dataclass(frozen=True)
@@ -57,9 +72,9 @@ def operation_in(state: Mapping[str, Any]) -> OperationKey:
     return cast(OperationKey, state[OPERATION])
 
 
-def storage_key(namespace: str, principal: Principal, scope: str, key: str, key_prefix: str = KEY_PREFIX) -> str:
+def storage_key(namespace: str, principal: Caller, scope: str, key: str, key_prefix: str = KEY_PREFIX) -> str:
     """Returns the key of a request's record, for `IDEM key INSPECT`. `key` is the unquoted Idempotency-Key."""
-    return f"{key_prefix}{{{hash_fields(namespace, *principal, scope, key)}}}"
+    return f"{key_prefix}{{{hash_fields(namespace, *as_principal(principal), scope, key)}}}"
 
 
 def hash_fields(*fields: str | bytes | None) -> str:

@@ -14,7 +14,7 @@ from .._errors import InvalidError
 from .._key_ring import KeyRing
 from .._outcomes import Resolution
 from .._runtime import Blocking, Runtime
-from ._keys import FIELD_BYTES_MAX, KEY_PREFIX, AbandonedRequest, Principal
+from ._keys import FIELD_BYTES_MAX, KEY_PREFIX, AbandonedRequest, Caller
 from ._log import FailureLog
 from ._problems import KEY_HEADER, METHODS, Problem
 from ._response import BODY_BYTES_MAX, RESERVED, TOKEN, Response, is_replayable
@@ -46,8 +46,9 @@ class BasePolicy:
         namespace: A stable name for the service.
         key_prefix: Precedes every storage key: 1 to 128 printable ASCII characters without spaces, `{` or `}`.
             After a change of this prefix or of the namespace, a retry runs again.
-        principal: Returns the verified caller, or `None` for a 401.
-        scope: Returns the tenant.
+        principal: Returns the verified caller's id (a string, an integer or a UUID), or `None` for a 401. If ids from
+            several issuers can collide, it returns a `Principal`.
+        scope: The tenant: a constant, or a function that returns it.
         repeatable: Promises that every effect of the handler is safe to repeat, so a retry after the hold runs it
             again. A 408, 429 or 5xx is then never stored.
         keep_unresolved: Is off unless `repeatable`, because any caller can make a handler fail, and each failure would
@@ -66,8 +67,8 @@ class BasePolicy:
         key_header: The header that has the key.
         key_required: With `False`, a request without that header runs unprotected, and derives random ids.
         replay_header: Marks a replay. `None` turns it off.
-        replay_headers: Further response headers to store, such as `["Location"]`. Cookies, credentials, hop-by-hop
-            headers and the prefix `idemd-` are rejected.
+        replay_headers: Further response headers to store, such as `["Link"]`. A 2xx always stores its `Location`.
+            Cookies, credentials, hop-by-hop headers and the prefix `idemd-` are rejected.
         retry_after_seconds: The value of `Retry-After`.
         challenge: The value of `WWW-Authenticate` in a 401.
         problem_base: The prefix of problem types.
@@ -82,8 +83,8 @@ class BasePolicy:
     deployment: str | None = None
     namespace: str
     key_prefix: str = KEY_PREFIX
-    principal: Callable[[Any], MaybeAwaitable[Principal | None]]
-    scope: Callable[[Any], MaybeAwaitable[str]]
+    principal: Callable[[Any], MaybeAwaitable[Caller | None]]
+    scope: str | Callable[[Any], MaybeAwaitable[str]]
     retention: validate.Duration = validate.DAY
     max_retention: validate.Duration = validate.WEEK
     repeatable: bool = False
@@ -122,12 +123,11 @@ class BasePolicy:
             validate.needs_keep("created_at", self._keeps)
         self._retention_ms = validate.retention_ms(self.retention, validate.max_retention_ms(self.max_retention))
         self._hold_ms = validate.hold_ms(self.hold, HOLD_MS_DEFAULT, self._retention_ms)
+        self._wait = validate.seconds_or_zero("wait", self.wait)
         store = open_store(self.store, self.deployment)
         runtime = self._runtime_class()
         encryption = Encryption(runtime, self.key_ring, self.key_file, self.allow_plaintext)
-        self._attempts = Attempts(
-            store, runtime, encryption, COMPLETE_SECONDS_MAX, self.on_outcome, self.retry_for, self.wait
-        )
+        self._attempts = Attempts(store, runtime, encryption, COMPLETE_SECONDS_MAX, self.on_outcome, self.retry_for)
         self._log = FailureLog()
         self._in_flight: set[object] = set()
         """The requests that an event loop runs apart from their clients."""
@@ -165,8 +165,13 @@ class BasePolicy:
         ):
             if not least <= value <= most:
                 raise InvalidError(f"{name} is {value}, expected {least} to {most}")
-        if not callable(self.principal) or not callable(self.scope):
-            raise InvalidError("principal and scope must be functions of the request")
+        if not callable(self.principal):
+            raise InvalidError("principal must be a function of the request")
+        may_be_async = self._runtime_class is not Blocking
+        if callable(self.scope):
+            validate.callback("scope", self.scope, may_be_async=may_be_async)
+        elif not isinstance(self.scope, str) or not 1 <= len(self.scope.encode()) <= FIELD_BYTES_MAX:
+            raise InvalidError(f"scope must be a string of 1 to {FIELD_BYTES_MAX} bytes, or a function of the request")
         if not re.fullmatch(rb"(?:(?![{}])[!-~]){1,128}", validate.text("key_prefix", self.key_prefix)):
             expected = "1 to 128 printable ASCII characters without spaces, { or }"
             raise InvalidError(f"key_prefix is {self.key_prefix!r}, expected {expected}")
@@ -176,8 +181,8 @@ class BasePolicy:
         ):
             raise InvalidError(f"no_effect_for is {errors!r}, expected a list of exception classes")
         validate.flag("key_required", self.key_required)
-        for name in ("principal", "scope", "created_at", "resolve_abandoned"):
-            validate.callback(name, getattr(self, name), may_be_async=self._runtime_class is not Blocking)
+        for name in ("principal", "created_at", "resolve_abandoned"):
+            validate.callback(name, getattr(self, name), may_be_async=may_be_async)
         if self.profile not in ("standard", "ietf"):
             raise InvalidError(f"profile is {self.profile!r}, expected 'standard' or 'ietf'")
         if self.replay_header is not None:

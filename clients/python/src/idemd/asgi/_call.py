@@ -139,12 +139,12 @@ class Call:
                 return
             response = self._capture.response()
             self.exchange.failed |= self.expected_status not in (None, response.status)
-            problem = None
             if self.exchange.stores(response.status):
                 problem = await self.exchange.complete(response)
             else:
-                await self.exchange.leave_unstored(response.status)
-                problem = response.status_only() if response.is_too_large else None
+                problem = await self.exchange.leave_unstored(response.status)
+                if not problem and response.is_too_large:
+                    problem = response.status_only()
         except ProblemError as error:
             problem = self.exchange.problem(error.problem)
         except Exception:
