@@ -6,7 +6,7 @@ type Awaitable<T> = T | PromiseLike<T>;
 type Id = string | number | bigint;
 type Next = (error?: any) => void;
 
-/** The authenticated caller. A string is the subject. Each field has at most 8192 bytes and is empty by default. */
+/** The authenticated caller. A plain id is the subject. Each field has at most 8192 bytes and is empty by default. */
 export type Principal = Id | { subject: Id; issuer?: string; authenticationType?: string };
 
 export interface Operation {
@@ -50,15 +50,15 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions, Repe
   namespace: string;
   /** Returns the authenticated caller. A missing or empty subject gives 401. */
   principal: (req: Req, res: Res) => Awaitable<Principal | null | undefined>;
-  /** Returns the tenant: 1 to 8192 bytes. Another length gives 500. */
-  scope: (req: Req, res: Res) => Awaitable<Id>;
+  /** A constant, or a function that returns the tenant: 1 to 8192 bytes. A result of another length gives 500. */
+  scope: string | ((req: Req, res: Res) => Awaitable<Id>);
   /** Starts each storage key: 1 to 128 printable ASCII characters without space, `{` or `}`. Default: `idem:http:v1:`. */
   keyPrefix?: string;
   /** The request header with the key. Default: `Idempotency-Key`. */
   keyHeader?: string;
   /** If false, a request without the header runs the handler unprotected, and `derive` gives it random ids. Default: true. */
   keyRequired?: boolean;
-  /** More response headers to store, such as `Location`. Cookies, authentication and hop-by-hop headers are refused. */
+  /** More response headers to store, such as `Link`. A 2xx always stores its `Location`. Cookies, authentication and hop-by-hop headers are refused. */
   replayHeaders?: readonly string[];
   /** How long the handler may take. A later response is still stored, if no retry has taken over. Default: 120 s, at most the retention. */
   holdMs?: number;

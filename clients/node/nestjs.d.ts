@@ -7,7 +7,9 @@ export type { Operation, OptionalOperation, Options } from "./express.js";
 /**
  * Runs the pipes and the handler of a route once per key, in NestJS on Express. Guards and middleware run for every request.
  *
- * It stores the response as Nest writes it, after all interceptors and exception filters. Of errors, only an `HttpException` can be a result.
+ * It stores the response as Nest writes it, after all interceptors and exception filters.
+ * Of errors, only an `HttpException` or a subclass can be a result, if its response is a 4xx other than 408 and 429.
+ * Any other error leaves its record pending, even if a filter renders it as 402.
  * For a replay, outer interceptors see `undefined`, or an `HttpException` for a status from 400. Their output is then discarded.
  *
  * A value cannot be serialized once Nest has unsubscribed, so its record stays pending. That happens at an outer `timeout()`,

@@ -56,6 +56,12 @@ class Connection {
   }
 
   send(command) {
+    // One write for all commands of a tick saves system calls on both sides. It happens before any timer, so no command leaves after its timeout.
+    const { stream } = this.#client;
+    if (!stream.writableCorked) {
+      stream.cork();
+      process.nextTick(() => stream.uncork());
+    }
     return this.#client.callBuffer(...command).catch((error) => this.#rethrow(error));
   }
 

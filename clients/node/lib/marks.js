@@ -9,6 +9,7 @@ const { randomBytes } = require("node:crypto");
 const FORGOTTEN_SUFFIX = "-forgotten";
 /** A mark counts only at its position, because another client's token can contain any text. */
 const REPEATABLE = /^(enc-[0-9a-f]{8}-)?(http-|http-gateway-)?repeatable-/;
+const HTTP = /^(enc-[0-9a-f]{8}-)?http-/;
 
 /** Returns the owner for a new attempt at `record`. */
 function newOwner({ encryptionKey, isHttp, repeatForMs }) {
@@ -18,7 +19,8 @@ function newOwner({ encryptionKey, isHttp, repeatForMs }) {
   return encrypted + http + repeatable + randomBytes(16).toString("hex");
 }
 
+const hasHttpMark = (owner) => HTTP.test(String(owner));
 const isRepeatable = (owner) => REPEATABLE.test(String(owner));
 const isForgotten = (owner) => String(owner).endsWith(FORGOTTEN_SUFFIX);
 
-module.exports = { FORGOTTEN_SUFFIX, isForgotten, isRepeatable, newOwner };
+module.exports = { FORGOTTEN_SUFFIX, hasHttpMark, isForgotten, isRepeatable, newOwner };

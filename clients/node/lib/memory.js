@@ -13,6 +13,9 @@ const WRONG_ARITY = "wrong number of arguments for IDEM";
 /** The deadline of a kept record, and the greatest age. */
 const TIME_MS_MAX = 2 ** 48 - 1;
 const OWNER_BYTES_MAX = 128;
+/** The methods for assertIdempotent. The package does not export these symbols, and no command reaches them. */
+const LIST = Symbol("list");
+const REMOVE = Symbol("remove");
 
 function refuse(text) {
   throw new ReplyError(`ERR ${text}`);
@@ -69,6 +72,15 @@ class MemoryStore {
     if (rest[0].length > RESULT_BYTES_MAX) refuse(`result must have at most ${RESULT_BYTES_MAX} bytes`);
     if (pending) this.#complete(pending, rest[0]);
     return Number(own?.result === rest[0]);
+  }
+
+  /** Returns the `{ key, owner }` of each record. */
+  [LIST]() {
+    return [...this.#records].filter(([key]) => this.#live(key)).map(([key, { owner }]) => ({ key, owner }));
+  }
+
+  [REMOVE](key) {
+    this.#records.delete(key);
   }
 
   #live(key) {
@@ -169,4 +181,4 @@ class MemoryStore {
   }
 }
 
-module.exports = { MemoryStore };
+module.exports = { LIST, MemoryStore, REMOVE };

@@ -1,5 +1,6 @@
 // What the conformance suite does not cover: JavaScript's values, and work that cannot be stopped.
 import assert from "node:assert/strict";
+import { Socket } from "node:net";
 import { describe, test } from "node:test";
 import v8 from "node:v8";
 import { Executor, InvalidError, RedisStore, UnstorableError } from "idemd";
@@ -146,6 +147,17 @@ test("a failing hook does not change the outcome", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
   assert.equal(await new Executor(shared.url, { prefix: "hook:", onOutcome: fail }).runOnce("k", () => 1), 1);
   assert.equal(warn.mock.callCount(), 1);
+});
+
+test("concurrent calls share one write, and keep their order", async (t) => {
+  const once = new Executor(shared.url, { prefix: "joined:" });
+  await once.runOnce("connect", () => 0);
+  const methods = ["_write", "_writev"].map((name) => t.mock.method(Socket.prototype, name));
+  const countWrites = () => methods.flatMap(({ mock }) => mock.calls).filter((call) => call.this.remotePort === shared.port).length;
+  const keys = Array.from({ length: 50 }, (_, index) => String(index));
+  const started = [];
+  const [writes] = await Promise.all(keys.map((key) => once.runOnce(key, () => (started.push(key), countWrites()))));
+  assert.deepEqual([writes, started], [1, keys]);
 });
 
 for (const [count, bytes] of [[1024, 1], [16, 4 * 1024 * 1024]]) {

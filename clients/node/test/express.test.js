@@ -21,7 +21,7 @@ both("a replay has the stored headers and the outer headers only", async (start)
     assert.equal(replay[name], first[name] ?? assert.fail(name));
   }
   assert.deepEqual([first.location, first["set-cookie"], first["idempotent-replayed"]], ["/7", ["a=1", "b=2"], undefined]);
-  assert.deepEqual([replay.location, replay["set-cookie"], replay["idempotent-replayed"]], [undefined, undefined, "true"]);
+  assert.deepEqual([replay.location, replay["set-cookie"], replay["idempotent-replayed"]], ["/7", undefined, "true"]);
   assert.deepEqual([app.runs, app.outcomes], [1, ["executed", "replayed"]]);
 });
 
@@ -127,6 +127,13 @@ both("an integer id counts as its digits", async (start) => {
   assert.equal(app.runs, 1);
 });
 
+both("a constant scope and a plain id name the same record as their long forms", async (start) => {
+  const app = await start(echo, { scope: "acme" });
+  check(await app.post(), 201);
+  const principal = () => ({ authenticationType: "", issuer: "", subject: "ada" });
+  check(await (await start(mustNotRun, { namespace: app.namespace, principal })).post(), 201);
+});
+
 both("keepBody gives the fingerprint the raw body", async (start, express) => {
   const app = await start(echo, { before: [express.json({ verify: keepBody })], inside: [], maxRequestBytes: 4 });
   check(await app.post({ body: "[1]" }), 201, "[1]");
@@ -136,6 +143,7 @@ both("keepBody gives the fingerprint the raw body", async (start, express) => {
 
 both("a wrong configuration fails loudly", async (start, express, t) => {
   for (const name of ["namespace", "principal", "scope"]) await assert.rejects(start(echo, { [name]: undefined }), new RegExp(name));
+  for (const scope of ["", "s".repeat(8193), "\ud800", 1, Buffer.from("s")]) await assert.rejects(start(echo, { scope }), /scope/);
   for (const keyPrefix of ["", "a b", "{", "}", "é", "p".repeat(129), 1]) await assert.rejects(start(echo, { keyPrefix }), /keyPrefix/);
   for (const noEffectFor of [Error, [() => true], ["ECONNREFUSED"]]) await assert.rejects(start(echo, { noEffectFor }), /noEffectFor/);
   await assert.rejects(start(echo, { replayHeader: "Content-Length" }), /reserved/);
@@ -318,16 +326,25 @@ both("replayHeaders stores and replays the shared vectors", async (start) => {
   for (const name of VECTORS.replay_headers.refused) {
     await assert.rejects(start(echo, { replayHeaders: [name] }), ({ message }) => message.includes(name));
   }
+  // The vectors have the status 201, which would also store an unlisted Location.
   for (const { names, response, envelope, replayed } of VECTORS.replay_headers.cases) {
-    const handler = (_req, res) => (response.forEach(([name, value]) => res.appendHeader(name, value)), res.status(201).end("ok"));
+    const handler = (_req, res) => (response.forEach(([name, value]) => res.appendHeader(name, value)), res.status(303).end("ok"));
     const app = await start(handler, { replayHeaders: names });
-    check(await app.post(), 201, "ok");
-    assert.ok((await shared.send("GET", app.record())).toString("hex").endsWith(envelope));
+    check(await app.post(), 303, "ok");
+    assert.ok((await shared.send("GET", app.record())).toString("hex").endsWith(envelope.replace(/^0100c9/, "01012f")));
     const reader = await start(mustNotRun, { namespace: app.namespace });
-    const headers = check(await reader.post(), 201, "ok");
+    const headers = check(await reader.post(), 303, "ok");
     for (const name of response.map(([name]) => name.toLowerCase())) {
       assert.equal(headers[name] ?? "", replayed.filter(([stored]) => stored === name).map(([, value]) => value).join(", "));
     }
+  }
+});
+
+both("a success stores its Location once, whether or not replayHeaders lists it", async (start) => {
+  for (const replayHeaders of [[], ["Location"]]) {
+    const app = await start((_req, res) => res.status(201).location("/receipt").end(), { replayHeaders });
+    for (const _ of ["first", "replay"]) assert.equal(check(await app.post(), 201).location, "/receipt");
+    assert.equal(String(await shared.send("GET", app.record())).match(/\/receipt/g).length, 1);
   }
 });
 

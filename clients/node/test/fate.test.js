@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import express from "express";
-import { MemoryStore } from "idemd";
+import createError from "http-errors";
+import { MemoryStore, NoEffect } from "idemd";
 import { idempotency } from "idemd/express";
 import { internal, recordWarnings, serve } from "./support.js";
 
@@ -31,6 +32,42 @@ test("the fate of a response follows the table", () => {
   for (const [statuses, facts, fates] of TABLE) {
     for (const status of statuses) {
       assert.equal(ATTEMPTS.map((attempt) => fateOf({ status, ...facts, ...attempt })).join(" "), fates, `${status} ${Object.keys(facts)}`);
+    }
+  }
+});
+
+const respond = (status) => (res) => res.status(status).send("inner");
+const raise = (error) => () => Promise.reject(error);
+/** Each row has the end of a takeover, its status, and whether the client gets a 409 instead. */
+const TAKEOVERS = [
+  ...[400, 403, 409, 423, 499].map((status) => [respond(status), status, true]),
+  ...[302, 401, 402, 408, 429, 500].map((status) => [respond(status), status, false]),
+  [(res) => res.status(422).write("x".repeat(70_000)), 422, true],
+  [raise(createError(400)), 400, true],
+  [raise(createError(402, { expose: false })), 402, true],
+  [raise(new NoEffect("refused", { cause: createError(404) })), 404, true],
+  [raise(createError(401)), 401, false],
+  // Only the application's error handler knows the status of this error.
+  [raise(Object.assign(new Error("inner"), { status: 400 })), 400, false],
+];
+
+test("a refusal that a takeover does not store becomes the 409 of a pending request", async (t) => {
+  const warnings = recordWarnings(t);
+  for (const [end, status, isReplaced] of TAKEOVERS) {
+    const store = new MemoryStore();
+    const options = { namespace: "n", principal: () => "ada", scope: "s", repeatable: true, storeStatus: (status) => status !== 423 };
+    const runs = [raise(new Error("crash")), end];
+    const route = idempotency(store, options)((_req, res) => runs.shift()(res.set("x-inner", "1")));
+    const post = await serve(t, express().post("/", route, (error, _req, res, _next) => res.sendStatus(error.status ?? 500)));
+    await post();
+    const pending = await post();
+    store.advance(120_000);
+    const response = await post();
+    if (isReplaced) {
+      assert.deepEqual(response, { ...pending, headers: { ...pending.headers, date: response.headers.date } });
+      assert.match(warnings(), new RegExp(`The handler responded with ${status}, so the record stays pending.$`));
+    } else {
+      assert.deepEqual([response.status, response.headers["x-inner"]], [status, "1"]);
     }
   }
 });

@@ -1,4 +1,4 @@
-// Runs the examples of the README in processes of their own, and compiles the types.
+// Runs the examples of the README in processes of their own, and compiles the types. The conformance suite runs the worker's `handle`.
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -13,37 +13,57 @@ const server = await new Server().start();
 const node = async (...args) => (await promisify(execFile)(process.execPath, args)).stdout.trim();
 const examples = [...readTree("clients/node/README.md").matchAll(/```[jt]s\n(.*?)```/gs)].map(([, code]) => code);
 assert.equal(examples.length, 8, "each example needs a test");
-const [firstCall, recipe, express, nestjs, bullmq, severalEffects, routeTest, stores] = examples;
+const [firstCall, worker, express, nestjs, bullmq, severalEffects, routeTest, stores] = examples;
 
 const MODULES = ["idemd", "idemd/express", "idemd/nestjs", "idemd/testing"];
 const DECORATORS = { experimentalDecorators: true, emitDecoratorMetadata: true, target: ts.ScriptTarget.ES2022 };
 
-/** The bank records its charges in a file, which survives the process. It also counts a repeated key, to show a second run. */
+/** The bank records the reference of each charge in a file, which survives the process. */
+writeFileSync("shop.mjs", `
+  import fs from "node:fs";
+  export const bank = {
+    Declined: class extends Error {},
+    outages: 0,
+    async charge({ card, reference }) {
+      if (bank.outages-- > 0) throw Object.assign(new Error("The bank is busy."), { status: 409 });
+      if (card === "stolen") throw new bank.Declined();
+      fs.appendFileSync("charges", reference + "\\n");
+      return "ch_1";
+    },
+    findCharge: async ({ reference }) => (fs.readFileSync("charges", "utf8").includes(reference) ? "ch_1" : undefined),
+  };
+  export const queue = {};
+`);
 const PRELUDE = `
   import fs from "node:fs";
   const cart = { card: "visa", cents: 500 };
-  const rows = new Map();
-  const orders = { find: async (id) => rows.get(id), insertUnlessExists: async (order) => rows.set(order.id, order) };
-  const bank = {
-    outages: 0,
-    async charge(_cart, { idempotencyKey }) {
-      if (bank.outages-- > 0) throw new Error("503 Service Unavailable");
-      fs.appendFileSync("charges", idempotencyKey + "\\n");
-      return { id: "ch_1" };
-    },
-  };
   const countCharges = () => fs.readFileSync("charges", "utf8").split("\\n").length;
   const suspended = new Set();
   const suspend = (user) => suspended.add(user);
-  const logIn = (req) => (req.user = { id: "ada", tenant: "acme" });
+  const logIn = (req) => (req.user = { id: "ada" });
   const authenticate = (req, res, next) => (logIn(req), next());
   const authorize = (req, res, next) => (suspended.has(req.user.id) ? res.sendStatus(403) : next());
-  const renderError = (error, req, res, next) => res.sendStatus(error.status ?? 500);
   class AuthGuard { canActivate = (context) => !suspended.has(logIn(context.switchToHttp().getRequest()).id); }
-  class CreateOrder {}
-  ${recipe}
+  class CreatePayment {}
 `;
-const run = (code) => node("--input-type=module", "-e", PRELUDE + code.replace("127.0.0.1:7379", server.address));
+const run = (code) => node("--input-type=module", "-e", PRELUDE + code.replaceAll("127.0.0.1:7379", server.address));
+
+/** Runs the README's test on `code`. A decline must then be replayed, and a failure of the bank must still block its retry after two days. */
+const runRoute = (code, end = "") => run(`
+  import assert from "node:assert/strict";
+  import { MemoryStore } from "idemd";
+  const store = new MemoryStore();
+  ${code.replace('"redis://127.0.0.1:7379"', "store")}
+  ${routeTest}
+  suspended.clear();
+  cart.card = "stolen";
+  assert.deepEqual([(await send("declined")).status, (await send("declined")).status], [402, 402]);
+  bank.outages = 1;
+  await send("failed");
+  assert.match((await send("failed")).text, /problem:in-progress/);
+  store.advance(2 * 86_400_000);
+  assert.match((await send("failed")).text, /problem:abandoned/);
+  ${end}`);
 
 function chargesOnce(name, body) {
   test(name, async (t) => {
@@ -58,22 +78,21 @@ test("the first call prints the README's output and exits by itself", async () =
   assert.equal(await node("--input-type=module", "-e", firstCall.replace("127.0.0.1:7379", server.address)), output);
 });
 
-chargesOnce("the Express example passes its test", () => run(express + routeTest));
+chargesOnce("the Express example passes its test", () => runRoute(express));
 
 chargesOnce("the NestJS example passes its test, and has the header in OpenAPI", async () => {
   const { outputText } = ts.transpileModule(nestjs, { compilerOptions: { ...DECORATORS, module: ts.ModuleKind.ES2022 } });
-  const output = await run(`${outputText}
+  const output = await runRoute(`${outputText}
     import { NestFactory } from "@nestjs/core";
     import { SwaggerModule } from "@nestjs/swagger";
-    const nest = await NestFactory.create({ module: class {}, controllers: [OrdersController] }, { logger: false, rawBody: true });
-    const app = (await nest.init()).getHttpServer();
-    ${routeTest}
-    console.log(JSON.stringify(SwaggerModule.createDocument(nest, {}).paths["/orders"].post.parameters));
+    const nest = await NestFactory.create({ module: class {}, controllers: [PaymentsController] }, { logger: false, rawBody: true });
+    const app = (await nest.init()).getHttpServer();`, `
+    console.log(JSON.stringify(SwaggerModule.createDocument(nest, {}).paths["/payments"].post.parameters));
     await nest.close();`);
   assert.deepEqual(JSON.parse(output), [{ name: "Idempotency-Key", in: "header", required: true, schema: { type: "string" } }]);
 });
 
-chargesOnce("a BullMQ job with five quick attempts survives a 503 of the bank", async (t) => {
+chargesOnce("a BullMQ job with five quick attempts survives a failure of the bank", async (t) => {
   const socket = resolve("redis.sock");
   const redis = spawn("redis-server", ["--port", "0", "--unixsocket", socket, "--save", ""], { stdio: "ignore" });
   t.after(() => redis.kill("SIGKILL"));
@@ -83,29 +102,30 @@ chargesOnce("a BullMQ job with five quick attempts survives a 503 of the bank", 
     import { Queue } from "bullmq";
     const connection = { path: ${JSON.stringify(socket)} };
     bank.outages = 1;
-    ${bullmq.replace("holdMs: 30_000", "holdMs: 2000")}
-    const queue = new Queue("orders", { connection });
+    ${worker.replace("resolveAbandoned: askBank", "$&, holdMs: 2000")}
+    ${bullmq}
+    const jobs = new Queue("orders", { connection });
     const end = new Promise((resolve) => worker.on("completed", resolve).on("failed", (job) => job.finishedOn && resolve(job)));
-    await queue.add("order", { orderId: "1001", createdAt: Date.now(), ...cart }, { attempts: 5, backoff: { type: "fixed", delay: 10 } });
+    await jobs.add("order", { id: "1000", ...cart }, { attempts: 5, backoff: { type: "fixed", delay: 10 } });
     const job = await end;
-    console.log([await job.getState(), job.returnvalue?.charge, rows.size, job.attemptsMade].join(" "));
-    await Promise.all([worker.close(), queue.close()]);`);
-  assert.equal(output, "completed ch_1 1 2");
+    console.log([await job.getState(), job.returnvalue, job.attemptsMade].join(" "));
+    await Promise.all([worker.close(), jobs.close()]);`);
+  assert.equal(output, "completed ch_1 2");
 });
 
 chargesOnce("the next worker replays the charge, and ships", async () => {
-  const code = `const createdAt = ${Date.now()}; const ship = ({ charge }) => console.log(charge); ${severalEffects}`;
-  await assert.rejects(run(code.replace("if (!order.declined)", "process.kill(process.pid, 9); $&")), { signal: "SIGKILL" });
-  assert.equal(await run(code), "ch_1");
+  const code = `${worker} const order = { id: "1001", ...cart }; const ship = ({ id }) => console.log(id, receipt); ${severalEffects}`;
+  await assert.rejects(run(code.replace("if (receipt !==", "process.kill(process.pid, 9); $&")), { signal: "SIGKILL" });
+  assert.equal(await run(code), "1001 ch_1");
 });
 
 chargesOnce("the resolver finds the shipment of a worker that has died", async () => {
-  const example = severalEffects.replaceAll("1001", "1002").replace('prefix: "shipments:",', "$& holdMs: 1000,");
   const code = `
-    const createdAt = ${Date.now()};
+    ${worker}
+    const order = { id: "1002", ...cart };
     const ship = () => process.kill(process.pid, 9);
     const findShipment = (key) => (console.log(key), { tracking: "t_1" });
-    ${example}`;
+    ${severalEffects.replace('prefix: "shop:shipment:",', "$& holdMs: 1000,")}`;
   await assert.rejects(run(code), { signal: "SIGKILL" });
   const isPending = (error) => assert.match(error.stderr, /PendingError/);
   let output;

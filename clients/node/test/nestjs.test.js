@@ -15,7 +15,7 @@ import createError from "http-errors";
 import { MemoryStore, NoEffect } from "idemd";
 import { storageKey } from "idemd/express";
 import { Idempotency, IdempotencyInterceptor } from "idemd/nestjs";
-import { Observable, finalize, from, map, mergeMap, of, race, throwError } from "rxjs";
+import { Observable, catchError, finalize, from, map, mergeMap, of, race, throwError } from "rxjs";
 import { gate, mustNotRun, recordWarnings, serve, until } from "./support.js";
 
 class Account {
@@ -36,7 +36,7 @@ const filter = {
 async function start(t, handler, { params = [], decorators = [], interceptors = (ours) => [ours], globals = () => [], before = [], nest, ...options } = {}) {
   const store = new MemoryStore();
   const identity = { namespace: "shop", principal: () => "ada", scope: () => "acme" };
-  const app = { runs: 0, interceptor: new IdempotencyInterceptor(store, { ...identity, ...options }) };
+  const app = { store, runs: 0, interceptor: new IdempotencyInterceptor(store, { ...identity, ...options }) };
   class Payments {
     pay(...args) {
       app.runs++;
@@ -111,6 +111,35 @@ test("only an HttpException is a result, and only a listed error frees the key",
     const app = await start(t, handler, { storeStatus: (status) => status !== 423, ...options });
     assert.deepEqual([summary(await app.post()), await app.state()], [`${status} {"filtered":"No."}`, state]);
   }
+});
+
+class Declined extends Error {}
+class HttpDeclined extends HttpException {}
+const renderAs = (status) => ({ decorators: [UseFilters({ catch: (_error, host) => host.switchToHttp().getResponse().status(status).json({}) })] });
+const toHttpException = outer(catchError(() => throwError(() => new HttpException("No.", 402))));
+
+test("an error is stored only if it reaches the interceptor as an HttpException, and its response is a final 4xx", async (t) => {
+  const errors = [
+    [new HttpDeclined("No.", 402), renderAs(402), 402, "completed"],
+    [new Declined(), renderAs(402), 402, "pending"],
+    [new Declined(), { interceptors: (ours) => [ours, toHttpException] }, 402, "completed"],
+    [new Declined(), { interceptors: (ours) => [toHttpException, ours] }, 402, "pending"],
+    [new HttpException("No.", 502), renderAs(400), 400, "completed"],
+    ...[200, 408, 429, 500].map((status) => [new HttpException("No.", 402), renderAs(status), status, "pending"]),
+  ];
+  for (const [error, options, status, state] of errors) {
+    const app = await start(t, () => Promise.reject(error), options);
+    assert.deepEqual([(await app.post()).status, await app.state()], [status, state]);
+    assert.deepEqual([(await app.post()).status, app.runs], [state === "pending" ? 409 : status, 1]);
+  }
+});
+
+test("after a takeover, a filter's 402 that is not stored becomes a 409", async (t) => {
+  const app = await start(t, () => Promise.reject(new Declined()), { ...renderAs(402), repeatable: true });
+  assert.equal((await app.post()).status, 402);
+  app.store.advance(120_000);
+  assert.match(summary(await app.post()), /^409 .*in-progress/);
+  assert.deepEqual([app.runs, await app.state()], [2, "pending"]);
 });
 
 test("an error without a response reaches the filter", async (t) => {

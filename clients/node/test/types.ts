@@ -83,8 +83,11 @@ const idempotent = idempotency<Request, Response>(url, {
 const app = express().use(express.json({ verify: keepBody }));
 app.post("/:id", idempotent(express.json(), [express.urlencoded()], async (req, res) => res.json([req.params.id, req.idempotency.derive("charge")])));
 app.post("/", idempotent(express.Router(), (error: Error, _req: Request, res: Response, _next: unknown) => res.json(error.message)));
-await assertIdempotent((key) => fetch("/", { headers: { "Idempotency-Key": key } }), { countEffects: () => 0, ignore: ["id"], revoke: async () => {} });
-const optional = idempotency<Request, Response>(url, { namespace: "n", principal: () => "p", scope: () => "s", keyRequired: false });
+const send = (key: string) => fetch("/", { headers: { "Idempotency-Key": key } });
+await assertIdempotent(send, { store: new MemoryStore(), countEffects: () => 0, ignore: ["id"], revoke: async () => {} });
+// @ts-expect-error: The store is required.
+await assertIdempotent(send, { countEffects: () => 0 });
+const optional = idempotency<Request, Response>(url, { namespace: "n", principal: () => "p", scope: "s", keyRequired: false });
 optional((req) => req.idempotency.derive("bank"));
 // @ts-expect-error: A request without a key has no record.
 optional((req) => req.idempotency.storageKey.length);

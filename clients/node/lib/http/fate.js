@@ -19,4 +19,10 @@ function fateOf({ status, hasNoEffect, isThrown, isRepeatable, isTakeover, isLat
   return "complete";
 }
 
-module.exports = { fateOf };
+/**
+ * Whether a client would take this status as proof that nothing was charged. A takeover cannot prove that for the attempt before it.
+ * A 401, 408 or 429 only says how to retry.
+ */
+const isRefusal = (status) => status >= 400 && status < 500 && ![401, 408, 429].includes(status);
+
+module.exports = { fateOf, isRefusal };

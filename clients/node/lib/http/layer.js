@@ -15,7 +15,7 @@ const validate = require("../validate.js");
 const { discardUnread } = require("./body.js");
 const { capture } = require("./capture.js");
 const envelope = require("./envelope.js");
-const { fateOf } = require("./fate.js");
+const { fateOf, isRefusal } = require("./fate.js");
 const { asError, withoutMark } = require("./handlers.js");
 const { WAIT_MS } = require("./limits.js");
 const { Log } = require("./log.js");
@@ -31,6 +31,10 @@ const LATE_MS_MAX = 600_000;
 /** A retry can succeed only if the store or the key ring has failed. */
 function rethrowUnread(cause) {
   throw new Problem(["undecodable", "key_destroyed"].includes(cause.kind) ? "malformedEnvelope" : "storeUnavailable", { cause });
+}
+
+function leftPending(response, what) {
+  return { ...response, outcome: "failed", warning: `The handler ${what}, so the record stays pending.` };
 }
 
 class Layer {
@@ -187,11 +191,15 @@ class Layer {
     });
     if (fate === "complete") return this.#complete(attempt, response, status, warn);
     if (fate === "abort" && (await this.#settler.abort(attempt)) === undefined) warn("ABORT failed, and is repeated in the background.");
+    const shownStatus = error ? thrown.statusOf(withoutMark(error)) : status;
+    if (attempt.isTakeover && isRefusal(shownStatus)) {
+      const inProgress = new Problem("pending", { cause: withoutMark(failure) }).response(this.#settings);
+      return leftPending(inProgress, `responded with ${shownStatus}`);
+    }
     const isTruncated = !error && response.body === undefined;
     const sent = isTruncated ? statusOnly(status, new Problem("responseTooLarge")) : { ...response, error: withoutMark(error) };
     if (fate === "abort") return { ...sent, outcome: "not_stored" };
-    const what = failure || isUnknown ? "failed" : `responded with ${status}`;
-    return { ...sent, outcome: "failed", warning: `The handler ${what}, so the record stays pending.` };
+    return leftPending(sent, failure || isUnknown ? "failed" : `responded with ${status}`);
   }
 
   /** A second run needs a clear `false`. After any failure of the predicate, the response is stored. */
@@ -235,7 +243,9 @@ class Layer {
     const { replayHeaders, maxResponseBytes } = this.#settings;
     const [stored, names] = response.error ? [thrown.toResponse(response), [...replayHeaders, thrown.ERROR_HEADER]] : [response, replayHeaders];
     if (stored.body === undefined || stored.body.length > maxResponseBytes) throw new Problem("responseTooLarge");
-    return this.#encryption.encrypt(record, envelope.encode(stored, names));
+    // The Location of a success names its result. That of a redirect can lead to a login, or carry a token.
+    const location = stored.status < 300 ? ["location"] : [];
+    return this.#encryption.encrypt(record, envelope.encode(stored, new Set([...names, ...location])));
   }
 }
 

@@ -51,7 +51,7 @@ function checkSettings(options) {
   const settings = validate.withDefaults(options, DEFAULTS);
   const { challenge, keyPrefix, noEffectFor, replayHeader } = settings;
   validate.bytes("namespace", settings.namespace, FIELD_BYTES_MAX, "pass a stable name for the service");
-  for (const name of ["principal", "scope", "resolveAbandoned", "storeStatus"]) validate.type(name, settings[name], "function");
+  for (const name of ["principal", "resolveAbandoned", "storeStatus"]) validate.type(name, settings[name], "function");
   for (const name of ["maxRequestBytes", "maxResponseBytes"]) validate.integer(name, settings[name], 1, BODY_BYTES_MAX);
   validate.integer("maxDetached", settings.maxDetached, 1, 2 ** 32 - 1);
   validate.integer("retryAfterSeconds", settings.retryAfterSeconds, 0, 2 ** 32 - 1);
@@ -78,9 +78,21 @@ function checkSettings(options) {
   return {
     ...settings,
     ...validate.times(settings, HOLD_MS, settings.maxRetentionMs),
+    scope: scopeFunction(settings.scope),
     replayHeaders: extraNames(settings),
     onOutcome: validate.hook("onOutcome", settings.onOutcome),
   };
+}
+
+function scopeFunction(scope) {
+  if (typeof scope === "function") {
+    validate.type("scope", scope, "function");
+    return scope;
+  }
+  const advice = 'pass a constant such as "default", or a function that returns the tenant';
+  if (typeof scope !== "string") throw new InvalidError(`scope must be a string or a function; ${advice}`);
+  validate.bytes("scope", scope, FIELD_BYTES_MAX, advice);
+  return () => scope;
 }
 
 function checkHeader(option, name, value = "") {

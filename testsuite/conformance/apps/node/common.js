@@ -28,9 +28,8 @@ async function peek(req, res, next) {
 const options = {
   namespace: "shop",
   principal: (req) => ({ authenticationType: "Bearer", subject: req.user.name }),
-  scope: () => "shop",
+  scope: "shop",
   keyPrefix: "payments:",
-  replayHeaders: ["Location"],
   storeStatus: (status) => status !== 423,
   noEffectFor: [ProviderUnreachable],
   async resolveAbandoned({ key, derive, principal, req }) {

@@ -48,7 +48,7 @@ async function createOrder(req, res) {
 const idempotent = idempotency(IDEMD_URL, {
   namespace: "shop",
   principal: (req) => req.get("Authorization"),
-  scope: () => "shop",
+  scope: "shop",
   repeatable: true,
   holdMs: HOLD_MS,
 });
