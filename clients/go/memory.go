@@ -54,6 +54,26 @@ func (m *MemoryStore) Advance(d time.Duration) {
 	maps.DeleteFunc(m.records, func(_ string, r *memoryRecord) bool { return m.now >= r.deadline })
 }
 
+// httpRecords returns the keys of HTTP requests, and whether each request is repeatable.
+func (m *MemoryStore) httpRecords() map[string]bool {
+	m.lock()
+	defer m.mu.Unlock()
+	isRepeatable := map[string]bool{}
+	for key, r := range m.records {
+		if isHTTPOwner(r.owner) {
+			isRepeatable[key] = isRepeatableOwner(r.owner)
+		}
+	}
+	return isRepeatable
+}
+
+// remove lets the package idemtest run a handler again. No command calls it, so a request cannot cause that.
+func (m *MemoryStore) remove(key string) {
+	m.lock()
+	defer m.mu.Unlock()
+	delete(m.records, key)
+}
+
 func (m *MemoryStore) lock() {
 	m.mu.Lock()
 	if m.records == nil {

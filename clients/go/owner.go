@@ -12,7 +12,12 @@ import (
 // forgottenSuffix ends the owner of a record that the server has written for an operation in doubt.
 const forgottenSuffix = "-forgotten"
 
-var repeatableOwner = regexp.MustCompile(`^(enc-[0-9a-f]{8}-)?(http-|http-gateway-)?repeatable-`)
+var (
+	httpOwner       = regexp.MustCompile(`^(enc-[0-9a-f]{8}-)?http-`)
+	repeatableOwner = regexp.MustCompile(`^(enc-[0-9a-f]{8}-)?(http-|http-gateway-)?repeatable-`)
+)
+
+func isHTTPOwner(owner string) bool { return httpOwner.MatchString(owner) }
 
 func isRepeatableOwner(owner string) bool { return repeatableOwner.MatchString(owner) }
 

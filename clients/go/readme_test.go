@@ -37,10 +37,11 @@ func TestReadmeReachesAFirstCall(t *testing.T) {
 
 func TestReadmeQuotesTestedCode(t *testing.T) {
 	var tested string
-	for _, name := range []string{"payment", "idemhttp/quickstart", "idemgin/quickstart", "idemecho/quickstart"} {
+	for _, name := range []string{"idemhttp/quickstart", "idemgin/quickstart", "idemecho/quickstart"} {
 		tested += strings.Join(strings.Fields(h.Read("clients/go/"+name+"_test.go")), " ")
 	}
-	for _, block := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(h.Read("clients/go/README.md"), -1)[1:] {
+	// The first two blocks are programs. The test above runs the first call, and the conformance cases run the worker.
+	for _, block := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(h.Read("clients/go/README.md"), -1)[2:] {
 		if !strings.Contains(tested, strings.Join(strings.Fields(block[1]), " ")) {
 			t.Errorf("no test has this example:\n%s", block[1])
 		}

@@ -5,7 +5,6 @@ package idemecho
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 
 	"github.com/labstack/echo/v4"
@@ -20,11 +19,14 @@ type Middleware struct{ core *idemhttp.Middleware }
 type contextKey struct{}
 
 // New is [idemhttp.New], with functions that get echo's context.
-func New(store idemd.Store, namespace string, principal func(echo.Context) idemhttp.Principal, scope func(echo.Context) string, config idemhttp.Config) (*Middleware, error) {
-	if principal == nil || scope == nil {
-		return nil, fmt.Errorf("idemecho: %w: the functions for the principal and the scope must not be nil", idemd.ErrInvalid)
+func New[P string | idemhttp.Principal, S string | func(echo.Context) string](store idemd.Store, namespace string, principal func(echo.Context) P, scope S, config idemhttp.Config) (_ *Middleware, err error) {
+	var core *idemhttp.Middleware
+	switch scope := any(scope).(type) {
+	case string:
+		core, err = idemhttp.New(store, namespace, forRequest(principal), scope, config)
+	case func(echo.Context) string:
+		core, err = idemhttp.New(store, namespace, forRequest(principal), forRequest(scope), config)
 	}
-	core, err := idemhttp.New(store, namespace, forRequest(principal), forRequest(scope), config)
 	if err != nil {
 		return nil, err
 	}
@@ -32,6 +34,9 @@ func New(store idemd.Store, namespace string, principal func(echo.Context) idemh
 }
 
 func forRequest[T any](f func(echo.Context) T) func(*http.Request) T {
+	if f == nil {
+		return nil // idemhttp.New reports it.
+	}
 	return func(r *http.Request) T { return f(r.Context().Value(contextKey{}).(echo.Context)) }
 }
 

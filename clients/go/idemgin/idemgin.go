@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 
@@ -25,11 +24,14 @@ type Middleware struct{ core *idemhttp.Middleware }
 type contextKey struct{}
 
 // New is [idemhttp.New], with functions that get gin's context.
-func New(store idemd.Store, namespace string, principal func(*gin.Context) idemhttp.Principal, scope func(*gin.Context) string, config idemhttp.Config) (*Middleware, error) {
-	if principal == nil || scope == nil {
-		return nil, fmt.Errorf("idemgin: %w: the functions for the principal and the scope must not be nil", idemd.ErrInvalid)
+func New[P string | idemhttp.Principal, S string | func(*gin.Context) string](store idemd.Store, namespace string, principal func(*gin.Context) P, scope S, config idemhttp.Config) (_ *Middleware, err error) {
+	var core *idemhttp.Middleware
+	switch scope := any(scope).(type) {
+	case string:
+		core, err = idemhttp.New(store, namespace, forRequest(principal), scope, config)
+	case func(*gin.Context) string:
+		core, err = idemhttp.New(store, namespace, forRequest(principal), forRequest(scope), config)
 	}
-	core, err := idemhttp.New(store, namespace, forRequest(principal), forRequest(scope), config)
 	if err != nil {
 		return nil, err
 	}
@@ -37,6 +39,9 @@ func New(store idemd.Store, namespace string, principal func(*gin.Context) idemh
 }
 
 func forRequest[T any](f func(*gin.Context) T) func(*http.Request) T {
+	if f == nil {
+		return nil // idemhttp.New reports it.
+	}
 	return func(r *http.Request) T { return f(r.Context().Value(contextKey{}).(*gin.Context)) }
 }
 
@@ -50,6 +55,7 @@ func forRequest[T any](f func(*gin.Context) T) func(*http.Request) T {
 // and then empties c.Errors, so that no error is rendered twice.
 //
 // If errorHandler is nil, c.Errors is left to outer middleware, and a failure without a body is never stored. Its status is 500 by default.
+// A 4xx that outer middleware then chooses reaches the client even in a takeover, so pass errorHandler on a repeatable route.
 func (m *Middleware) Handler(errorHandler gin.HandlerFunc) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		if m.core.Covers(c.Request) {

@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gin-gonic/gin"
 	"github.com/gin-gonic/gin/binding"
@@ -157,6 +158,22 @@ func TestNoFalseSuccess(t *testing.T) {
 		first, _ := send("k")
 		if retry, _ := send("k"); !strings.HasPrefix(first, "500") || record(first, retry, false) != "pending" {
 			t.Errorf("%s: got %q, and then %q", name, first, retry)
+		}
+	}
+}
+
+// Outer middleware must not add the handler's error to the 409.
+func TestTakeoverHidesARefusal(t *testing.T) {
+	for name, errorHandler := range map[string]gin.HandlerFunc{"with an error handler": renderAlways, "without": nil} {
+		store, status := &idemd.MemoryStore{}, 500
+		once, _ := idemgin.New(store, "shop", func(*gin.Context) string { return "ada" }, "acme", idemhttp.Config{Repeatable: true})
+		send := serve(t, renderAlways, once.Handler(errorHandler), func(c *gin.Context) { c.AbortWithError(status, io.EOF) })
+		send("k")
+		inProgress, _ := send("k")
+		store.Advance(time.Hour)
+		status = 400
+		if got, _ := send("k"); got != inProgress {
+			t.Errorf("%s: got %q, want %q", name, got, inProgress)
 		}
 	}
 }

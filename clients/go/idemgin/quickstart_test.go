@@ -1,9 +1,13 @@
 package idemgin_test
 
 import (
+	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/gin-gonic/gin"
 
@@ -13,29 +17,76 @@ import (
 	"idemd.example/idemd/idemhttp/idemtest"
 )
 
-func newApp(store idemd.Store, createOrder gin.HandlerFunc) (http.Handler, error) {
-	router, config := gin.New(), idemhttp.Config{KeyPrefix: "payments:", Repeatable: true}
-	authorize := func(c *gin.Context) { c.Set("user", "ada") }
+type Order struct{}
 
-	principal := func(c *gin.Context) idemhttp.Principal { return idemhttp.Principal{Subject: c.GetString("user")} }
-	scope := func(*gin.Context) string { return "the only tenant" }
-	once, err := idemgin.New(store, "shop", principal, scope, config)
+var ErrDeclined = errors.New("declined")
+
+// Shop stands for the one in ../idemhttp/quickstart_test.go.
+type Shop struct {
+	charges int
+	failure error
+}
+
+func (s *Shop) charge(ctx context.Context, _ Order) (string, error) {
+	s.charges++
+	reference, err := idemhttp.Derive(ctx, "charge")
+	return reference, errors.Join(err, s.failure)
+}
+
+func (s *Shop) createPayment(c *gin.Context) {
+	var order Order
+	switch receipt, err := s.charge(c.Request.Context(), order); {
+	case errors.Is(err, ErrDeclined):
+		c.String(http.StatusPaymentRequired, "declined")
+	case err != nil:
+		c.Error(err)
+	default:
+		c.String(http.StatusCreated, "%s", receipt)
+	}
+}
+
+func authorize(c *gin.Context) { c.Set("user", "ada") }
+
+func userOf(c *gin.Context) string { return c.GetString("user") }
+
+func newApp(store idemd.Store, shop *Shop) (http.Handler, error) {
+	router := gin.New()
+	once, err := idemgin.New(store, "shop", userOf, "default", idemhttp.Config{KeepUnresolved: true})
 	if err != nil {
 		return nil, err
 	}
 	router.Use(renderErrors)
-	router.POST("/orders", authorize, once.Handler(renderErrors), createOrder)
+	router.POST("/payments", authorize, once.Handler(renderErrors), shop.createPayment)
 	return router, nil
 }
 
 func TestQuickStart(t *testing.T) {
-	charges := 0
-	app, err := newApp(&idemd.MemoryStore{}, func(c *gin.Context) {
-		charges++
-		c.JSON(http.StatusCreated, gin.H{"charge": charges})
-	})
+	store, shop := &idemd.MemoryStore{}, &Shop{}
+	app, err := newApp(store, shop)
 	if err != nil {
 		t.Fatal(err)
 	}
-	idemtest.AssertIdempotent(t, app, httptest.NewRequest("POST", "/orders", nil), func() int { return charges }, idemtest.Options{})
+	idemtest.AssertIdempotent(t, app, store, httptest.NewRequest("POST", "/payments", nil), func() int { return shop.charges }, idemtest.Options{})
+}
+
+func TestQuickStartStoresADeclineButNoTimeout(t *testing.T) {
+	for failure, want := range map[error][]int{ErrDeclined: {402, 402}, context.DeadlineExceeded: {500, 409}} {
+		store, shop := &idemd.MemoryStore{}, &Shop{failure: failure}
+		app, err := newApp(store, shop)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, status := range want {
+			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/payments", strings.NewReader("{}"))
+			r.Header.Set("Idempotency-Key", "k")
+			app.ServeHTTP(w, r)
+			if w.Code != status {
+				t.Errorf("%v: got %d, want %d", failure, w.Code, status)
+			}
+			// A pending request must outlast the retention.
+			if status >= 500 {
+				store.Advance(48 * time.Hour)
+			}
+		}
+	}
 }

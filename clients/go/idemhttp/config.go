@@ -36,10 +36,12 @@ type Config struct {
 	// RetryFor overrides the default of [idemd.WithRetryFor].
 	RetryFor *time.Duration
 
-	// Repeatable promises that each effect of the handler is harmless twice: it looks for its row, charges with the id from [Derive],
-	// and inserts the row. A 408, 429 or 5xx is then not stored, and a retry after the Hold runs the handler again.
-	// In that takeover, nothing frees the key, and only a 2xx or a 402 is stored. The option turns KeepUnresolved on.
+	// Repeatable promises that each effect of the handler is harmless twice: it commits an unpaid row under the id from [Derive],
+	// charges with that id, and marks the row paid. A 408, 429 or 5xx is then not stored, and a retry after the Hold runs the handler again.
+	// In that takeover, nothing frees the key, and only a 2xx or a 402 is stored. The earlier attempt may have charged,
+	// so the client gets 409 instead of a 4xx that is not stored, except for 401, 408 and 429. The option turns KeepUnresolved on.
 	//
+	// docs/guides/ask-or-repeat.md has the recipe for such a handler, and the package idemtest checks the promise.
 	// For routes without this promise, create another middleware with the same store.
 	Repeatable bool
 	// RepeatFor is [idemd.WithRepeatFor], and needs Repeatable. The default is 23 hours.
@@ -69,7 +71,7 @@ type Config struct {
 	ForwardKey bool
 	// ReplayMarker names the header that marks a replay. The default is "Idempotent-Replayed", and "-" turns it off.
 	ReplayMarker string
-	// ReplayHeaders are stored in addition to Content-Type, Content-Language, ETag, Last-Modified and a redirect's Location.
+	// ReplayHeaders are stored in addition to Content-Type, Content-Language, ETag, Last-Modified and the Location of a 2xx or 3xx.
 	// Cookies, credentials, hop-by-hop headers and names that begin with "idemd-" are refused.
 	ReplayHeaders []string
 	// Decoders undo a Content-Encoding other than gzip and deflate, by its lowercase name.

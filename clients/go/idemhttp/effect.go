@@ -12,7 +12,7 @@ import (
 	"idemd.example/idemd/internal/bridge"
 )
 
-// Effect keeps a response from being stored. The client still gets that response.
+// Effect keeps a response from being stored. The client still gets that response, unless it is a refusal in a takeover; see [Config.Repeatable].
 type Effect uint32
 
 const (
@@ -71,7 +71,7 @@ var (
 func (x *exchange) ending(ctx context.Context, effects Effect) ending {
 	e := ending{
 		isThrown: x.handlerError != nil, isLate: ctx.Err() != nil,
-		isRepeatable: x.config.Repeatable, isTakeover: bridge.IsTakeover(ctx),
+		isRepeatable: x.config.Repeatable, isTakeover: x.isTakeover,
 	}
 	if x.unrenderedError() == nil {
 		e.status = x.first.status

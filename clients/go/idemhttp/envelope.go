@@ -49,9 +49,9 @@ func cleanValue(value string) string {
 	return string(clean)
 }
 
-// envelope also keeps the target of a redirect, without which a client cannot follow the replay.
+// envelope also keeps the Location of a success or a redirect, without which a client cannot follow the replay.
 func (r *response) envelope(names []string) ([]byte, error) {
-	if r.status/100 == 3 {
+	if r.status/100 == 2 || r.status/100 == 3 {
 		names = append(slices.Clip(names), "location")
 	}
 	return r.encode(names)

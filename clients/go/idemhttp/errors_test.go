@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"idemd.example/idemd"
 	h "idemd.example/idemd/internal/harness"
@@ -74,4 +77,61 @@ func TestErrorOfACancelledHandlerIsRenderedButNotStored(t *testing.T) {
 		a.expect("400 first error")
 		h.Equal(t, a.send().StatusCode, 409)
 	})
+}
+
+func TestTakeoverSendsNoRefusalThatIsNotStored(t *testing.T) {
+	for name, c := range map[string]struct {
+		status     int
+		err        error
+		isLate     bool
+		isReplaced bool
+	}{
+		"written":            {status: 400, isReplaced: true},
+		"returned":           {status: 404, err: io.EOF, isReplaced: true},
+		"released":           {status: 423, isReplaced: true},
+		"402 without effect": {status: 402, err: idemd.NoEffect(io.EOF), isReplaced: true},
+		"after the hold":     {status: 400, isLate: true, isReplaced: true},
+		"stored decline":     {status: 402},
+		"redirect":           {status: 303},
+		"login":              {status: 401},
+		"timeout":            {status: 408},
+		"rate limit":         {status: 429},
+		"server error":       {status: 500},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var log strings.Builder
+				config := Config{Repeatable: true, ReleaseStatuses: []int{423}, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+				isFirst := true
+				a := failing(t, c.status, config, func(w http.ResponseWriter, r *http.Request) error {
+					if isFirst {
+						isFirst = false
+						SetEffect(r.Context(), EffectUnknown)
+						respond(400, "unknown")(w, r)
+						return nil
+					}
+					if c.isLate {
+						<-r.Context().Done()
+					}
+					w.Header().Set("Cart", "empty")
+					if c.err == nil {
+						respond(c.status, "error")(w, r)
+					}
+					return c.err
+				})
+				a.expect("400 first unknown")
+				inProgress := a.expectProblem(409, pending)
+				a.store.(*idemd.MemoryStore).Advance(time.Hour)
+				log.Reset()
+
+				if !c.isReplaced {
+					a.expect(fmt.Sprint(c.status, " first error"))
+					return
+				}
+				h.Equal(t, a.expect(inProgress.text).Header, inProgress.Header)
+				h.Contains(t, log.String(), fmt.Sprint("the handler responded with ", c.status))
+				a.expectProblem(409, pending)
+			})
+		})
+	}
 }

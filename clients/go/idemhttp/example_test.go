@@ -21,13 +21,13 @@ func authenticate(next http.Handler) http.Handler {
 	})
 }
 
+func userOf(r *http.Request) string {
+	user, _ := r.Context().Value(userKey{}).(string)
+	return user
+}
+
 func Example() {
-	principal := func(r *http.Request) idemhttp.Principal {
-		user, _ := r.Context().Value(userKey{}).(string)
-		return idemhttp.Principal{Subject: user}
-	}
-	scope := func(*http.Request) string { return "the only tenant" }
-	once, err := idemhttp.New(&idemd.MemoryStore{}, "shop", principal, scope, idemhttp.Config{KeyPrefix: "payments:"})
+	once, err := idemhttp.New(&idemd.MemoryStore{}, "shop", userOf, "default", idemhttp.Config{KeepUnresolved: true})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -34,16 +34,17 @@ type Middleware struct {
 
 // New returns a middleware. It opens no connection, and each error matches [idemd.ErrInvalid].
 //
-// namespace names the service. principal returns the authenticated caller, and scope returns the caller's tenant.
+// namespace names the service. principal returns the authenticated caller, as a plain id or as a [Principal]. An empty id causes a 401.
+// scope is a constant, or a function that returns the caller's tenant.
 // Never take them from a header that the client controls. After a change of any of the three, every retry runs again.
 // The namespace and the scope have 1 to 8192 bytes.
-func New(store idemd.Store, namespace string, principal func(*http.Request) Principal, scope func(*http.Request) string, config Config) (*Middleware, error) {
+func New[P string | Principal, S string | func(*http.Request) string](store idemd.Store, namespace string, principal func(*http.Request) P, scope S, config Config) (*Middleware, error) {
 	config.setDefaults()
-	err := config.check()
+	principalOf, principalError := principalFunc(principal)
+	scopeOf, scopeError := scopeFunc(scope)
+	err := cmp.Or(principalError, scopeError, config.check())
 	if namespace == "" || len(namespace) > fieldBytesMax {
 		err = errors.New("the namespace must have 1 to 8192 bytes")
-	} else if principal == nil || scope == nil {
-		err = errors.New("the functions for the principal and the scope must not be nil")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("idemhttp: %w: %w", idemd.ErrInvalid, err)
@@ -52,7 +53,31 @@ func New(store idemd.Store, namespace string, principal func(*http.Request) Prin
 	if err != nil {
 		return nil, err
 	}
-	return &Middleware{namespace: namespace, principal: principal, scope: scope, config: config, executor: executor}, nil
+	return &Middleware{namespace: namespace, principal: principalOf, scope: scopeOf, config: config, executor: executor}, nil
+}
+
+func principalFunc[P string | Principal](principal func(*http.Request) P) (func(*http.Request) Principal, error) {
+	if principal == nil {
+		return nil, errors.New("the function for the principal must not be nil")
+	}
+	if idOf, ok := any(principal).(func(*http.Request) string); ok {
+		return func(r *http.Request) Principal { return Principal{Subject: idOf(r)} }, nil
+	}
+	return any(principal).(func(*http.Request) Principal), nil
+}
+
+func scopeFunc(scope any) (func(*http.Request) string, error) {
+	switch scope := scope.(type) {
+	case string:
+		if isValidScope(scope) {
+			return func(*http.Request) string { return scope }, nil
+		}
+	case func(*http.Request) string:
+		if scope != nil {
+			return scope, nil
+		}
+	}
+	return nil, errors.New("the scope must be a string of 1 to 8192 bytes, or a function that is not nil")
 }
 
 // Idle waits until no handler runs and every response is stored. It returns ctx.Err() if ctx ends first.
@@ -137,6 +162,7 @@ type exchange struct {
 	createdAt    time.Time // from Config.CreatedAt
 	first        *response // the handler's response
 	handlerError error
+	isTakeover   bool
 
 	// These fields are for the log.
 	route, warning string
@@ -214,12 +240,25 @@ func (x *exchange) notStored(failure *idemd.Error) (*response, *problem) {
 		return nil, noResponse
 	case isReleased:
 		x.first.outcome = "not_stored"
+	case x.isTakeover && isRefusal(x.first.status):
+		// The earlier attempt may have charged, and a client that believed the refusal would pay again with a new key.
+		x.warning = unknownOutcome(x.first.status)
+		return nil, doubtfulRefusal
 	case failure.Kind == idemd.ErrHoldLost:
 		x.first.outcome, x.warning = "failed", holdEnded.detail
 	default:
-		x.first.outcome, x.warning = "failed", fmt.Sprintf("The handler's outcome is unknown after the status %d, so its record stays pending.", x.first.status)
+		x.first.outcome, x.warning = "failed", unknownOutcome(x.first.status)
 	}
 	return x.first, nil
+}
+
+// isRefusal is false for the client errors that say how to retry.
+func isRefusal(status int) bool {
+	return status/100 == 4 && status != http.StatusUnauthorized && status != http.StatusRequestTimeout && status != http.StatusTooManyRequests
+}
+
+func unknownOutcome(status int) string {
+	return fmt.Sprintf("The request's outcome is unknown after the handler responded with %d, so its record stays pending.", status)
 }
 
 // noteFailure omits the errors of a resolver and of a key ring, which are the application's own.
@@ -243,6 +282,7 @@ func (x *exchange) execute(ctx context.Context) (idemd.Outcome[idemd.Raw], error
 }
 
 func (x *exchange) handle(ctx context.Context) (_ idemd.Raw, err error) {
+	x.isTakeover = bridge.IsTakeover(ctx)
 	h := &handling{derive: bridge.DeriveOf(ctx)}
 	if x.first, err = x.capture(ctx, h, x.run); err != nil {
 		return nil, err

@@ -62,6 +62,9 @@ var (
 
 	pending = &problem{"pending", 409, "in-progress", "A request with this Idempotency-Key is in progress",
 		"The first request is still running or has failed. Retry later with the same key and request."}
+	// doubtfulRefusal replaces a 4xx of a takeover that is not stored. Only the tracer can tell it from pending.
+	doubtfulRefusal = &problem{"failed", pending.status, pending.name, pending.title, pending.detail}
+
 	abandoned = &problem{"abandoned", 409, "abandoned", "A request with this Idempotency-Key was abandoned",
 		"The first request did not finish and may have taken effect. Retry with the same key after the service has resolved it."}
 	forgotten = &problem{"abandoned", 409, "abandoned", "A request with this Idempotency-Key was abandoned",
@@ -163,7 +166,7 @@ func (p *problem) send(w http.ResponseWriter, config *Config) {
 		header.Set("Allow", strings.Join(methods, ", "))
 	case p == unauthenticated && config.Challenge != "":
 		header.Set("WWW-Authenticate", config.Challenge)
-	case p == pending || p.status == http.StatusServiceUnavailable:
+	case p == pending || p == doubtfulRefusal || p.status == http.StatusServiceUnavailable:
 		header.Set("Retry-After", strconv.Itoa(config.RetryAfterSeconds))
 	}
 	w.WriteHeader(p.statusFor(config))

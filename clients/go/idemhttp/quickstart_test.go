@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -15,21 +16,27 @@ import (
 	"idemd.example/idemd/idemhttp/idemtest"
 )
 
-type (
-	Order   struct{ Cents int }
-	Payment struct{ Declined bool }
-)
-
-// Shop stands for the one in ../payment_test.go.
-type Shop struct {
-	charges     map[string]bool // by id
-	insertError error
-	isSuspended bool
+type Order struct {
+	Card  string
+	Cents int
 }
 
-func (s *Shop) place(_ context.Context, id string, _ Order) (Payment, error) {
-	s.charges[id] = true
-	return Payment{}, s.insertError
+var ErrDeclined = errors.New("declined")
+
+// Bank has no idempotency keys.
+type Bank struct {
+	charges int
+	failure error
+}
+
+func (b *Bank) Charge(_ context.Context, _ string, _ int, _ string) (string, error) {
+	b.charges++
+	return fmt.Sprint("ch_", b.charges), b.failure
+}
+
+type Shop struct {
+	bank        Bank
+	isSuspended bool
 }
 
 func (s *Shop) authorize(next http.Handler) http.Handler {
@@ -42,67 +49,73 @@ func (s *Shop) authorize(next http.Handler) http.Handler {
 	}))
 }
 
-func (s *Shop) createOrder(w http.ResponseWriter, r *http.Request) {
+func (s *Shop) charge(ctx context.Context, order Order) (string, error) {
+	reference, err := idemhttp.Derive(ctx, "charge")
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	return s.bank.Charge(ctx, order.Card, order.Cents, reference)
+}
+
+func (s *Shop) createPayment(w http.ResponseWriter, r *http.Request) {
 	var order Order
 	if err := json.NewDecoder(r.Body).Decode(&order); err != nil {
 		http.Error(w, "invalid order", http.StatusBadRequest)
 		return
 	}
-	id, err := idemhttp.Derive(r.Context(), "order")
-	if err != nil {
-		panic(err) // The route lacks Wrap.
-	}
-	switch payment, err := s.place(r.Context(), id, order); {
-	case err != nil:
-		http.Error(w, "retry later", http.StatusServiceUnavailable)
-	case payment.Declined:
+	switch receipt, err := s.charge(r.Context(), order); {
+	case errors.Is(err, ErrDeclined):
 		http.Error(w, "declined", http.StatusPaymentRequired)
+	case err != nil:
+		idemhttp.SetEffect(r.Context(), idemhttp.EffectUnknown) // The bank may have charged.
+		http.Error(w, "retry later", http.StatusServiceUnavailable)
 	default:
-		w.Header().Set("Location", "/orders/"+id)
 		w.WriteHeader(http.StatusCreated)
+		fmt.Fprint(w, receipt)
 	}
 }
 
 func newApp(store idemd.Store, shop *Shop) (http.Handler, error) {
-	principal := func(r *http.Request) idemhttp.Principal { return idemhttp.Principal{Subject: userOf(r)} }
-	scope := func(*http.Request) string { return "the only tenant" }
-	config := idemhttp.Config{KeyPrefix: "payments:", Repeatable: true, Hold: 30 * time.Second, ReplayHeaders: []string{"Location"}}
-	once, err := idemhttp.New(store, "shop", principal, scope, config)
+	once, err := idemhttp.New(store, "shop", userOf, "default", idemhttp.Config{KeepUnresolved: true})
 	if err != nil {
 		return nil, err
 	}
 	mux := http.NewServeMux()
-	mux.Handle("POST /orders", shop.authorize(once.Wrap(http.HandlerFunc(shop.createOrder))))
+	mux.Handle("POST /payments", shop.authorize(once.Wrap(http.HandlerFunc(shop.createPayment))))
 	return mux, nil
 }
 
-func userOf(r *http.Request) string { return r.Context().Value(userKey{}).(string) }
-
 func TestQuickStart(t *testing.T) {
-	shop := &Shop{charges: map[string]bool{}}
-	app, err := newApp(&idemd.MemoryStore{}, shop)
-	if err != nil {
-		t.Fatal(err)
-	}
-	request := httptest.NewRequest("POST", "/orders", strings.NewReader(`{"cents": 1250}`))
-	idemtest.AssertIdempotent(t, app, request, func() int { return len(shop.charges) },
-		idemtest.Options{Revoke: func() { shop.isSuspended = true }})
-}
-
-func TestQuickStartHeals(t *testing.T) {
-	store, shop := &idemd.MemoryStore{}, &Shop{charges: map[string]bool{}, insertError: errors.New("the disk is full")}
+	store, shop := &idemd.MemoryStore{}, &Shop{}
 	app, err := newApp(store, shop)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []int{503, 201, 201} {
-		w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/orders", strings.NewReader(`{"cents": 1250}`))
-		r.Header.Set("Idempotency-Key", "k")
-		app.ServeHTTP(w, r)
-		if w.Code != want || len(shop.charges) != 1 || (w.Header().Get("Location") != "") != (want == 201) {
-			t.Errorf("got %d, %v and %d charges, want %d", w.Code, w.Header(), len(shop.charges), want)
+	request := httptest.NewRequest("POST", "/payments", strings.NewReader(`{"card": "card-1", "cents": 1250}`))
+	idemtest.AssertIdempotent(t, app, store, request, func() int { return shop.bank.charges },
+		idemtest.Options{Revoke: func() { shop.isSuspended = true }})
+}
+
+func TestQuickStartStoresADeclineButNoTimeout(t *testing.T) {
+	for failure, want := range map[error][]int{ErrDeclined: {402, 402}, context.DeadlineExceeded: {503, 409}} {
+		store, shop := &idemd.MemoryStore{}, &Shop{bank: Bank{failure: failure}}
+		app, err := newApp(store, shop)
+		if err != nil {
+			t.Fatal(err)
 		}
-		shop.insertError = nil
-		store.Advance(30 * time.Second)
+		for _, status := range want {
+			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/payments", strings.NewReader("{}"))
+			r.Header.Set("Idempotency-Key", "k")
+			app.ServeHTTP(w, r)
+			if w.Code != status {
+				t.Errorf("%v: got %d, want %d", failure, w.Code, status)
+			}
+			// A pending request must outlast the retention.
+			if status >= 500 {
+				store.Advance(48 * time.Hour)
+			}
+		}
 	}
 }

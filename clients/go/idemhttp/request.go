@@ -21,6 +21,7 @@ import (
 var methods = []string{"POST", "PUT", "PATCH", "DELETE"}
 
 // Principal is the authenticated caller. Each principal has its own keys. Each field has at most 8192 bytes.
+// A plain id stands for a Principal with only that Subject.
 type Principal struct {
 	AuthenticationType string // AuthenticationType is optional. idem-gateway uses "gateway".
 	Issuer             string // Issuer is optional. Set it if subjects come from several identity providers.
@@ -39,6 +40,8 @@ func (m *Middleware) callKey(principal Principal, scope, key string) string {
 func callerFields(namespace string, p Principal, scope string) []any {
 	return []any{namespace, p.AuthenticationType, p.Issuer, p.Subject, scope}
 }
+
+func isValidScope(scope string) bool { return scope != "" && len(scope) <= fieldBytesMax }
 
 // operation identifies a request that has passed all checks.
 type operation struct {
@@ -83,7 +86,7 @@ func (x *exchange) accept() (op operation, _ *problem) {
 		return op, principalTooLong
 	}
 	scope := x.scope(r)
-	if scope == "" || len(scope) > fieldBytesMax {
+	if !isValidScope(scope) {
 		return op, wrongScope
 	}
 	key, p := parseKey(r.Header.Values(x.config.KeyHeader))

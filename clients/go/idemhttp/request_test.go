@@ -111,6 +111,24 @@ func TestWrongOptionsAreNamed(t *testing.T) {
 	}
 }
 
+func TestPlainIDAndConstantScope(t *testing.T) {
+	userOf := func(r *http.Request) string { return r.Header.Get("User") }
+	a := new(app).build(t)
+	a.router = h.Must(New(a.store, "shop", userOf, "acme", Config{})).Wrap(respond(201, "ok"))
+	a.expectProblem(401, unauthenticated, header("User"))
+	a.expect("201 first ok")
+
+	principal := func(*http.Request) Principal { return Principal{Subject: "ada"} }
+	a.router = h.Must(New(a.store, "shop", principal, scopeOf, Config{})).Wrap(respond(201, "again"))
+	a.expect("201 replay ok")
+
+	for _, scope := range []string{"", strings.Repeat("x", 8193)} {
+		_, err := New(a.store, "shop", userOf, scope, Config{})
+		h.Equal(t, errors.Is(err, idemd.ErrInvalid), true)
+		h.Contains(t, err, "the scope must be")
+	}
+}
+
 func TestWaitAndMaxDetached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := (&app{config: Config{MaxDetached: 2, Wait: time.Minute}, handler: func(w http.ResponseWriter, _ *http.Request) { time.Sleep(time.Second); w.WriteHeader(200) }}).build(t)

@@ -29,6 +29,7 @@ func TestResponsesEqualThoseOfNetHTTP(t *testing.T) {
 		"error":    respond(500, "\x00\xff\r\n", "Content-Type", "text/csv; charset=iso-8859-1"),
 		"sniffed":  respond(200, "<html>"),
 		"no-body":  respond(204, "dropped"),
+		"created":  respond(201, "", "Location", "/receipt"),
 		"redirect": respond(303, "", "Location", "/receipt"),
 		"headers":  respond(200, "ok", "ETag", `"1"`, "Content-Language", "en", "Content-Language", "de", "Content-Length", "2"),
 		"largest":  respond(200, strings.Repeat("x", 64<<10)),
@@ -212,4 +213,17 @@ func TestHandlerReportsItsEffect(t *testing.T) {
 		failing(EffectNone, Config{}).expect("502 first bank")
 		failing(EffectUnknown, Config{ReleaseStatuses: []int{502}}).expectProblem(409, pending)
 	})
+}
+
+func TestLocationIsStoredOnce(t *testing.T) {
+	listed := Config{ReplayHeaders: []string{"Location"}}
+	for _, c := range []struct {
+		status int
+		config Config
+		want   []string
+	}{{201, listed, []string{"/receipt"}}, {402, listed, []string{"/receipt"}}, {402, Config{}, nil}} {
+		a := (&app{config: c.config, handler: respond(c.status, "", "Location", "/receipt")}).build(t)
+		a.send()
+		h.Equal(t, a.expect(fmt.Sprint(c.status, " replay ")).Header["Location"], c.want)
+	}
 }

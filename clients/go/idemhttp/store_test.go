@@ -184,7 +184,7 @@ func TestEnvelopesEqualTheVectors(t *testing.T) {
 	}]("replay_headers", "cases") {
 		config := Config{ReplayHeaders: c.Names}
 		config.setDefaults()
-		envelope := h.Must((&response{status: 201, header: toHeader(c.Response), body: []byte("ok")}).envelope(config.ReplayHeaders))
+		envelope := h.Must((&response{status: 201, header: toHeader(c.Response), body: []byte("ok")}).encode(config.ReplayHeaders))
 		h.Equal(t, hex.EncodeToString(envelope), c.Envelope)
 		replayed, _ := decodeEnvelope(envelope)
 		h.Equal(t, replayed.header, toHeader(c.Replayed))

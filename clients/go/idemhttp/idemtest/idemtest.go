@@ -8,12 +8,16 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
 	"slices"
+
+	"idemd.example/idemd"
+	"idemd.example/idemd/internal/bridge"
 )
 
 // T is the part of testing.TB that this package uses.
@@ -27,7 +31,7 @@ type Options struct {
 	// Ignore names JSON fields, at any depth, that may differ in a replay, such as a request id that outer middleware adds.
 	Ignore []string
 	// Revoke withdraws the permission of the request's caller, for example in the test's database.
-	// The same request is then sent a third time, and must get 401, 403 or 404 instead of the replay.
+	// The same request is then sent once more, and must get 401, 403 or 404 instead of the replay.
 	Revoke func()
 	// KeyHeader and ReplayMarker have the values and the defaults of idemhttp.Config. The replay marker must not be turned off.
 	KeyHeader, ReplayMarker string
@@ -38,18 +42,26 @@ type Options struct {
 const (
 	uncovered   = "the route is probably not covered by the middleware"
 	outerFilter = "middleware outside probably depends on the handler, which a replay skips; move that middleware inside"
+	seeRecipe   = `See "The recipe" in docs/guides/ask-or-repeat.md`
 )
 
 // AssertIdempotent sends the request twice with a new key, and fails the test unless the second response is a replay of the first.
 //
-// Pass the whole application, with all its middleware. effects counts the handler's effects, such as the charges of a fake provider.
-// That count must rise by exactly one.
-func AssertIdempotent(t T, app http.Handler, request *http.Request, effects func() int, options Options) {
+// Pass the whole application, with all its middleware, and the store that the route uses.
+// effects counts the handler's effects, such as the charges of a fake provider. That count must rise by exactly one.
+//
+// If the route is repeatable, AssertIdempotent then removes the request's record from the store, and sends the request again.
+// That second run of the handler must have no further effect, and must respond with the same body.
+// Its status may differ only within its class, as 200 and 201 do. Put the id of the row into the body or the Location, because only they show a second row.
+//
+// The second run follows a complete first one, so this test cannot see a crash between the charge and the row.
+// A handler that returns its existing row, but gives the provider no key, passes.
+func AssertIdempotent(t T, app http.Handler, store *idemd.MemoryStore, request *http.Request, effects func() int, options Options) {
 	t.Helper()
 	options.KeyHeader = cmp.Or(options.KeyHeader, "Idempotency-Key")
 	options.ReplayMarker = cmp.Or(options.ReplayMarker, "Idempotent-Replayed")
 	options.Key = cmp.Or(options.Key, rand.Text())
-	c := &check{Options: options, app: app, request: request}
+	c := &check{Options: options, app: app, store: store, request: request}
 	if err := c.run(effects); err != nil {
 		t.Errorf("idemtest: %s %s: %v", request.Method, request.URL.Path, err)
 	}
@@ -58,17 +70,21 @@ func AssertIdempotent(t T, app http.Handler, request *http.Request, effects func
 type check struct {
 	Options
 	app     http.Handler
+	store   *idemd.MemoryStore
 	request *http.Request
 	body    []byte
 }
 
 func (c *check) run(effects func() int) (err error) {
+	if c.store == nil {
+		return errors.New("the store is nil; pass the MemoryStore that the route uses")
+	}
 	if c.request.Body != nil {
 		if c.body, err = io.ReadAll(c.request.Body); err != nil {
 			return fmt.Errorf("the request's body cannot be read: %w", err)
 		}
 	}
-	before := effects()
+	before, oldRecords := effects(), bridge.HTTPRecords(c.store)
 	first := c.send()
 	switch runs := effects() - before; {
 	case first.panicValue != nil:
@@ -95,16 +111,49 @@ func (c *check) run(effects func() int) (err error) {
 		return fmt.Errorf("the first request got %v, but the retry got %v: %s", first, second, cause)
 	case !second.isReplay:
 		return fmt.Errorf("the retry's response has no header %s: %s", c.ReplayMarker, uncovered)
-	case c.Revoke == nil:
-		return nil
 	}
 
+	records := bridge.HTTPRecords(c.store)
+	for key := range oldRecords {
+		delete(records, key)
+	}
+	if len(records) == 0 {
+		return errors.New("the retry got a replay, but the store has no record of the request: the route uses another store than the one that was passed")
+	}
+	if c.removeRepeatable(records) {
+		again := c.send()
+		if effects() != before+1 {
+			return errors.New("the route is repeatable, but a second run of its handler had another effect. " +
+				"Give the provider the derived id as its idempotency key, and write rows under that id. " + seeRecipe)
+		}
+		// A handler may answer 200 without a Location for an existing row, and 201 for a new one.
+		hasMoved := again.location != "" && again.location != first.location
+		if again.panicValue != nil || again.status/100 != first.status/100 || hasMoved || !c.equalBodies(first.body, again.body) {
+			return fmt.Errorf("the route is repeatable, but a second run of its handler responded with %v instead of %v. "+
+				"Keep the row under the derived id, and build the response from that row. %s", again, first, seeRecipe)
+		}
+	}
+
+	if c.Revoke == nil {
+		return nil
+	}
 	c.Revoke()
 	refused := c.send()
 	if refused.isReplay || !slices.Contains([]int{401, 403, 404}, refused.status) || effects() != before+1 {
 		return fmt.Errorf("after Revoke, the request got %v: authorization is probably inside the middleware, where a replay skips it; move it outside", refused)
 	}
 	return nil
+}
+
+// removeRepeatable reports whether it has removed one of the records.
+func (c *check) removeRepeatable(records map[string]bool) (isRemoved bool) {
+	for key, isRepeatable := range records {
+		if isRepeatable {
+			bridge.RemoveRecord(c.store, key)
+			isRemoved = true
+		}
+	}
+	return isRemoved
 }
 
 func (c *check) send() (got response) {
@@ -114,7 +163,8 @@ func (c *check) send() (got response) {
 	defer func() { got.panicValue = recover() }()
 	w := httptest.NewRecorder()
 	c.app.ServeHTTP(w, r)
-	return response{status: w.Code, body: w.Body.Bytes(), isReplay: w.Result().Header.Get(c.ReplayMarker) == "true"}
+	header := w.Result().Header
+	return response{status: w.Code, body: w.Body.Bytes(), location: header.Get("Location"), isReplay: header.Get(c.ReplayMarker) == "true"}
 }
 
 func (c *check) equalBodies(a, b []byte) bool {
@@ -152,6 +202,7 @@ func (c *check) removeIgnored(value any) {
 type response struct {
 	status     int
 	body       []byte
+	location   string
 	isReplay   bool
 	panicValue any
 }
@@ -160,7 +211,11 @@ func (r response) String() string {
 	if r.panicValue != nil {
 		return fmt.Sprintf("a panic (%v)", r.panicValue)
 	}
-	return fmt.Sprintf("%d %#.300q", r.status, bytes.TrimSpace(r.body))
+	text := fmt.Sprintf("%d %#.300q", r.status, bytes.TrimSpace(r.body))
+	if r.location != "" {
+		text += " at " + r.location
+	}
+	return text
 }
 
 // isProblemOfMiddleware finds the middleware's problem documents, which repeat their detail in the member "error".

@@ -1,6 +1,8 @@
 package idemtest
 
 import (
+	"context"
+	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -42,8 +44,11 @@ func enveloping(name string, value func(http.ResponseWriter) any, next http.Hand
 }
 
 func TestFaultsAreNamed(t *testing.T) {
-	principal := func(r *http.Request) idemhttp.Principal { return idemhttp.Principal{Subject: r.Header.Get("User")} }
-	once := h.Must(idemhttp.New(&idemd.MemoryStore{}, "shop", principal, func(*http.Request) string { return "acme" }, idemhttp.Config{Logger: slog.New(slog.DiscardHandler)}))
+	store := &idemd.MemoryStore{}
+	userOf := func(r *http.Request) string { return r.Header.Get("User") }
+	once := h.Must(idemhttp.New(store, "shop", userOf, "acme", idemhttp.Config{Logger: slog.New(slog.DiscardHandler)}))
+	elsewhere := h.Must(idemhttp.New(&idemd.MemoryStore{}, "shop", userOf, "acme", idemhttp.Config{}))
+	defer elsewhere.Close()
 	defer once.Close()
 	charges, requests := 0, 0
 	pay := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -62,6 +67,7 @@ func TestFaultsAreNamed(t *testing.T) {
 		{authorize(enveloping("order", func(w http.ResponseWriter) any { return w.Header().Get("Order") }, once.Wrap(pay))), "ada", "depends on the handler"},
 		{authorize(enveloping("order", func(w http.ResponseWriter) any { return w.Header()["Order"][0] }, once.Wrap(pay))), "ada", "depends on the handler"},
 		{once.Wrap(authorize(pay)), "ada", "authorization is probably inside"},
+		{authorize(elsewhere.Wrap(pay)), "ada", "uses another store"},
 		{once.Wrap(pay), "", "the middleware refused"},
 		{http.NotFoundHandler(), "ada", "0 effects"},
 		{once.Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -73,11 +79,118 @@ func TestFaultsAreNamed(t *testing.T) {
 		isRevoked = false
 		request := httptest.NewRequest("POST", "/payments", strings.NewReader("cents=1250"))
 		request.Header.Set("User", c.user)
-		AssertIdempotent(&got, c.app, request, func() int { return charges }, Options{
+		AssertIdempotent(&got, c.app, store, request, func() int { return charges }, Options{
 			Ignore: []string{"request_id"},
 			Revoke: func() { isRevoked = true },
 		})
 		h.Contains(t, got.String(), c.fault)
 		h.Equal(t, got.Len() == 0, c.fault == "")
+	}
+}
+
+// shop has a provider that deduplicates by its key, and a table of orders.
+type shop struct {
+	charges  map[string]string // by the provider's key
+	rows     map[string]string // The value is the charge, or empty for an unpaid order.
+	sequence int
+	executor *idemd.Executor
+}
+
+func (s *shop) charge(key string) string {
+	if key == "" {
+		key = rand.Text()
+	}
+	if s.charges[key] == "" {
+		s.charges[key] = fmt.Sprint("ch_", len(s.charges)+1)
+	}
+	return s.charges[key]
+}
+
+func (s *shop) serialID() string {
+	s.sequence++
+	return fmt.Sprint(s.sequence)
+}
+
+// A placer gets the derived id, and returns the status and the body.
+type placer func(s *shop, id string) (int, string)
+
+func withoutKey(s *shop, id string) (int, string) {
+	s.rows[id] = s.charge("")
+	return http.StatusCreated, id
+}
+
+func withSerialKey(s *shop, id string) (int, string) {
+	s.rows[id] = s.charge(s.serialID())
+	return http.StatusCreated, id
+}
+
+func withSerialRow(s *shop, id string) (int, string) {
+	row := s.serialID()
+	s.rows[row] = s.charge(id)
+	return http.StatusCreated, row
+}
+
+func withDerivedKeyAndRow(s *shop, id string) (int, string) {
+	s.rows[id] = s.charge(id)
+	return http.StatusCreated, fmt.Sprintf(`{"charge":%q,"request_id":%s}`, s.rows[id], s.serialID())
+}
+
+func withUnpaidRowFirst(s *shop, id string) (int, string) {
+	if charge := s.rows[id]; charge != "" {
+		return http.StatusOK, charge
+	}
+	s.rows[id] = ""
+	s.rows[id] = s.charge(id)
+	return http.StatusCreated, s.rows[id]
+}
+
+// withExecutor charges again if the executor's record is removed too.
+func withExecutor(s *shop, id string) (int, string) {
+	charge := func(context.Context) (string, error) { return s.charge(""), nil }
+	return http.StatusCreated, h.Must(idemd.Run(context.Background(), s.executor, id, idemd.NoFingerprint, charge))
+}
+
+func TestRepeatableHandlerRunsAgain(t *testing.T) {
+	const anotherEffect = `had another effect. Give the provider the derived id as its idempotency key, and write rows under that id. See "The recipe"`
+	repeatable := idemhttp.Config{Repeatable: true}
+	encrypted := idemhttp.Config{Repeatable: true, KeyRing: h.Must(idemd.ReadKeyFile(h.KeyFile(t)))}
+	for name, c := range map[string]struct {
+		config idemhttp.Config
+		place  placer
+		runs   int
+		fault  string
+	}{
+		"no key":              {repeatable, withoutKey, 2, anotherEffect},
+		"serial key":          {repeatable, withSerialKey, 2, anotherEffect},
+		"serial row":          {repeatable, withSerialRow, 2, "responded with 201 `2` instead of 201 `1`. Keep the row under the derived id"},
+		"derived key and row": {repeatable, withDerivedKeyAndRow, 2, ""},
+		"unpaid row first":    {repeatable, withUnpaidRowFirst, 2, ""},
+		"inner executor":      {repeatable, withExecutor, 2, ""},
+		"encrypted":           {encrypted, withoutKey, 2, anotherEffect},
+		"not repeatable":      {idemhttp.Config{}, withoutKey, 1, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store, runs := &idemd.MemoryStore{}, 0
+			s := &shop{charges: map[string]string{}, rows: map[string]string{}, executor: h.Must(idemd.New(store, "charge:", idemd.Repeatable()))}
+			defer s.executor.Close()
+			once := h.Must(idemhttp.New(store, "shop", func(*http.Request) string { return "ada" }, "acme", c.config))
+			defer once.Close()
+			app := authorize(once.Wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				runs++
+				status, body := c.place(s, h.Must(idemhttp.Derive(r.Context(), "order")))
+				w.WriteHeader(status)
+				fmt.Fprint(w, body)
+			})))
+
+			var got report
+			isRevoked = false
+			AssertIdempotent(&got, app, store, httptest.NewRequest("POST", "/orders", nil), func() int { return len(s.charges) }, Options{
+				Ignore: []string{"request_id"},
+				Revoke: func() { isRevoked = true },
+			})
+			h.Contains(t, got.String(), c.fault)
+			h.Equal(t, got.Len() == 0, c.fault == "")
+			h.Equal(t, runs, c.runs)
+		})
 	}
 }

@@ -22,6 +22,10 @@ var (
 	DeriveOf func(ctx context.Context) Derive
 	// IsTakeover reports whether that call repeats an abandoned attempt.
 	IsTakeover func(ctx context.Context) bool
+	// HTTPRecords returns the keys of the HTTP requests in an *idemd.MemoryStore, and whether each request is repeatable.
+	HTTPRecords func(store any) map[string]bool
+	// RemoveRecord deletes a record from an *idemd.MemoryStore.
+	RemoveRecord func(store any, key string)
 )
 
 // ContextName is the key under which a gin.Context has the context of its covered request.

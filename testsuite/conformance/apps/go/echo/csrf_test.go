@@ -19,10 +19,9 @@ import (
 
 // This test is not in idemecho, whose module would gain the dependencies of echo's middleware.
 func TestFormThatCSRFHasParsedIsCompared(t *testing.T) {
-	principal := func(echo.Context) idemhttp.Principal { return idemhttp.Principal{Subject: "ada"} }
-	scope := func(echo.Context) string { return "shop" }
+	principal := func(echo.Context) string { return "ada" }
 	for _, hasLength := range []bool{true, false} {
-		once := shop.Must(idemecho.New(&idemd.MemoryStore{}, "shop", principal, scope, idemhttp.Config{}))
+		once := shop.Must(idemecho.New(&idemd.MemoryStore{}, "shop", principal, "shop", idemhttp.Config{}))
 		e := echo.New()
 		e.Use(middleware.CSRFWithConfig(middleware.CSRFConfig{TokenLookup: "form:csrf"}))
 		e.POST("/", func(c echo.Context) error { return c.String(http.StatusCreated, c.FormValue("cents")+".") }, once.Wrap)

@@ -31,12 +31,11 @@ func main() {
 	instrument(e)
 
 	principal := func(c echo.Context) idemhttp.Principal { return shop.Bearer(c.Get("user").(string)) }
-	scope := func(echo.Context) string { return "shop" }
 	store := shop.OpenStore()
 	for path, config := range shop.Routes() {
 		outside := []echo.MiddlewareFunc{peek, authenticate, authorize}
 		if store != nil {
-			outside = append(outside, shop.Must(idemecho.New(store, "shop", principal, scope, config)).Wrap)
+			outside = append(outside, shop.Must(idemecho.New(store, "shop", principal, "shop", config)).Wrap)
 		}
 		e.POST(path, inEnglish(createPayment), outside...)
 	}

@@ -26,12 +26,11 @@ func main() {
 	router.Use(renderErrors)
 
 	principal := func(c *gin.Context) idemhttp.Principal { return shop.Bearer(c.GetString("user")) }
-	scope := func(*gin.Context) string { return "shop" }
 	store := shop.OpenStore()
 	for path, config := range shop.Routes() {
 		route := router.Group(path, peek, authenticate, authorize)
 		if store != nil {
-			route.Use(shop.Must(idemgin.New(store, "shop", principal, scope, config)).Handler(renderErrors))
+			route.Use(shop.Must(idemgin.New(store, "shop", principal, "shop", config)).Handler(renderErrors))
 		}
 		route.POST("", inEnglish, createPayment)
 	}

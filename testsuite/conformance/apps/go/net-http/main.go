@@ -20,12 +20,11 @@ var instrument = func(app http.Handler) http.Handler { return app }
 
 func main() {
 	principal := func(r *http.Request) idemhttp.Principal { return shop.Bearer(visitOf(r).user) }
-	scope := func(*http.Request) string { return "shop" }
 	store, mux := shop.OpenStore(), http.NewServeMux()
 	for path, config := range shop.Routes() {
 		handler := inEnglish(appHandler(createPayment))
 		if store != nil {
-			handler = shop.Must(idemhttp.New(store, "shop", principal, scope, config)).Wrap(handler)
+			handler = shop.Must(idemhttp.New(store, "shop", principal, "shop", config)).Wrap(handler)
 		}
 		mux.Handle("POST "+path, peek(authenticate(authorize(handler))))
 	}

@@ -46,11 +46,8 @@ func main() {
 	}
 	if store := shop.OpenStore(); store != nil {
 		// The test's clients name their user with the token.
-		principal := func(r *http.Request) idemhttp.Principal {
-			return idemhttp.Principal{Subject: r.Header.Get("Authorization")}
-		}
-		scope := func(*http.Request) string { return "shop" }
-		handler = shop.Must(idemhttp.New(store, "shop", principal, scope, idemhttp.Config{Repeatable: true, Hold: hold})).Wrap(handler)
+		principal := func(r *http.Request) string { return r.Header.Get("Authorization") }
+		handler = shop.Must(idemhttp.New(store, "shop", principal, "shop", idemhttp.Config{Repeatable: true, Hold: hold})).Wrap(handler)
 	}
 	mux := http.NewServeMux()
 	mux.Handle("POST /orders", handler)

@@ -14,7 +14,6 @@ import (
 func Routes() map[string]idemhttp.Config {
 	payments := idemhttp.Config{
 		KeyPrefix:       "payments:",
-		ReplayHeaders:   []string{"Location"},
 		ReleaseStatuses: []int{http.StatusLocked},
 		NoEffectFor:     []error{ErrUnreachable},
 		Resolve:         resolve,
