@@ -15,7 +15,7 @@ import java.util.function.Supplier;
  * var call = Call.of(order.id(), Codec.utf8())
  *         .fingerprint(Fingerprints.digest(List.of(order.card(), order.cents())))
  *         .createdAt(order.createdAt());
- * String receipt = executor.run(call, () -> bank.charge(order));
+ * String receipt = executor.run(call, () -> chargeOrReturnDecline(order));
  * }</pre>
  *
  * <p>The work runs on the caller's thread. When its hold is lost, the executor interrupts the work, but never a nested

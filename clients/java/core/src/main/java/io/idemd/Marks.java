@@ -15,11 +15,17 @@ record Marks(String ringId, boolean isHttp, boolean isRepeatable) {
 
     private static final Pattern REPEATABLE = Pattern.compile("(enc-[0-9a-f]{8}-)?(http-|http-gateway-)?repeatable-");
 
+    private static final Pattern HTTP = Pattern.compile("(enc-[0-9a-f]{8}-)?http-");
+
     String newOwner() {
         return (ringId == null ? "" : "enc-" + ringId + "-")
                 + (isHttp ? "http-" : "")
                 + (isRepeatable ? "repeatable-" : "")
                 + HexFormat.of().formatHex(Encryption.random(16));
+    }
+
+    static boolean saysHttp(String owner) {
+        return HTTP.matcher(owner).lookingAt();
     }
 
     static boolean saysRepeatable(String owner) {

@@ -92,6 +92,28 @@ public final class MemoryStore extends Store {
         }
     }
 
+    /** Returns the owner of each record, by its key. */
+    Map<String, String> owners() {
+        lock.lock();
+        try {
+            Map<String, String> owners = new HashMap<>();
+            entries.forEach((key, entry) -> owners.put(key, entry.owner));
+            return owners;
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    /** Removes a record, whose key is one of {@link #owners}. No command does that to a completed record. */
+    void remove(String key) {
+        lock.lock();
+        try {
+            entries.remove(key);
+        } finally {
+            lock.unlock();
+        }
+    }
+
     /** Always succeeds. */
     @Override
     public void ping() {}

@@ -27,14 +27,17 @@ import org.junit.jupiter.api.io.TempDir;
 class ProgramTest {
     private static final String SNIPPETS = """
             import io.idemd.*; import io.lettuce.core.SslOptions;
-            import java.io.File; import java.time.*; import java.util.*;
-            record Order(String id, String card, long cents, Instant createdAt) {}
+            import java.io.*; import java.time.*; import java.util.*;
+            record Order(String id, String card, long cents) {}
             class CardDeclinedException extends Exception {}
-            interface Rows { Optional<String> findCharge(String id); String insertIfAbsent(String id, String charge); }
+            class PayoutDeclinedException extends Exception {}
+            interface Queue { void ack(Order order, String receipt); void reject(Order order); void retryLater(Order order, Exception reason); }
             interface Bank {
-                String charge(String id, String card, long cents) throws CardDeclinedException;
-                String pay(String payee, String key);
-                static void use(Bank bank, Rows orders, Store store, Order order) {
+                String charge(String card, long cents, String reference, Duration timeout) throws CardDeclinedException, IOException;
+                String payOut(String payee, Order order, String reference, Duration timeout) throws PayoutDeclinedException;
+                Optional<String> findCharge(String reference) throws IOException;
+                Optional<String> findPayout(String reference);
+                static void use(Bank bank, Store store, Order order) {
                     %s
                 }
             }
@@ -81,10 +84,12 @@ class ProgramTest {
             String patientUrl = server.urls().get(0) + "\").timeout(java.time.Duration.ofMinutes(2))";
             Path program = Files.writeString(
                     directory.resolve("Charge.java"), code.get(0).replace("redis://127.0.0.1:7379\")", patientUrl));
+            // The conformance suite runs the worker.
+            Path worker = Files.writeString(directory.resolve("Worker.java"), code.get(1));
             Path rest = Files.writeString(
-                    directory.resolve("Bank.java"), SNIPPETS.formatted(String.join("", code.subList(1, code.size()))));
+                    directory.resolve("Bank.java"), SNIPPETS.formatted(String.join("", code.subList(2, code.size()))));
             assertThat(ToolProvider.getSystemJavaCompiler()
-                            .run(null, null, null, "-proc:none", "" + program, "" + rest))
+                            .run(null, null, null, "-proc:none", "" + program, "" + worker, "" + rest))
                     .isZero();
             assertThat(java(System.getProperty("java.home"), "Charge"))
                     .isEqualTo(blocks("text").get(0));

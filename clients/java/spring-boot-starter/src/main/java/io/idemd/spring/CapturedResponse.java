@@ -12,6 +12,7 @@ import java.io.PrintWriter;
 import java.io.Writer;
 import java.nio.charset.Charset;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
@@ -64,6 +65,24 @@ final class CapturedResponse extends HttpServletResponseWrapper {
     void keepHeaders() {
         outerHeaders = new LinkedCaseInsensitiveMap<>(Locale.ROOT);
         getHeaderNames().forEach(name -> outerHeaders.put(name, List.copyOf(getHeaders(name))));
+    }
+
+    /** Returns each header that has changed since the start, with its earlier values. */
+    Map<String, List<String>> changedHeaders() {
+        var changed = new HashMap<String, List<String>>();
+        for (String name : getHeaderNames()) {
+            List<String> earlier = outerHeaders.getOrDefault(name, List.of());
+            if (!earlier.equals(List.copyOf(getHeaders(name)))) {
+                changed.put(name, earlier);
+            }
+        }
+        return changed;
+    }
+
+    /** Starts an error page, whose response still has the {@link #changedHeaders} of the failed handler. */
+    void startErrorPage(Map<String, List<String>> changedHeaders) {
+        start();
+        outerHeaders.putAll(changedHeaders);
     }
 
     boolean isStarted() {

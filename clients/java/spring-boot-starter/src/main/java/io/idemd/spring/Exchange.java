@@ -8,6 +8,7 @@ import jakarta.servlet.RequestDispatcher;
 import jakarta.servlet.ServletRequest;
 import java.io.IOException;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.UUID;
 import java.util.function.Consumer;
@@ -32,6 +33,8 @@ final class Exchange {
     private boolean awaitsErrorPage;
     /** The status of the application's sendError, or 0. */
     private int errorStatus;
+    /** The headers that the handler changed before an unhandled exception, with their earlier values. */
+    private Map<String, List<String>> changedHeaders = Map.of();
 
     private RawBody body;
     private String randomKey;
@@ -43,6 +46,8 @@ final class Exchange {
     private Consumer<String> log;
     /** The exception of the covered method, or null. */
     private Throwable thrown;
+    /** The reason why the record stays pending with any status, or null. */
+    private String pendingReason;
 
     private boolean hasRolledBack;
     /** The replay or the problem document that replaces the application's response, or null. */
@@ -125,8 +130,9 @@ final class Exchange {
         hasRolledBack = false;
     }
 
+    /** Returns whether the attempt waits for its response. One that stays pending waits too, for the status. */
     private boolean isOpen() {
-        return attempt != null && attempt.isOpen();
+        return pendingReason != null || attempt != null && attempt.isOpen();
     }
 
     /** Returns the exception that the advice must throw, as the two other answers do. */
@@ -177,7 +183,7 @@ final class Exchange {
     /** The core has already ended the attempt. */
     void noteNoEffect() {
         if (attempt.isTakeover()) {
-            leavePending("the takeover had no effect, but the attempt before it may have had one");
+            pendingReason = "the takeover had no effect, but the attempt before it may have had one";
         } else {
             outcome = "not_stored";
         }
@@ -186,13 +192,16 @@ final class Exchange {
     /** An error after the method has returned, as in rendering, says nothing about the effect. It settles nothing. */
     void noteError() {
         if (isOpen() && thrown == null) {
-            leavePending("Spring could not render the response");
+            pendingReason = "Spring could not render the handler's value";
         }
     }
 
     void noteUnhandledError() {
         noteError();
         awaitsErrorPage = mayGetErrorPage && isOpen();
+        if (awaitsErrorPage) {
+            changedHeaders = response.changedHeaders();
+        }
     }
 
     void noteRollback() {
@@ -211,7 +220,7 @@ final class Exchange {
         if (page.isCommitted()) {
             end();
         } else {
-            page.start();
+            page.startErrorPage(changedHeaders);
         }
     }
 
@@ -226,7 +235,7 @@ final class Exchange {
         }
         if (isOpen() && isAsync) {
             fail(Problem.UNSTORABLE, "the response is asynchronous");
-        } else if (isOpen() && mayGetErrorPage && response.needsErrorPage() && fate() != Fate.ABORT) {
+        } else if (isOpen() && needsErrorPage()) {
             awaitsErrorPage = true;
             errorStatus = response.getStatus();
         } else if (isOpen()) {
@@ -242,6 +251,15 @@ final class Exchange {
         } else {
             response.sendInstead(answer);
         }
+    }
+
+    private boolean needsErrorPage() {
+        return mayGetErrorPage && response.needsErrorPage() && fate() != Fate.ABORT && !isDoubtfulRefusal();
+    }
+
+    /** The earlier attempt may have charged, and a client that believed this refusal would pay again with a new key. */
+    private boolean isDoubtfulRefusal() {
+        return attempt.isTakeover() && fate() == Fate.PENDING && Fate.isRefusal(response.getStatus());
     }
 
     /**
@@ -264,6 +282,9 @@ final class Exchange {
     }
 
     private Fate fate() {
+        if (pendingReason != null) {
+            return Fate.PENDING;
+        }
         // A resolver's value says that the attempt took effect, whatever its status.
         if (attempt.isResolved()) {
             return Fate.COMPLETE;
@@ -288,7 +309,10 @@ final class Exchange {
             attempt.abort();
             outcome = "not_stored";
         } else if (fate == Fate.PENDING) {
-            leavePending(describeHandler() + ", and the status is " + response.getStatus());
+            if (isDoubtfulRefusal()) {
+                answer = Problem.PENDING.response(shared.options.profile());
+            }
+            leavePending(describeHandler("responded with " + response.getStatus()));
         } else if (hasRolledBack && response.getStatus() < 400) {
             fail(Problem.ROLLED_BACK, "the handler's transaction was rolled back");
         } else {
@@ -347,10 +371,11 @@ final class Exchange {
         }
     }
 
-    private String describeHandler() {
-        return "the handler "
-                + (thrown == null ? "returned" : "threw " + thrown.getClass().getName())
-                + (attempt.isLate() ? " after its hold had ended" : "");
+    private String describeHandler(String ending) {
+        return "the handler " + ending
+                + (thrown == null ? "" : " after it threw " + thrown.getClass().getName())
+                + (attempt.isLate() ? ", and its hold had ended" : "")
+                + (pendingReason == null ? "" : "; " + pendingReason);
     }
 
     private void fail(Problem problem, String reason) {
@@ -360,6 +385,7 @@ final class Exchange {
 
     private void leavePending(String reason) {
         attempt.close();
+        pendingReason = null;
         outcome = "failed";
         log.accept(reason);
     }
@@ -367,7 +393,7 @@ final class Exchange {
     /** Ends the attempt and the span. A repeat is harmless. */
     void end() {
         if (isOpen()) {
-            leavePending(describeHandler() + ", and no response was rendered");
+            leavePending(describeHandler("has no rendered response"));
         }
         if (span != null) {
             span.lowCardinalityKeyValue("outcome", outcome).stop();

@@ -37,4 +37,9 @@ enum Fate {
         // A stored "sold out" or a redirect to a login would hide the charge of the earlier attempt.
         return run == Run.TAKEOVER && status >= 300 && status != 402 ? PENDING : COMPLETE;
     }
+
+    /** Returns whether a client concludes that nothing has happened. A 401, 408 or 429 only says how to retry. */
+    static boolean isRefusal(int status) {
+        return status / 100 == 4 && status != 401 && status != 408 && status != 429;
+    }
 }

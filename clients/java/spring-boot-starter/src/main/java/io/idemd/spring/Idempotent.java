@@ -101,7 +101,8 @@ public @interface Idempotent {
      * attribute needs {@link #keepUnresolved}.
      *
      * <p>A repeatable controller does not store a 408, 429 or 5xx. In a takeover, nothing frees the key, and only a 2xx
-     * or a 402 is stored, because the earlier attempt may have taken effect.
+     * or a 402 is stored, because the earlier attempt may have taken effect. For the same reason, the client gets 409
+     * instead of a 4xx that is not stored, except for 401, 408 and 429.
      *
      * @return true only if each effect is safe to repeat, such as a charge with the key from {@link Idempotency#derive}
      */

@@ -1,6 +1,7 @@
 package io.idemd.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.post;
 
 import io.idemd.MemoryStore;
@@ -8,15 +9,14 @@ import jakarta.servlet.Filter;
 import java.net.URI;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.HashSet;
-import java.util.Map;
-import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
 import org.springframework.context.annotation.Bean;
+import org.springframework.http.HttpStatus;
 import org.springframework.http.MediaType;
 import org.springframework.http.ResponseEntity;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
@@ -30,6 +30,7 @@ import org.springframework.test.web.servlet.setup.MockMvcBuilders;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
 import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.client.ResourceAccessException;
 import org.springframework.web.servlet.config.annotation.EnableWebMvc;
 
 /** Runs the README's examples for controllers. */
@@ -38,27 +39,26 @@ class HttpReadmeTest {
 
     record Receipt(String charge) {}
 
+    static class CardDeclinedException extends Exception {
+        private static final long serialVersionUID = 1;
+    }
+
     static class Bank {
         private int charges;
 
-        String charge(String id, Order order) {
-            return "charge " + ++charges;
+        String charge(String card, long cents, String reference, Duration timeout) throws CardDeclinedException {
+            if (card.equals("stolen")) {
+                throw new CardDeclinedException();
+            }
+            charges++;
+            if (card.equals("slow")) {
+                throw new ResourceAccessException("timeout");
+            }
+            return "ch_" + charges;
         }
 
         int charges() {
             return charges;
-        }
-    }
-
-    static class Rows {
-        private final Map<String, Receipt> rows = new ConcurrentHashMap<>();
-
-        Optional<Receipt> find(String id) {
-            return Optional.ofNullable(rows.get(id));
-        }
-
-        Receipt insertIfAbsent(String id, String charge) {
-            return rows.computeIfAbsent(id, unused -> new Receipt(charge));
         }
     }
 
@@ -73,19 +73,21 @@ class HttpReadmeTest {
     @RestController
     static class Checkout {
         private final Bank bank;
-        private final Rows orders;
 
-        Checkout(Bank bank, Rows orders) {
+        Checkout(Bank bank) {
             this.bank = bank;
-            this.orders = orders;
         }
 
         @PostMapping("/orders")
-        @Idempotent(name = "order", repeatable = true, hold = "30s")
+        @Idempotent(name = "order", keepUnresolved = "true")
         public ResponseEntity<Receipt> order(@RequestBody Order order) {
-            String id = Idempotency.derive("order");
-            Receipt receipt = orders.find(id).orElseGet(() -> orders.insertIfAbsent(id, bank.charge(id, order)));
-            return ResponseEntity.created(URI.create("/orders/" + id)).body(receipt);
+            String reference = Idempotency.derive("charge");
+            try {
+                String charge = bank.charge(order.card(), order.cents(), reference, Duration.ofSeconds(20));
+                return ResponseEntity.created(URI.create("/charges/" + charge)).body(new Receipt(charge));
+            } catch (CardDeclinedException e) {
+                return ResponseEntity.status(HttpStatus.PAYMENT_REQUIRED).build();
+            }
         }
     }
 
@@ -107,11 +109,12 @@ class HttpReadmeTest {
     }
 
     private MockMvc mvc;
+    private MemoryStore store;
     private Bank bank;
     private Users users;
 
     void aRetryChargesOnce() throws Exception {
-        IdempotencyCheck.withMockMvc(mvc)
+        IdempotencyCheck.withMockMvc(mvc, store)
                 .revoking(() -> users.suspend("ann"))
                 .assertIdempotent(this::order, bank::charges);
     }
@@ -129,10 +132,10 @@ class HttpReadmeTest {
         new WebApplicationContextRunner()
                 .withConfiguration(AutoConfigurations.of(IdemdAutoConfiguration.class))
                 .withPropertyValues("idemd.prefix=test:")
-                .withUserConfiguration(
-                        Application.class, Checkout.class, Rows.class, Users.class, Bank.class, MemoryStore.class)
+                .withUserConfiguration(Application.class, Checkout.class, Users.class, Bank.class, MemoryStore.class)
                 .run(context -> {
                     bank = context.getBean(Bank.class);
+                    store = context.getBean(MemoryStore.class);
                     users = context.getBean(Users.class);
                     mvc = MockMvcBuilders.webAppContextSetup(context)
                             .addFilters(
@@ -140,7 +143,21 @@ class HttpReadmeTest {
                                     context.getBean(IdempotencyFilter.class))
                             .build();
                     aRetryChargesOnce();
+
+                    assertThat(pay("stolen")).isEqualTo(402);
+                    assertThatThrownBy(() -> pay("slow")).hasRootCauseMessage("timeout");
+                    store.advance(Duration.ofDays(2));
+                    assertThat(pay("slow")).isEqualTo(409);
                 });
+    }
+
+    private int pay(String card) throws Exception {
+        var request = post("/orders")
+                .header("Idempotency-Key", card)
+                .header("Authorization", "Bearer bob")
+                .contentType(MediaType.APPLICATION_JSON)
+                .content("{\"card\": \"%s\", \"cents\": 4200}".formatted(card));
+        return mvc.perform(request).andReturn().getResponse().getStatus();
     }
 
     @Test

@@ -1,108 +1,135 @@
 package io.idemd.spring;
 
-import static io.idemd.IdemException.Kind.ABANDONED;
-import static io.idemd.IdemException.Kind.PENDING;
 import static org.assertj.core.api.Assertions.assertThat;
-import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
-import java.net.SocketTimeoutException;
+import io.idemd.IdemException;
+import io.idemd.Resolution;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
-import java.time.Instant;
-import java.util.HashMap;
-import java.util.HashSet;
+import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
-import java.util.Set;
 import org.junit.jupiter.api.Test;
+import org.springframework.context.annotation.Bean;
 import org.springframework.web.client.ResourceAccessException;
 
 /** Runs the README's payment. */
 class PaymentReadmeTest {
-    record Order(String id, String card, long cents, Instant createdAt) {}
+    record Order(String id, String card, long cents) {}
 
-    static class CardDeclinedException extends RuntimeException {
+    static class CardDeclinedException extends Exception {
         private static final long serialVersionUID = 1;
     }
 
-    /** Loses its first response, and deduplicates by the key. */
+    /** Has no idempotency keys, and times out after it has charged the card "slow". */
     static class Bank {
-        final Set<String> charges = new HashSet<>();
+        final List<String> references = new ArrayList<>();
+        boolean isDown;
 
-        String charge(String key, String card, long cents) {
+        String charge(String card, long cents, String reference, Duration timeout) throws CardDeclinedException {
+            if (isDown) {
+                throw new ResourceAccessException("no connection");
+            }
             if (card.equals("stolen")) {
                 throw new CardDeclinedException();
             }
-            if (charges.add(key)) {
-                throw new ResourceAccessException("timeout", new SocketTimeoutException());
+            references.add(reference);
+            if (card.equals("slow")) {
+                throw new ResourceAccessException("timeout");
             }
-            return "charge 1";
+            return "ch_" + reference;
+        }
+
+        Optional<String> findCharge(String reference) {
+            return references.contains(reference) ? Optional.of("ch_" + reference) : Optional.empty();
         }
     }
 
-    static class Rows {
-        final Map<String, Payment> rows = new HashMap<>();
+    static class Queue {
+        final List<String> answers = new ArrayList<>();
 
-        Optional<Payment> find(String id) {
-            return Optional.ofNullable(rows.get(id));
+        void ack(Order order, String receipt) {
+            answers.add("ack " + receipt);
         }
 
-        Payment insertIfAbsent(String id, String charge) {
-            return rows.computeIfAbsent(id, unused -> new Payment(charge, false));
+        void reject(Order order) {
+            answers.add("reject " + order.id());
         }
-    }
 
-    record Payment(String charge, boolean declined) {
-        static final Payment DECLINED = new Payment(null, true);
+        void retryLater(Order order, Exception reason) {
+            answers.add("retry " + order.id());
+        }
     }
 
     static class Payments {
         private final Bank bank;
-        private final Rows payments;
 
-        Payments(Bank bank, Rows payments) {
+        Payments(Bank bank) {
             this.bank = bank;
-            this.payments = payments;
         }
 
         @Idempotent(
                 name = "charge",
                 key = "#order.id",
                 fingerprint = {"#order.card", "#order.cents"},
-                createdAt = "#order.createdAt",
-                repeatable = true,
-                hold = "30s")
-        public Payment charge(Order order) {
-            String id = Idempotency.derive("payment");
+                retention = "7d",
+                resolver = "askBank")
+        public String charge(Order order) {
             try {
-                return payments.find(id)
-                        .orElseGet(() -> payments.insertIfAbsent(id, bank.charge(id, order.card(), order.cents())));
+                return bank.charge(order.card(), order.cents(), order.id(), Duration.ofSeconds(20));
             } catch (CardDeclinedException e) {
-                return Payment.DECLINED;
+                return "declined"; // a final answer, which every duplicate gets too
+            }
+        }
+    }
+
+    static class Shop {
+        @Bean
+        IdempotentResolver<String> askBank(Bank bank) {
+            return call ->
+                    bank.findCharge(call.key()).map(Resolution::completed).orElseGet(Resolution::runAgain);
+        }
+    }
+
+    record Worker(Payments payments, Queue queue) {
+        void handle(Order order) {
+            try {
+                queue.ack(order, payments.charge(order));
+            } catch (RuntimeException e) {
+                if (e instanceof IdemException error && error.kind() == IdemException.Kind.CONFLICT) {
+                    queue.reject(order); // the same id with another card or amount
+                } else {
+                    queue.retryLater(order, e); // a running duplicate, a timeout, or no server
+                }
             }
         }
     }
 
     @Test
-    void thePaymentMeetsADeclineAndATimeout() {
-        Contexts.runner(Bank.class, Rows.class, Payments.class).run(context -> {
-            var payments = context.getBean(Payments.class);
-            assertThat(payments.charge(new Order("1", "stolen", 500, Instant.now()))
-                            .declined())
-                    .isTrue();
+    void eachOrderEndsWithAtMostOneCharge() {
+        Contexts.runner(Bank.class, Payments.class, Shop.class).run(context -> {
+            var bank = context.getBean(Bank.class);
+            var queue = new Queue();
+            var worker = new Worker(context.getBean(Payments.class), queue);
+            var slow = new Order("2", "slow", 500);
+            var unsent = new Order("3", "visa", 500);
 
-            var order = new Order("2", "visa", 500, Instant.now());
-            assertThatThrownBy(() -> payments.charge(order)).hasMessage("timeout");
-            Contexts.assertFails(PENDING, () -> payments.charge(order));
+            worker.handle(new Order("1", "stolen", 500));
+            worker.handle(slow);
+            worker.handle(slow);
+            bank.isDown = true;
+            worker.handle(unsent);
+            assertThat(queue.answers).containsExactly("ack declined", "retry 2", "retry 2", "retry 3");
+
+            queue.answers.clear();
+            bank.isDown = false;
             Contexts.endHolds(context);
-            assertThat(payments.charge(order).charge()).isEqualTo("charge 1");
-            assertThat(context.getBean(Bank.class).charges).hasSize(1);
-            assertThat(context.getBean(Rows.class).rows).hasSize(1);
-
-            var old = new Order("3", "visa", 500, Instant.now().minus(Duration.ofDays(1)));
-            Contexts.assertFails(ABANDONED, () -> payments.charge(old));
+            worker.handle(slow);
+            worker.handle(unsent);
+            worker.handle(new Order("3", "visa", 900));
+            assertThat(queue.answers).containsExactly("ack ch_2", "ack ch_3", "reject 3");
+            assertThat(bank.references).containsExactly("2", "3");
         });
     }
 
@@ -111,7 +138,8 @@ class PaymentReadmeTest {
         String source = Files.readString(Path.of("src/test/java/io/idemd/spring/PaymentReadmeTest.java"))
                 + Files.readString(Path.of("../example/src/main/java/io/idemd/example/PaymentsApplication.java"));
         String readme = Files.readString(Path.of("README.md"));
-        for (String start : List.of("@Idempotent(name = \"charge\"", "IdemErrorHandler")) {
+        for (String start :
+                List.of("@Idempotent(name = \"charge\"", "IdempotentResolver", "void handle", "IdemErrorHandler")) {
             String example = readme.substring(readme.indexOf("\n" + start)).split("```")[0];
             assertThat(source.replaceAll("\\s", "")).contains(example.replaceAll("\\s", ""));
         }

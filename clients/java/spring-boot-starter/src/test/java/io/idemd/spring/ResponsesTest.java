@@ -99,6 +99,8 @@ class ResponsesTest {
 
     static class Declined extends RuntimeException {}
 
+    static class Escaping extends RuntimeException {}
+
     static class Bank {
         @Transactional
         public void fail(RuntimeException error) {
@@ -199,6 +201,26 @@ class ResponsesTest {
                 @RequestHeader("Idempotency-Key") String key, @PathVariable String action, HttpServletResponse response)
                 throws IOException {
             return handle(action, response);
+        }
+
+        /** Only a takeover reaches the action, because the first attempt fails. */
+        @PostMapping("/repeated/{action}")
+        @Idempotent(name = "repeated", repeatable = true)
+        public Object repeat(
+                @PathVariable String action, @RequestParam(defaultValue = "0") int status, HttpServletResponse response)
+                throws IOException {
+            if (RUNS.get() == 0) {
+                return handle("timeout", response);
+            }
+            response.addHeader("Set-Cookie", "cart=empty");
+            response.setHeader("X-Cart", "empty");
+            return switch (action) {
+                case "returned" -> ResponseEntity.status(status).body("the cart is empty");
+                case "thrown" -> throw new ResponseStatusException(HttpStatusCode.valueOf(status));
+                case "escaped" -> throw new Escaping();
+                case "unacceptable" -> Map.of("cart", "empty");
+                default -> handle(action, response);
+            };
         }
 
         @PostMapping("/writer")
@@ -403,6 +425,23 @@ class ResponsesTest {
             return registration;
         }
 
+        /** Turns an exception into a refusal outside the idempotency filter, as Spring Security does in Boot's order. */
+        @Bean
+        FilterRegistrationBean<Filter> translator() {
+            var registration = new FilterRegistrationBean<Filter>((request, response, chain) -> {
+                try {
+                    chain.doFilter(request, response);
+                } catch (ServletException e) {
+                    if (!(e.getCause() instanceof Escaping)) {
+                        throw e;
+                    }
+                    ((HttpServletResponse) response).sendError(403);
+                }
+            });
+            registration.setOrder(0);
+            return registration;
+        }
+
         /** Keeps the error page from the idempotency filter, as a security rule can. */
         @Bean
         Filter errorPageBlocker() {
@@ -558,6 +597,51 @@ class ResponsesTest {
         assertThat(RUNS).hasValue(1);
     }
 
+    private HttpResponse<String> takeOver(String path) throws Exception {
+        send(path);
+        awaitIdle();
+        Contexts.endHolds(context);
+        var retry = HttpRequest.newBuilder(request(path, key), (name, value) -> true)
+                .header("Accept", path.endsWith("unacceptable") ? "image/png" : "*/*");
+        return CLIENT.send(retry.build(), HttpResponse.BodyHandlers.ofString());
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "returned?status=400",
+        "thrown?status=404",
+        "thrown?status=404&page=404",
+        "denied",
+        "escaped",
+        "marked",
+        "unacceptable"
+    })
+    void aRefusalThatATakeoverDoesNotStoreBecomesInProgress(String action) throws Exception {
+        var refusal = takeOver("/repeated/" + action);
+        var retry = send("/repeated/" + action);
+        assertThat(refusal.statusCode()).isEqualTo(409);
+        assertThat(refusal.body()).contains("problem:in-progress").isEqualTo(retry.body());
+        for (String name : List.of("Content-Type", "Retry-After", "Set-Cookie", "X-Cart")) {
+            assertThat(refusal.headers().allValues(name))
+                    .isEqualTo(retry.headers().allValues(name));
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "returned, 303",
+        "returned, 401",
+        "returned, 402",
+        "thrown, 402",
+        "returned, 408",
+        "thrown, 429",
+        "thrown, 503"
+    })
+    void anyOtherStatusOfATakeoverReachesTheClient(String action, int status) throws Exception {
+        assertThat(takeOver("/repeated/" + action + "?status=" + status).statusCode())
+                .isEqualTo(status);
+    }
+
     /** Tomcat 11 drops what a filter writes after a forward. The first response must not be an empty success. */
     @Test
     void aForwardIsStored() throws Exception {
@@ -669,6 +753,7 @@ class ResponsesTest {
 
     @Test
     void theHelperWorksWithAServer() throws Exception {
-        IdempotencyCheck.withHttpClient(CLIENT).assertIdempotent(fresh -> request("/plain/pay", fresh), RUNS::get);
+        IdempotencyCheck.withHttpClient(CLIENT, context.getBean(MemoryStore.class))
+                .assertIdempotent(fresh -> request("/plain/pay", fresh), RUNS::get);
     }
 }
