@@ -9,6 +9,7 @@
 pub mod agent;
 mod case;
 mod cases;
+pub mod first;
 pub mod http;
 pub mod library;
 pub mod orders;

@@ -1,14 +1,15 @@
-//! In each language, an ordinary handler heals by itself.
-
-use idem_conformance::orders::{Recipe, run};
+//! In each language, the first example charges once, and a handler that follows the recipe heals by itself.
 
 macro_rules! tests {
-    ($($name:ident: $recipe:ident),+ $(,)?) => {$(
-        #[test]
-        fn $name() {
-            run(Recipe::$recipe);
-        }
-    )+};
+    ($module:ident::$kind:ident, $($name:ident: $program:ident),+) => {
+        mod $module {$(
+            #[test]
+            fn $name() {
+                idem_conformance::$module::run(idem_conformance::$module::$kind::$program);
+            }
+        )+}
+    };
 }
 
-tests!(rust: Rust, python: Python, node: Node, go: Go, java: Java, gateway: Gateway);
+tests!(first::Language, rust: Rust, python: Python, node: Node, go: Go, java: Java);
+tests!(orders::Recipe, rust: Rust, python: Python, node: Node, go: Go, java: Java, gateway: Gateway);

@@ -1,9 +1,10 @@
 //! Runs the conformance suite, and prints a table of cases by library or framework.
 
-use std::panic::catch_unwind;
+use std::panic::{RefUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use idem_conformance::first::{self, Language};
 use idem_conformance::http::{self, Framework, Variant, Verdict};
 use idem_conformance::library::Library;
 use idem_conformance::orders::{self, Recipe};
@@ -44,6 +45,11 @@ enum Part {
     },
     /// The HTTP cases on Express with an injected bug, which each case must catch
     Mutations,
+    /// The first payment of each manual, with failures and kills
+    First {
+        /// The languages to check [default: all]
+        languages: Vec<Language>,
+    },
     /// A handler that charges and inserts a row, with failures and kills
     Orders {
         /// The applications to check [default: all]
@@ -72,7 +78,18 @@ fn main() -> ExitCode {
             check_frameworks(&or_all(frameworks), variant, &case)
         }
         Part::Mutations => check_mutations(&case),
-        Part::Orders { recipes } => Ok(check_recipes(&or_all(recipes))),
+        Part::First { languages } => Ok(check_each(
+            "one charge and its receipt",
+            &or_all(languages),
+            Language::name,
+            first::run,
+        )),
+        Part::Orders { recipes } => Ok(check_each(
+            "one charge and one row",
+            &or_all(recipes),
+            Recipe::name,
+            orders::run,
+        )),
     };
     match table {
         Ok(table) => {
@@ -164,14 +181,20 @@ fn check_mutations(text: &str) -> Result<Table, String> {
     Ok(table)
 }
 
-fn check_recipes(recipes: &[Recipe]) -> Table {
-    let column = |recipe: &Recipe| {
-        let has_passed = catch_unwind(|| orders::run(*recipe)).is_ok();
-        (recipe.name(), vec![if has_passed { "ok" } else { FAILED }])
+/// Runs one case, which fails by a panic, for each program.
+fn check_each<P: Copy + RefUnwindSafe>(
+    case: &'static str,
+    programs: &[P],
+    name: fn(P) -> String,
+    run: fn(P),
+) -> Table {
+    let column = |program: &P| {
+        let has_passed = catch_unwind(|| run(*program)).is_ok();
+        (name(*program), vec![if has_passed { "ok" } else { FAILED }])
     };
     Table {
-        cases: vec!["one charge and one row"],
-        columns: recipes.iter().map(column).collect(),
+        cases: vec![case],
+        columns: programs.iter().map(column).collect(),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use idem_harness::nodes::reserve_port;
+use idem_harness::wait::wait_until;
 
 use super::framework::Framework;
 use super::shop::{ORDERS, PAYMENTS, Shop};
@@ -14,6 +15,7 @@ list!(repeats, Shop:
     a_first_attempt_stores_or_frees_as_usual,
     nothing_frees_the_key_after_a_takeover,
     only_a_decline_is_final_after_a_takeover,
+    a_refusal_after_a_takeover_becomes_a_409,
     only_a_marked_request_is_repeated,
     after_repeat_for_the_resolver_decides,
 );
@@ -82,7 +84,8 @@ fn a_first_attempt_stores_or_frees_as_usual(shop: &mut Shop) {
 fn nothing_frees_the_key_after_a_takeover(shop: &mut Shop) {
     for answer in ["respond", "fail"] {
         abandon_order(shop, answer, 423);
-        shop.first(&shop.request(ORDERS), 423);
+        shop.send(&shop.request(ORDERS));
+        assert_eq!(shop.charges(), 2, "the repeat has not run");
         assert_heals(shop);
     }
     let (_reservation, closed) = reserve_port();
@@ -106,12 +109,13 @@ fn only_a_decline_is_final_after_a_takeover(shop: &mut Shop) {
         ("fail", 400),
     ] {
         abandon_order(shop, answer, status);
-        shop.first(&shop.request(ORDERS), status);
+        shop.send(&shop.request(ORDERS));
+        assert_eq!(shop.charges(), 2, "the repeat has not run");
         assert_heals(shop);
     }
     abandon_order(shop, "respond", 422);
     shop.provider.books().is_verbose = true;
-    assert_eq!(shop.send(&shop.request(ORDERS)).status(), 422);
+    shop.send(&shop.request(ORDERS));
     shop.refuses(&shop.request(ORDERS), 409, "in-progress");
 
     for answer in ["decline", "respond"] {
@@ -119,6 +123,32 @@ fn only_a_decline_is_final_after_a_takeover(shop: &mut Shop) {
         let first = shop.first(&shop.request(ORDERS), 402);
         shop.replay(&shop.request(ORDERS), &first);
     }
+}
+
+/// A client that reads "the cart is empty" would order again with a new key, although the earlier attempt has ordered that cart.
+fn a_refusal_after_a_takeover_becomes_a_409(shop: &mut Shop) {
+    let order = shop.request(ORDERS);
+    for answer in ["respond", "fail"] {
+        for status in [400, 403, 409, 423] {
+            abandon_order(shop, answer, status);
+            let response = shop.send(&order);
+            response.assert_problem(409, "urn:idem:http:problem:in-progress");
+            assert!(response.header("retry-after").is_some(), "{response:?}");
+            assert_eq!(shop.charges(), 2, "the repeat has not run");
+        }
+        for status in [401, 408, 429] {
+            abandon_order(shop, answer, status);
+            shop.first(&order, status);
+        }
+    }
+    abandon_order(shop, "respond", 302);
+    shop.first(&order, 302);
+    // The earlier requests may have used up the log's rate.
+    wait_until("the log has the original status", || {
+        abandon_order(shop, "respond", 410);
+        shop.send(&order);
+        shop.log_for(&order).contains("responded with 410")
+    });
 }
 
 /// Older code may have charged without the provider's key. After a rollback, the running code may do so.

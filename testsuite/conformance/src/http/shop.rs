@@ -274,6 +274,11 @@ impl Shop {
         self.covered[0].process.stderr()
     }
 
+    /// The log of the process that serves this request.
+    pub(super) fn log_for(&self, request: &Message) -> String {
+        self.covering(request).process.stderr()
+    }
+
     pub(super) fn end_of_log(&self) -> String {
         let log = self.log();
         let lines = Vec::from_iter(log.lines());
