@@ -126,3 +126,18 @@ test("the record of an executor inside the handler stays", async () => {
   const handler = (shop, id) => new Executor(shop.store, { prefix: "charges:", repeatable: true }).runOnce(id, () => withoutKey(shop, id));
   assert.equal(await runOrders(handler), 2);
 });
+
+const WITHOUT_A_BODY = {
+  "201  at /orders/2": (res, run) => res.status(201).location(`/orders/${run}`).end(),
+  500: (res, run) => res.status(run === 1 ? 201 : 500).end(),
+};
+
+for (const [second, respond] of Object.entries(WITHOUT_A_BODY)) {
+  test(`the helper finds a second run that responds with ${second}`, async () => {
+    const store = new MemoryStore();
+    let runs = 0;
+    const app = express().post("/", idempotency(store, { ...IDENTITY, repeatable: true })((_req, res) => respond(res, ++runs)));
+    const send = (key) => request(app).post("/").set("Idempotency-Key", key);
+    await assert.rejects(assertIdempotent(send, { store, countEffects: () => Math.min(runs, 1) }), new RegExp(`responded with ${second}`));
+  });
+}

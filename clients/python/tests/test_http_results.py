@@ -328,6 +328,14 @@ class Orders:
     def with_a_serial_row(self, derived):
         return {"id": next(self.serials), "charge": self.charge(derived)}
 
+    def with_a_serial_location(self, derived):
+        self.charge(derived)
+        return "", 201, {"Location": f"/orders/{next(self.serials)}"}
+
+    def with_an_empty_failure(self, derived):
+        self.charge(derived)
+        return "", 201 if next(self.serials) <= 1 else 500
+
     def with_a_plain_insert(self, derived):
         return fail(KeyError()) if derived in self.rows else self.with_the_derived_id(derived)
 
@@ -356,6 +364,8 @@ ANOTHER_EFFECT = "had another effect. Give the provider the derived id"
         (Orders.without_a_key, {"key_ring": RING}, ANOTHER_EFFECT),
         (Orders.with_a_serial_key, {}, ANOTHER_EFFECT),
         (Orders.with_a_serial_row, {}, "responded with .*'id': 2.* instead of .*'id': 1.* Keep the row"),
+        (Orders.with_a_serial_location, {}, "responded with .* at /orders/2 instead of .* at /orders/1"),
+        (Orders.with_an_empty_failure, {}, "responded with 500 .* instead of 201"),
         (Orders.with_a_plain_insert, {}, "raised KeyError.* Keep the row"),
         (Orders.with_the_derived_id, {}, None),
         (Orders.with_an_unpaid_row, {}, None),

@@ -194,3 +194,27 @@ func TestRepeatableHandlerRunsAgain(t *testing.T) {
 		})
 	}
 }
+
+func TestSecondRunWithoutABody(t *testing.T) {
+	for fault, respond := range map[string]func(w http.ResponseWriter, run int){
+		"at /orders/2 instead of": func(w http.ResponseWriter, run int) {
+			w.Header().Set("Location", fmt.Sprint("/orders/", run))
+			w.WriteHeader(http.StatusCreated)
+		},
+		"responded with 500": func(w http.ResponseWriter, run int) {
+			w.WriteHeader(map[int]int{1: http.StatusCreated, 2: http.StatusInternalServerError}[run])
+		},
+	} {
+		store, runs := &idemd.MemoryStore{}, 0
+		config := idemhttp.Config{Repeatable: true, Logger: slog.New(slog.DiscardHandler)}
+		once := h.Must(idemhttp.New(store, "shop", func(*http.Request) string { return "ada" }, "acme", config))
+		defer once.Close()
+		app := once.Wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			runs++
+			respond(w, runs)
+		}))
+		var got report
+		AssertIdempotent(&got, app, store, httptest.NewRequest("POST", "/orders", nil), func() int { return min(runs, 1) }, Options{})
+		h.Contains(t, got.String(), fault)
+	}
+}

@@ -102,6 +102,14 @@ class IdempotencyCheckTest {
                 }
                 return ResponseEntity.status(isNew ? 201 : 200).body(rows.get(id));
             }
+            if (style.equals("serial-location")) {
+                charge(id);
+                return ResponseEntity.ok().header("Location", "/" + ++sequence).build();
+            }
+            if (style.equals("empty-failure")) {
+                boolean isNew = rows.putIfAbsent(id, charge(id)) == null;
+                return ResponseEntity.status(isNew ? 201 : 500).build();
+            }
             String body = switch (style) {
                 case "derived" -> insert(id, charge(id));
                 case "no-key" -> insert(id, chargeWithoutKey());
@@ -185,6 +193,8 @@ class IdempotencyCheckTest {
                     .hasMessageMatching(".* responded with 200 row 4 .* instead of 200 row 3 .*ask-or-repeat.md");
             assertThatThrownBy(() -> order(check, "unique-index"))
                     .hasMessageMatching(".* responded with .*duplicate row instead of 200 .*");
+            assertThatThrownBy(() -> order(check, "serial-location")).hasMessageContaining("at /6 instead of");
+            assertThatThrownBy(() -> order(check, "empty-failure")).hasMessageContaining("responded with 500");
         });
     }
 
