@@ -43,6 +43,15 @@ fn assert_heals(shop: &mut Shop) {
     assert!(books.lookups.is_empty());
 }
 
+/// Asserts that the abandoned order runs again, and that the adapter replaces the handler's response.
+#[track_caller]
+fn assert_repeat_gets_409(shop: &Shop) {
+    let response = shop.send(&shop.request(ORDERS));
+    response.assert_problem(409, "urn:idem:http:problem:in-progress");
+    assert!(response.header("retry-after").is_some(), "{response:?}");
+    assert_eq!(shop.charges(), 2, "the repeat has not run");
+}
+
 /// Only a kept record has a creation time.
 fn a_repeatable_record_is_kept_and_marked(shop: &mut Shop) {
     shop.fail(ORDERS);
@@ -84,8 +93,7 @@ fn a_first_attempt_stores_or_frees_as_usual(shop: &mut Shop) {
 fn nothing_frees_the_key_after_a_takeover(shop: &mut Shop) {
     for answer in ["respond", "fail"] {
         abandon_order(shop, answer, 423);
-        shop.send(&shop.request(ORDERS));
-        assert_eq!(shop.charges(), 2, "the repeat has not run");
+        assert_repeat_gets_409(shop);
         assert_heals(shop);
     }
     let (_reservation, closed) = reserve_port();
@@ -109,13 +117,15 @@ fn only_a_decline_is_final_after_a_takeover(shop: &mut Shop) {
         ("fail", 400),
     ] {
         abandon_order(shop, answer, status);
-        shop.send(&shop.request(ORDERS));
-        assert_eq!(shop.charges(), 2, "the repeat has not run");
+        match status {
+            302 => drop(shop.first(&shop.request(ORDERS), status)),
+            _ => assert_repeat_gets_409(shop),
+        }
         assert_heals(shop);
     }
     abandon_order(shop, "respond", 422);
     shop.provider.books().is_verbose = true;
-    shop.send(&shop.request(ORDERS));
+    assert_repeat_gets_409(shop);
     shop.refuses(&shop.request(ORDERS), 409, "in-progress");
 
     for answer in ["decline", "respond"] {
@@ -131,18 +141,13 @@ fn a_refusal_after_a_takeover_becomes_a_409(shop: &mut Shop) {
     for answer in ["respond", "fail"] {
         for status in [400, 403, 409, 423] {
             abandon_order(shop, answer, status);
-            let response = shop.send(&order);
-            response.assert_problem(409, "urn:idem:http:problem:in-progress");
-            assert!(response.header("retry-after").is_some(), "{response:?}");
-            assert_eq!(shop.charges(), 2, "the repeat has not run");
+            assert_repeat_gets_409(shop);
         }
         for status in [401, 408, 429] {
             abandon_order(shop, answer, status);
             shop.first(&order, status);
         }
     }
-    abandon_order(shop, "respond", 302);
-    shop.first(&order, 302);
     // The earlier requests may have used up the log's rate.
     wait_until("the log has the original status", || {
         abandon_order(shop, "respond", 410);
