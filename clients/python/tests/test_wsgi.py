@@ -97,7 +97,7 @@ def test_the_readmes_route_stores_a_decline_and_keeps_a_timeout_pending(site, se
     assert [(each.status, each.replayed) for each in declines] == [(402, None), (402, "true")]
     assert site.post(name, "/payments?cents=5", user="slow").status == 500
     check(site.post(name, "/payments?cents=5", user="slow"), Problem.PENDING)
-    assert server.redis.ttl(storage_key("shop", "slow", "default", "k")) not in range(86_400 + 1)
+    assert server.redis.ttl(storage_key("shop", "slow", "default", "k")) > 86_400
     assert site.post(name, "/payments?cents=five", key="other").status in (400, 422)
     assert site.runs() == 1
 
@@ -132,7 +132,9 @@ def test_invalid_requests_leave_no_record(site, server, name):
     check(site.post(name, "/function/echo", headers=CSRF | {"idempotency-key": "k"}), Problem.KEY_REPEATED)
     check(site.post(name, "/function/echo", headers=CSRF | {"Content-Length": "65537"}), Problem.REQUEST_TOO_LARGE)
     check(site.post(name, "/optional/echo", key=""), Problem.KEY_EMPTY)
-    assert [site.post(name, "/optional/echo", key=None).replayed for _ in range(2)] == ["forged"] * 2
+    # Such a request needs no principal, but the README's Flask application has a login for all routes.
+    user = "ada" if name == "flask" else ""
+    assert [site.post(name, "/optional/echo", key=None, user=user).replayed for _ in range(2)] == ["forged"] * 2
     assert (site.runs(), server.redis.dbsize()) == (2, 0)
 
 
