@@ -113,7 +113,8 @@ fn a_hash_of_three_bits_changes_no_reply() {
     assert_eq!(difference(&mut node, quick_or_long(5, 50)), None);
     let before = node.number("index_false_hits");
     assert_eq!(node.ask("EXISTS a b c d e f g h"), ":0");
-    assert!(node.number("index_false_hits") > before, "no hashes collide");
+    // The server can count a read after it has replied.
+    wait_until("hashes collide", || node.number("index_false_hits") > before);
 }
 
 #[test]
