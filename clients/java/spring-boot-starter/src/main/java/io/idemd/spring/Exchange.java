@@ -250,6 +250,10 @@ final class Exchange {
             response.send();
         } else {
             response.sendInstead(answer);
+            if (isAsync) {
+                // The container dispatches the request again, and that dispatch could replace an uncommitted answer.
+                response.getResponse().flushBuffer();
+            }
         }
     }
 
