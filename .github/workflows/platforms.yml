@@ -52,7 +52,7 @@ jobs:
       - if: runner.os == 'macOS'
         run: |
           cargo build --locked --release --package=idem-server
-          cargo build --locked --release --package={walctl,idem-gateway,idemctl} --features walctl/object-storage
+          cargo build --locked --release --package={walctl,idem-gateway,idemctl}
           packaging/build-wheel target/release target/package
           cd target/package
           shasum --algorithm 256 idemd_server-*.whl >SHA256SUMS

@@ -34,7 +34,6 @@ mod download;
 mod folder;
 mod manifest;
 mod prune;
-#[cfg_attr(not(feature = "object-storage"), path = "no_store.rs")]
 mod store;
 mod upload;
 

@@ -1,4 +1,4 @@
-//! The blocking client of a bucket. Only this file depends on the cargo feature `object-storage`.
+//! The blocking client of a bucket.
 //!
 //! Keys are relative to the URL.
 

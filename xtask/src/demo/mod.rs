@@ -58,11 +58,6 @@ pub(crate) fn run() -> Result<(), Failure> {
 
 fn programs() -> Result<[PathBuf; 3], Failure> {
     say("Building idemd, walctl, idemctl and a worker.")?;
-    // An example selects the features of the tests, so `cargo test --workspace` reuses most of this build.
-    let mut flags = vec!["--example", "payment"];
-    // CI has built the tests with this feature, which changes those of most dependencies.
-    if std::env::var_os("IDEM_TEST_BUILT").is_some() {
-        flags.extend(["--features", "ci"]);
-    }
-    binaries::build(&flags, &[], ["idemd", "walctl", "idemctl"])
+    // An example selects the features of the tests, so `cargo test --workspace` reuses this build.
+    binaries::build(&["--example", "payment"], &[], ["idemd", "walctl", "idemctl"])
 }
