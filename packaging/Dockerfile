@@ -6,14 +6,14 @@ RUN rustup target add "$(uname -m)-unknown-linux-musl"
 WORKDIR /src
 COPY . .
 RUN cargo xtask package --only static
-# The CAs are for a bucket, and for the gateway's https:// URLs.
-RUN mkdir -p /image/usr/bin \
-    && tar -xf target/package/idemd-*.tar.gz -C /image/usr/bin --strip-components=1 --wildcards --no-wildcards-match-slash '*/idemd' '*/idemctl' '*/walctl' '*/idem-gateway' \
-    && install -D -m 644 -t /image/etc/ssl/certs /etc/ssl/certs/ca-certificates.crt \
-    && install -d -o 65532 -g 65532 -m 750 /image/data
+RUN mkdir /programs /empty && tar -xf target/package/idemd-*-musl.tar.gz -C /programs --strip-components=1
 
+# `--build-context build=FOLDER` replaces the stage above with a folder that has the same files.
 FROM scratch
-COPY --from=build /image /
+COPY --from=build /programs/idemd /programs/idemctl /programs/walctl /programs/idem-gateway /usr/bin/
+# The CAs are for a bucket, and for the gateway's https:// URLs.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build --chown=65532:65532 --chmod=750 /empty /data
 USER 65532:65532
 VOLUME /data
 EXPOSE 6379
