@@ -19,28 +19,32 @@ const WORKSPACE_FEATURES: [&str; 3] = ["--workspace", "--example", "sabotaged-id
 /// If this variable is 1, tests use idemd, walctl and the examples in the target directory without rebuilding them.
 const BUILT_VARIABLE: &str = "IDEM_TEST_BUILT";
 
-/// The path of `idemd`, built with the test's profile.
+/// If this variable names a server, tests use it and the three other programs beside it, as those of all other languages do.
+/// The release gate sets it, because its limits on latency must judge the build that users run.
+const SERVER_VARIABLE: &str = "IDEMD";
+
+/// The path of `idemd`.
 pub fn idemd() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
-    PATH.get_or_init(|| located("idemd"))
+    PATH.get_or_init(|| std::env::var_os(SERVER_VARIABLE).map_or_else(|| located("idemd"), PathBuf::from))
 }
 
-/// The path of `walctl`, built with the test's profile.
+/// The path of `walctl`.
 pub fn walctl() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
-    PATH.get_or_init(|| located("walctl"))
+    PATH.get_or_init(|| beside_idemd("walctl"))
 }
 
-/// The path of `idemctl`, built with the test's profile.
+/// The path of `idemctl`.
 pub fn idemctl() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
-    PATH.get_or_init(|| located("idemctl"))
+    PATH.get_or_init(|| beside_idemd("idemctl"))
 }
 
-/// The path of `idem-gateway`, built with the test's profile.
+/// The path of `idem-gateway`.
 pub fn gateway() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
-    PATH.get_or_init(|| located("idem-gateway"))
+    PATH.get_or_init(|| beside_idemd("idem-gateway"))
 }
 
 /// The path of a workspace example, built with the test's profile.
@@ -68,6 +72,10 @@ pub fn target_directory() -> PathBuf {
         .to_owned()
 }
 
+fn beside_idemd(name: &str) -> PathBuf {
+    existing(idemd().with_file_name(executable_name(name)))
+}
+
 fn located(name: &str) -> PathBuf {
     static BUILT: OnceLock<()> = OnceLock::new();
     BUILT.get_or_init(|| {
@@ -92,7 +100,7 @@ fn is_built() -> bool {
 fn existing(path: PathBuf) -> PathBuf {
     assert!(
         path.is_file(),
-        "{} is missing and was not built, because CARGO is unset or {BUILT_VARIABLE}=1",
+        "{} is missing and was not built, because CARGO is unset, {SERVER_VARIABLE} is set, or {BUILT_VARIABLE}=1",
         path.display()
     );
     path
