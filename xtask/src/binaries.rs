@@ -79,6 +79,21 @@ pub(crate) fn stdout_of(command: &mut Command) -> Result<String, Failure> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Runs `script` in the root folder, with its output on the terminal.
+pub(crate) fn run_script(
+    script: impl AsRef<Path>,
+    configure: impl FnOnce(&mut Command) -> &mut Command,
+) -> Result<(), Failure> {
+    let status = configure(build_command(workspace().join(&script)).current_dir(workspace())).status();
+    let script = script.as_ref().display();
+    let status = status.map_err(Failure::io(format!("starting {script}")))?;
+    if status.success() {
+        Ok(())
+    } else {
+        Err(Failure::new(format!("{script} failed: {status}")))
+    }
+}
+
 /// The name and path of each executable in cargo's JSON messages.
 fn executables(messages: &str) -> BTreeMap<String, PathBuf> {
     let objects = messages

@@ -15,6 +15,8 @@ mod docs;
 mod failure;
 mod linearizability;
 mod package;
+mod packaging;
+mod release;
 mod search;
 mod tidy;
 
@@ -94,7 +96,7 @@ fn main() -> ExitCode {
         Some(Task::Conformance { arguments }) => conformance::run(&arguments),
         Some(Task::Linearizability { arguments }) => linearizability::run(&arguments),
         Some(Task::Docs) => docs::run(),
-        Some(Task::Package(options)) => package::run(&options).map(drop),
+        Some(Task::Package(options)) => package::run(&options),
         Some(Task::Tidy { fix: false }) => tidy::run(),
         Some(Task::Tidy { fix: true }) => tidy::fix().and_then(|()| tidy::run()),
         Some(Task::Ci { tier }) => ci::run(tier.unwrap_or_default()),

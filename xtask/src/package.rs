@@ -1,4 +1,7 @@
 //! `cargo xtask package`: builds every artifact of a release, with checksums, into `target/package`.
+//!
+//! Two runs on one commit with the same tools give the same checksums, which `packaging/check/reproducible` checks. [`release`]
+//! sees to the programs. Each archive lists its files in a fixed order, with the time `SOURCE_DATE_EPOCH` and fixed permissions.
 
 use std::collections::BTreeSet;
 use std::env::consts::ARCH;
@@ -8,12 +11,12 @@ use std::process::Command;
 
 use clap::{Args, ValueEnum};
 
-use crate::binaries::{build, stdout_of, workspace};
+use crate::binaries::{stdout_of, workspace};
 use crate::failure::Failure;
+use crate::release::{self, PROGRAMS};
 use crate::tidy;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const PROGRAMS: [&str; 4] = ["idemd", "walctl", "idem-gateway", "idemctl"];
 
 /// The quick parts come first, so that their failures waste no release build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -50,8 +53,8 @@ pub(crate) struct Options {
 
 pub(crate) const OUT: &str = "target/package";
 
-/// Builds the artifacts, and prints their checksums. Returns the paths of the Debian package and the static archive.
-pub(crate) fn run(options: &Options) -> Result<Vec<PathBuf>, Failure> {
+/// Builds the artifacts, and prints their checksums.
+pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     tidy::check_copies()?;
     let out = workspace().join(OUT);
     fs::create_dir_all(&out).map_err(Failure::io(out.display()))?;
@@ -67,12 +70,11 @@ pub(crate) fn run(options: &Options) -> Result<Vec<PathBuf>, Failure> {
     } else {
         "--release"
     };
-    let mut programs = Vec::new();
     for part in Part::value_variants() {
         match part {
             _ if !options.only.is_empty() && !options.only.contains(part) => {}
-            Part::Deb => programs.push(debian_package(profile, scratch.path(), &out)?),
-            Part::Static => programs.push(static_archive(profile, scratch.path(), &out)?),
+            Part::Deb => debian_package(profile, scratch.path(), &out)?,
+            Part::Static => static_archive(profile, scratch.path(), &out)?,
             Part::Wheel => server_wheel(profile, scratch.path(), &out)?,
             _ => {
                 let name = format!("{part:?}").to_lowercase();
@@ -88,7 +90,15 @@ pub(crate) fn run(options: &Options) -> Result<Vec<PathBuf>, Failure> {
     )?;
     fs::write(out.join("SHA256SUMS"), &sums).map_err(Failure::io("SHA256SUMS"))?;
     print!("{OUT}/SHA256SUMS:\n{sums}");
-    Ok(programs)
+    Ok(())
+}
+
+/// The artifact of the last run whose name ends with `suffix`.
+pub(crate) fn artifact(suffix: &str) -> Result<PathBuf, Failure> {
+    let out = workspace().join(OUT);
+    let name = file_names(&out)?.into_iter().find(|name| name.ends_with(suffix));
+    name.map(|name| out.join(name))
+        .ok_or_else(|| Failure::new(format!("{OUT} has no *{suffix}; run `cargo xtask package`")))
 }
 
 fn file_names(dir: &Path) -> Result<BTreeSet<String>, Failure> {
@@ -101,20 +111,20 @@ fn file_names(dir: &Path) -> Result<BTreeSet<String>, Failure> {
         .collect())
 }
 
-fn debian_package(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, Failure> {
+fn debian_package(profile: &str, scratch: &Path, out: &Path) -> Result<(), Failure> {
     require("cargo-deb", "cargo install --locked cargo-deb")?;
     // cargo-deb looks for the `target/release` assets of server/Cargo.toml below CARGO_TARGET_DIR.
-    stage(&["--locked", profile], &scratch.join("release"))?;
-    let path = stdout_of(
+    stage(&[profile], &scratch.join("release"))?;
+    stdout_of(
         Command::new("cargo-deb")
             .args(["--package=idem-server", "--no-build", "--no-strip", "--output"])
             .arg(out)
             .env("CARGO_TARGET_DIR", scratch),
-    )?;
-    Ok(path.trim().into())
+    )
+    .map(drop)
 }
 
-fn static_archive(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, Failure> {
+fn static_archive(profile: &str, scratch: &Path, out: &Path) -> Result<(), Failure> {
     let name = format!("idemd-{VERSION}-{}", static_target());
     let dir = scratch.join(&name);
     stage_static(profile, &dir)?;
@@ -127,16 +137,17 @@ fn static_archive(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, 
         "packaging/systemd",
     ];
     stdout_of(Command::new("cp").arg("-r").args(files).arg(&dir))?;
-    let archive = out.join(format!("{name}.tar.gz"));
     stdout_of(
         Command::new("tar")
-            .args(["--owner=0", "--group=0", "-czf"])
-            .arg(&archive)
+            .args(["--sort=name", "--owner=0", "--group=0", "--mode=go=rX"])
+            .arg(concat!("--mtime=@", env!("SOURCE_DATE_EPOCH")))
+            .arg("-czf")
+            .arg(out.join(format!("{name}.tar.gz")))
             .arg("-C")
             .arg(scratch)
             .arg(name),
-    )?;
-    Ok(archive)
+    )
+    .map(drop)
 }
 
 fn server_wheel(profile: &str, scratch: &Path, out: &Path) -> Result<(), Failure> {
@@ -152,20 +163,16 @@ fn static_target() -> String {
 
 fn stage_static(profile: &str, dir: &Path) -> Result<(), Failure> {
     require("musl-gcc", "apt-get install musl-tools")?;
-    stage(&["--locked", profile, "--target", &static_target()], dir)
+    stage(&[profile, "--target", &static_target()], dir)
 }
 
 /// Builds the programs, and puts them into `dir` with their man pages and completions.
 fn stage(flags: &[&str], dir: &Path) -> Result<(), Failure> {
-    let [idemd] = build(flags, &["idem-server"], ["idemd"])?;
-    // Cargo unifies features per invocation. A separate build keeps the clients' features out of the server.
-    let clients = ["walctl", "idem-gateway", "idemctl"];
-    let flags = [flags, &["--features", "walctl/object-storage"]].concat();
-    let [walctl, gateway, idemctl] = build(&flags, &clients, clients)?;
+    let binaries = release::programs(flags)?;
     for child in ["man", "completions"] {
         fs::create_dir_all(dir.join(child)).map_err(Failure::io(dir.display()))?;
     }
-    for (name, binary) in PROGRAMS.into_iter().zip([idemd, walctl, gateway, idemctl]) {
+    for (name, binary) in PROGRAMS.into_iter().zip(binaries) {
         // The symbols stay, so that backtraces and profiles name functions.
         stdout_of(
             Command::new("strip")

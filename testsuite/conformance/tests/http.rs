@@ -27,7 +27,7 @@ fn names_with(
 }
 
 fn conforms(framework: Framework) {
-    // Only the packaging tier builds the compiled applications with telemetry.
+    // Only the weekly check of versions builds the compiled applications with telemetry.
     let has_telemetry = !framework.is_compiled();
     for variant in [Variant::Plain]
         .into_iter()
