@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
 
-use idem_harness::cluster::{Network, Traffic};
 use idem_harness::process::Strace;
 use idem_harness::rng::Rng;
 use idem_harness::shards::Shards;
@@ -141,7 +140,12 @@ impl Faults {
                 Fault::SlowDisk(cluster.delay_syncs(node, delay))
             }
             Kind::SlotMove => self.begin_move(&deployment.shards),
-            Kind::Partition => self.cut(&deployment.networks[shard], node, cluster.others(node)),
+            Kind::Partition => {
+                let network = &deployment.networks[shard];
+                let held_back_before = network.chunks_held_back();
+                network.cut_at_random(node, &mut self.rng);
+                Fault::Partition { held_back_before }
+            }
             Kind::Pause => {
                 cluster[node].pause();
                 Fault::Pause { node }
@@ -151,20 +155,6 @@ impl Faults {
                 Fault::Kill { node }
             }
         }
-    }
-
-    fn cut(&mut self, network: &Network, node: usize, others: [usize; 2]) -> Fault {
-        let held_back_before = network.chunks_held_back();
-        let other = self.rng.pick(&others);
-        let traffic = self
-            .rng
-            .pick(&[Traffic::All, Traffic::All, Traffic::Data, Traffic::Votes]);
-        match self.rng.below(4) {
-            0 => network.cut_one_way(node, other, traffic),
-            1 => network.cut(node, other, traffic),
-            _ => network.isolate(node, traffic),
-        }
-        Fault::Partition { held_back_before }
     }
 
     fn begin_move(&mut self, shards: &Shards) -> Fault {

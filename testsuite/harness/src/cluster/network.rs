@@ -12,6 +12,7 @@ use idem_protocol::repl::{self, Hello, LinkKind, Message};
 use idem_transport::PEER_MAGIC;
 
 use crate::nodes::Node;
+use crate::rng::Rng;
 
 /// A connection without a hello in this many bytes belongs to a client.
 const PREFIX_BYTES_MAX: usize = 32 << 10;
@@ -114,6 +115,18 @@ impl Network {
     pub fn isolate(&self, node: usize, traffic: Traffic) {
         for other in (0..self.addresses().len()).filter(|other| *other != node) {
             self.cut(node, other, traffic);
+        }
+    }
+
+    /// Holds back random traffic of `node`: in one direction, to one other node, or to both.
+    pub fn cut_at_random(&self, node: usize, rng: &mut Rng) {
+        let others = Vec::from_iter((0..self.addresses().len()).filter(|other| *other != node));
+        let other = rng.pick(&others);
+        let traffic = rng.pick(&[Traffic::All, Traffic::All, Traffic::Data, Traffic::Votes]);
+        match rng.below(4) {
+            0 => self.cut_one_way(node, other, traffic),
+            1 => self.cut(node, other, traffic),
+            _ => self.isolate(node, traffic),
         }
     }
 
