@@ -270,8 +270,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Recorder {
     /// An empty history, for keys of these kinds.
     pub fn new(kinds: &[Keys]) -> Recorder {
+        Recorder::of(Workload::new(kinds))
+    }
+
+    /// An empty history, for this workload.
+    pub(crate) fn of(workload: Workload) -> Recorder {
         Recorder {
-            workload: Mutex::new(Workload::new(kinds)),
+            workload: Mutex::new(workload),
             ledger: Mutex::default(),
         }
     }

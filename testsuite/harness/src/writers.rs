@@ -10,7 +10,7 @@ use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
 use crate::ledger::{Ledger, Recorder, operation};
-use crate::model::{Action, Call, Command, Keys, Outcome};
+use crate::model::{Action, Call, Command, Keys, Outcome, Workload};
 use crate::nodes::redirect;
 use crate::process::{Client, IdemdOptions};
 use crate::progress::{Progress, StopOnDrop};
@@ -61,9 +61,9 @@ impl Writers {
 
     /// Starts one thread per role, and waits for their first acknowledged writes.
     #[track_caller]
-    pub(crate) fn spawn(roles: Vec<Role>, keys: &[Keys], seed: u64) -> Writers {
+    pub(crate) fn spawn(roles: Vec<Role>, workload: Workload, seed: u64) -> Writers {
         let shared = Arc::new(Shared {
-            recorder: Recorder::new(keys),
+            recorder: Recorder::of(workload),
             new_keys: AtomicU64::default(),
             writes: Progress::default(),
         });
@@ -91,6 +91,11 @@ impl Writers {
     #[track_caller]
     pub fn advance(&self) {
         self.shared.writes.wait_for_more(STRIDE);
+    }
+
+    /// Sends a command of the test's own, and records it with the writers' calls. `client` must not be a writer's index.
+    pub fn send(&self, connection: &mut Client, client: u64, command: Command) -> Call {
+        self.shared.recorder.send(connection, client, vec![command])
     }
 
     /// The calls that have ended since `time`.

@@ -1,5 +1,6 @@
 //! Changes of the primary at moments that a test chooses.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::deployment::Cluster;
@@ -55,7 +56,12 @@ impl Cluster {
     /// Runs `FAILOVER TO` until `target` is the primary.
     #[track_caller]
     pub fn switch_to(&self, target: usize) {
-        let address = self[target].address;
+        self.switch_to_announced(target, self[target].address);
+    }
+
+    /// Like [`Cluster::switch_to`], for a node that announces another `address` than it listens on.
+    #[track_caller]
+    pub fn switch_to_announced(&self, target: usize, address: SocketAddr) {
         wait_until("the switchover succeeds", || {
             let primary = self.primary();
             if primary != target {

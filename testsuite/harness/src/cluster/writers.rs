@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use super::deployment::Cluster;
-use crate::model::Keys;
+use crate::model::{Keys, Workload};
 use crate::nodes::Node;
 use crate::writers::{Role, Writers};
 
@@ -29,7 +29,19 @@ impl Writers {
             pause: Duration::from_millis(15),
             only_writes: index < 3,
         });
-        Writers::spawn(roles.collect(), keys, nodes[0].dir.seed())
+        Writers::spawn(roles.collect(), Workload::new(keys), nodes[0].dir.seed())
+    }
+
+    /// Starts nine writers that send only `workload`. Their pauses limit them to 450 commands a second.
+    #[track_caller]
+    pub fn steady(cluster: &Cluster, workload: Workload, seed: u64) -> Writers {
+        let roles = cluster.nodes.iter().cycle().take(9).map(|node| Role {
+            nodes: vec![node.address],
+            options: node.options.clone(),
+            pause: Duration::from_millis(60),
+            only_writes: false,
+        });
+        Writers::spawn(roles.collect(), workload, seed)
     }
 
     /// Ends a test: waits until the cluster is whole, checks every reply against the primary, and compares the nodes.

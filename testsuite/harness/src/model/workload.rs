@@ -67,6 +67,8 @@ impl Keys {
 #[derive(Debug)]
 pub struct Workload {
     kinds: Vec<Keys>,
+    /// The longest TTL and the longest hold. Only brief keys ignore it.
+    retention_ms: u64,
     /// The calls that may have run.
     calls: u64,
     /// Makes each owner and each payload unique.
@@ -78,8 +80,14 @@ pub struct Workload {
 impl Workload {
     /// A workload whose keys have these kinds in turn.
     pub fn new(kinds: &[Keys]) -> Workload {
+        Workload::with_retention(kinds, LONG_MS)
+    }
+
+    /// Like [`Workload::new`], but jobs expire. Strings, merged records and pending records with KEEP still do not.
+    pub fn with_retention(kinds: &[Keys], retention_ms: u64) -> Workload {
         Workload {
             kinds: kinds.to_vec(),
+            retention_ms,
             calls: 0,
             serial: 0,
             attempts: BTreeMap::new(),
@@ -89,6 +97,7 @@ impl Workload {
     /// The next command of any client.
     pub fn next(&mut self, rng: &mut Rng) -> Command {
         let (kind, key) = self.pick_key(rng);
+        let retention_ms = self.retention_ms;
         self.serial += 1;
         let new = Attempt {
             fingerprint: if rng.chance(92) { "f" } else { "g" }.to_owned(),
@@ -98,15 +107,15 @@ impl Workload {
         let Some(newest) = attempts.last() else {
             // A pipeline can then use the attempt before its reply arrives.
             attempts.push(new.clone());
-            return Action::Begin(new, begin(kind, rng)).on(&key);
+            return Action::Begin(new, begin(kind, retention_ms, rng)).on(&key);
         };
         let known = match rng.chance(80) {
             true => newest.clone(),
             false => attempts[rng.index(attempts.len())].clone(),
         };
         let action = match (kind, rng.below(100)) {
-            (_, 0..30) => Action::Begin(new, begin(kind, rng)),
-            (_, 30..40) => Action::Begin(known, begin(kind, rng)),
+            (_, 0..30) => Action::Begin(new, begin(kind, retention_ms, rng)),
+            (_, 30..40) => Action::Begin(known, begin(kind, retention_ms, rng)),
             (_, 40..52) => {
                 // With two results per owner, a repeated COMPLETE has either the same result or another one.
                 let name = format!("{}-r{}", known.owner, rng.below(2));
@@ -116,8 +125,8 @@ impl Workload {
             (Keys::Timeless, _) => Action::Inspect,
             (Keys::Merged, 64..76) => merge(new, known, rng),
             (Keys::Edited, 64..88) => self.edit(rng),
-            (_, 70..82) => Action::ExtendHold(known, hold_ms(rng)),
-            (_, 82..86) => Action::ExtendTtl(known, ttl_ms(kind, rng)),
+            (_, 70..82) => Action::ExtendHold(known, hold_ms(retention_ms, rng)),
+            (_, 82..86) => Action::ExtendTtl(known, ttl_ms(kind, retention_ms, rng)),
             _ => Action::Inspect,
         };
         action.on(&key)
@@ -164,26 +173,26 @@ impl Workload {
             2..5 => Action::Delete,
             5..8 => Action::Get,
             8 => Action::ExpireTime,
-            _ => Action::Prolong(ttl_ms(Keys::Edited, rng)),
+            _ => Action::Prolong(ttl_ms(Keys::Edited, self.retention_ms, rng)),
         }
     }
 }
 
-fn ttl_ms(kind: Keys, rng: &mut Rng) -> u64 {
+fn ttl_ms(kind: Keys, retention_ms: u64, rng: &mut Rng) -> u64 {
     match kind {
         Keys::Brief => rng.pick(&[20, 200, 2000]),
-        Keys::Edited => rng.between(LONG_MS / 100, LONG_MS),
-        _ => LONG_MS,
+        Keys::Edited => rng.between(retention_ms / 100, retention_ms),
+        _ => retention_ms,
     }
 }
 
-/// Holds end within a key's hot time, before its next read, after a fault, or never.
-fn hold_ms(rng: &mut Rng) -> u64 {
-    rng.pick(&[1, 3, 50, 3000, LONG_MS])
+/// Holds end within a key's hot time, before its next read, after a fault, or with the retention.
+fn hold_ms(retention_ms: u64, rng: &mut Rng) -> u64 {
+    rng.pick(&[1, 3, 50, 3000, retention_ms])
 }
 
-fn begin(kind: Keys, rng: &mut Rng) -> Begin {
-    let ttl_ms = ttl_ms(kind, rng);
+fn begin(kind: Keys, retention_ms: u64, rng: &mut Rng) -> Begin {
+    let ttl_ms = ttl_ms(kind, retention_ms, rng);
     if kind == Keys::Timeless {
         return Begin {
             hold_ms: Some(ttl_ms),
@@ -192,7 +201,7 @@ fn begin(kind: Keys, rng: &mut Rng) -> Begin {
             ..Begin::plain(ttl_ms)
         };
     }
-    let hold_ms = hold_ms(rng).min(ttl_ms);
+    let hold_ms = hold_ms(retention_ms, rng).min(ttl_ms);
     match rng.below(10) {
         0..2 => Begin::plain(ttl_ms),
         2..4 => Begin {
@@ -204,7 +213,7 @@ fn begin(kind: Keys, rng: &mut Rng) -> Begin {
         _ => Begin {
             // These ages are never in doubt, in doubt soon after a horizon, before every horizon, and beyond the retention.
             age_ms: rng.pick(&[None, None, Some(0), Some(5), Some(ttl_ms / 2), Some(ttl_ms)]),
-            repeat_ms: rng.pick(&[None, None, Some(100), Some(LONG_MS)]),
+            repeat_ms: rng.pick(&[None, None, Some(100), Some(retention_ms)]),
             ..Begin::of_library(ttl_ms, hold_ms)
         },
     }

@@ -18,12 +18,17 @@ impl Probe {
 
     /// Resident bytes now.
     pub fn resident_bytes(&self) -> u64 {
-        self.status("VmRSS:")
+        self.status("VmRSS:") * 1024
+    }
+
+    /// Resident bytes without mapped files, such as the program's code, which the kernel loads and drops as it likes.
+    pub fn anonymous_bytes(&self) -> u64 {
+        self.status("RssAnon:") * 1024
     }
 
     /// Peak resident bytes since [`Probe::reset_peak`].
     pub fn peak_bytes(&self) -> u64 {
-        self.status("VmHWM:")
+        self.status("VmHWM:") * 1024
     }
 
     /// Resets the peak to the current resident size.
@@ -39,16 +44,21 @@ impl Probe {
             .count()
     }
 
+    /// The number of threads.
+    pub fn threads(&self) -> u64 {
+        self.status("Threads:")
+    }
+
     fn status(&self, name: &str) -> u64 {
         let text = fs::read_to_string(format!("/proc/{}/status", self.pid)).expect("the process is running");
-        let kib = text.lines().find_map(|line| {
+        let number = text.lines().find_map(|line| {
             line.strip_prefix(name)?
                 .split_whitespace()
                 .next()?
                 .parse::<u64>()
                 .ok()
         });
-        kib.unwrap_or_else(|| panic!("no {name} in {text}")) * 1024
+        number.unwrap_or_else(|| panic!("no {name} in {text}"))
     }
 }
 

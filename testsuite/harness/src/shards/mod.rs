@@ -23,7 +23,7 @@ use idem_protocol::slot::slot;
 pub use self::gate::Gate;
 pub use self::router::Router;
 use crate::cluster::Cluster;
-use crate::model::Clocks;
+use crate::model::{Clocks, Workload};
 use crate::nodes::Node;
 use crate::process::program::{self, Output};
 use crate::process::{IdemdOptions, binaries};
@@ -214,7 +214,7 @@ impl Shards {
             pause: Duration::from_millis(4),
             only_writes: false,
         };
-        Writers::spawn(vec![role; 4], Writers::KEYS, first.dir.seed())
+        Writers::spawn(vec![role; 4], Workload::new(Writers::KEYS), first.dir.seed())
     }
 
     /// Stops the writers, and lets the model judge their calls.
