@@ -2,7 +2,13 @@
 //!
 //! Test builds compile the bugs into the library, and only this program can switch one on. Other builds lack them.
 
+use std::fs::File;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::path::Path;
 use std::process::ExitCode;
+use std::thread;
+use std::time::Duration;
 
 use idem_cluster::failover::BrokenRule;
 use idem_server::lifecycle::{Sabotage, Settings};
@@ -10,6 +16,7 @@ use idem_server::os::exit::Exit;
 
 fn main() -> ExitCode {
     let mut sabotage = Sabotage::default();
+    let mut settings = Settings::default();
     let word = std::env::var("IDEM_SABOTAGE").unwrap_or_default();
     match word.as_str() {
         "" => {}
@@ -26,15 +33,33 @@ fn main() -> ExitCode {
         "short-hash" => sabotage.has_short_hash = true,
         "deadline-in-second-record" => sabotage.node = idem_engine::Sabotage::DeadlineInSecondRecord,
         "eternal-result" => sabotage.node = idem_engine::Sabotage::EternalResult,
+        "leak" => settings.on_ready = Some(leak),
         _ => {
             eprintln!("IDEM_SABOTAGE: unknown value `{word}`");
             return Exit::Usage.into();
         }
     }
     eprintln!("*** DELIBERATELY BROKEN BUILD (IDEM_SABOTAGE={word}): IT LOSES DATA. FOR TESTS ONLY. ***");
-    let settings = Settings {
-        sabotage,
-        ..Settings::default()
-    };
+    settings.sabotage = sabotage;
     idem_server::program::main(settings).into()
+}
+
+/// Four times a second, leaks a thread with a buffer, and with an open file in the data directory.
+fn leak(_: Option<SocketAddr>) {
+    let dir = std::env::args().skip_while(|word| word != "--dir").nth(1);
+    let dir = dir.expect("the harness passes --dir");
+    thread::spawn(move || {
+        for number in 0_u64.. {
+            let path = Path::new(&dir).join(format!("leak-{number}"));
+            thread::spawn(move || {
+                let buffer = vec![1_u8; 256 << 10];
+                let mut file = File::create(path).expect("the data directory is writable");
+                file.write_all(&buffer).expect("the disk has room");
+                loop {
+                    thread::park();
+                }
+            });
+            thread::sleep(Duration::from_millis(250));
+        }
+    });
 }
