@@ -54,7 +54,8 @@ fn leak(_: Option<SocketAddr>) {
             thread::spawn(move || {
                 let buffer = vec![1_u8; 256 << 10];
                 let mut file = File::create(path).expect("the data directory is writable");
-                file.write_all(&buffer).expect("the disk has room");
+                // A test that tears a write of the log can fail this one too.
+                let _ = file.write_all(&buffer);
                 loop {
                     thread::park();
                 }

@@ -120,17 +120,23 @@ impl Writers {
     }
 }
 
-/// A replica answers INSPECT too, and may lag. Only a primary executes the other commands, so an INSPECT counts if its
+/// A replica answers reads too, and may lag. Only a primary executes the other commands, so a read counts if its
 /// client's commands to that node before and after it were executed.
 fn remove_reads_of_replicas(calls: &mut Vec<Call>) {
-    let mut is_counted = Vec::from_iter(calls.iter().map(|call| call.command.action != Action::Inspect));
+    let is_read = |call: &Call| {
+        matches!(
+            call.command.action,
+            Action::Inspect | Action::Get | Action::ExpireTime
+        )
+    };
+    let mut is_counted = Vec::from_iter(calls.iter().map(|call| !is_read(call)));
     // For each client and node whose last other command was executed, the reads since.
     let mut unconfirmed = BTreeMap::<_, Vec<usize>>::new();
     for (index, call) in calls.iter().enumerate() {
         let link = (call.client, call.node);
         if call.reply().is_none() {
             unconfirmed.remove(&link);
-        } else if call.command.action == Action::Inspect {
+        } else if is_read(call) {
             unconfirmed.entry(link).and_modify(|reads| reads.push(index));
         } else {
             for read in unconfirmed.insert(link, Vec::new()).unwrap_or_default() {
