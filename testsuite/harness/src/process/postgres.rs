@@ -1,8 +1,8 @@
-//! A PostgreSQL server, and sessions through `psql`.
+//! A PostgreSQL server, its standbys, and sessions through `psql`.
 
 use std::io::Write;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, Command};
 
 use rustix::process::Signal;
@@ -12,49 +12,82 @@ use super::daemon::Daemon;
 use crate::testdir::TestDir;
 use crate::wait::TIMEOUT;
 
-/// A running server with an empty database.
+/// The superuser, who needs no password.
+pub const USER: &str = "test";
+
+/// A running server.
 pub struct Postgres {
     server: Daemon,
     programs: PathBuf,
-    port: u16,
+    address: SocketAddr,
     _reservation: Socket,
     _dir: TestDir,
 }
 
 impl Postgres {
-    /// Starts a server on a reserved port, or returns the reason why this machine cannot.
-    pub fn start((reservation, address): (Socket, SocketAddr)) -> Result<Postgres, String> {
-        let dir = TestDir::in_memory("postgres", 1, 1 << 30);
+    /// Starts a server with an empty database on a reserved port, or returns the reason why this machine cannot.
+    pub fn start(port: (Socket, SocketAddr)) -> Result<Postgres, String> {
+        Postgres::start_in(TestDir::in_memory("postgres", 1, 1 << 30), port, &[])
+    }
+
+    /// Like [`Postgres::start`], in `dir` and with `settings` of the form `name=value`.
+    pub fn start_in(dir: TestDir, port: (Socket, SocketAddr), settings: &[&str]) -> Result<Postgres, String> {
         let bindir = Command::new("pg_config").arg("--bindir").output();
         let bindir = bindir.map_err(|error| format!("pg_config: {error}"))?.stdout;
         let programs = PathBuf::from(String::from_utf8_lossy(&bindir).trim());
-        let command = |program: &str| {
-            // PostgreSQL refuses to run as root. In a user namespace, it has another user id and the same access to files.
-            let mut command = Command::new("env");
-            if rustix::process::geteuid().is_root() {
-                command.args(["unshare", "--map-user=65534", "--map-group=65534"]);
-            }
-            command.arg(programs.join(program)).arg("-D").arg(dir.data());
-            command
-        };
-        let created = command("initdb")
-            .args(["--username=test", "--auth=trust", "--locale=C", "--no-sync"])
-            .output();
-        match created.map_err(|error| error.to_string())? {
-            output if output.status.success() => {}
-            output => return Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-        }
-        let port = address.port();
-        let server =
-            Daemon::start(command("postgres").args(["-h", "127.0.0.1", "-k", "", "-p", &port.to_string()]));
-        server.logged("ready to accept connections");
-        Ok(Postgres {
+        let mut initdb = command(&programs, "initdb", &dir);
+        run(initdb.args(["--username", USER, "--auth=trust", "--locale=C", "--no-sync"]))?;
+        Ok(Postgres::serve(programs, dir, port, settings))
+    }
+
+    /// Copies this server into `dir`, and starts the copy as a streaming standby. A slot keeps the log that it still needs.
+    pub fn start_standby(
+        &self,
+        dir: TestDir,
+        port: (Socket, SocketAddr),
+        settings: &[&str],
+    ) -> Result<Postgres, String> {
+        let slot = format!("standby_{}", port.1.port());
+        run(command(&self.programs, "pg_basebackup", &dir)
+            .args(["--dbname", &self.url(), "--create-slot", "--slot", &slot])
+            .args(["--write-recovery-conf", "--checkpoint=fast", "--no-sync"]))?;
+        Ok(Postgres::serve(self.programs.clone(), dir, port, settings))
+    }
+
+    fn serve(
+        programs: PathBuf,
+        dir: TestDir,
+        (reservation, address): (Socket, SocketAddr),
+        settings: &[&str],
+    ) -> Postgres {
+        let server = Daemon::start(
+            command(&programs, "postgres", &dir)
+                .args(["-h", "127.0.0.1", "-k", "", "-p", &address.port().to_string()])
+                .args(settings.iter().flat_map(|setting| ["-c", setting])),
+        );
+        // A standby accepts "read-only connections".
+        server.logged("ready to accept");
+        Postgres {
             server,
             programs,
-            port,
+            address,
             _reservation: reservation,
             _dir: dir,
-        })
+        }
+    }
+
+    /// The listening address.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// The id of the main process.
+    pub fn pid(&self) -> u32 {
+        self.server.pid()
+    }
+
+    fn url(&self) -> String {
+        format!("postgresql://{USER}@{}/postgres", self.address)
     }
 
     /// Opens a connection.
@@ -67,7 +100,7 @@ impl Postgres {
             "--tuples-only",
             "--set=ON_ERROR_STOP=1",
         ]);
-        psql.arg(format!("postgresql://test@127.0.0.1:{}/postgres", self.port));
+        psql.arg(self.url());
         let (process, input) = Daemon::start_with_input(&mut psql);
         Session { process, input }
     }
@@ -78,6 +111,24 @@ impl Drop for Postgres {
     fn drop(&mut self) {
         self.server.signal(Signal::QUIT);
         self.server.wait_exit(TIMEOUT);
+    }
+}
+
+/// One of PostgreSQL's programs, for the data directory in `dir`.
+fn command(programs: &Path, program: &str, dir: &TestDir) -> Command {
+    // PostgreSQL refuses to run as root. In a user namespace, it has another user id and the same access to files.
+    let mut command = Command::new("env");
+    if rustix::process::geteuid().is_root() {
+        command.args(["unshare", "--map-user=65534", "--map-group=65534"]);
+    }
+    command.arg(programs.join(program)).arg("-D").arg(dir.data());
+    command
+}
+
+fn run(command: &mut Command) -> Result<(), String> {
+    match command.output().map_err(|error| error.to_string())? {
+        output if output.status.success() => Ok(()),
+        output => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
     }
 }
 
