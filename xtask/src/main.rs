@@ -31,7 +31,7 @@ use failure::Failure;
 const EXAMPLES: &str = "\
 Examples:
   cargo xtask demo
-  cargo xtask bench --only rates,insert
+  cargo xtask bench --only latency,failover
   cargo xtask package --only deb,python
   cargo xtask docs
   cargo xtask tidy
@@ -51,7 +51,7 @@ enum Task {
     /// Show a primary and a replica, a torn completion and its recovery, a failover, and dead workers. Takes seconds
     /// after the build.
     Demo,
-    /// Compare the performance of idemd and redis-server. `cargo xtask bench --help` lists the options.
+    /// Measure idemd beside Redis and PostgreSQL. `cargo xtask bench --help` lists the options.
     #[command(disable_help_flag = true)]
     Bench {
         /// Arguments for the benchmark.

@@ -10,7 +10,7 @@ use std::time::Duration;
 const ALL_TASKS_ONE_IN: u32 = 4;
 /// The least share of one task. Its short steps would otherwise each wait for a long step of another task.
 const ONE_TASK_ONE_IN: u32 = 16;
-/// The share of a scrub pass, which can run all day. `cargo xtask bench --only cluster` measures its cost for clients.
+/// The share of a scrub pass, which can run all day.
 const SCRUB_ONE_IN: u32 = 40;
 /// One stalled step must not stop all maintenance for minutes.
 const DEBT_MAX: Duration = Duration::from_secs(1);

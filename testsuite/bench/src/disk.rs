@@ -1,71 +1,91 @@
-//! The disk baseline: the time to write and sync one small group, without a server.
-//!
-//! idemd writes into zero-filled, synced files, so it is compared with writes into such a file. Appending is measured
-//! too. It is slower, because each sync must also persist the new file length.
+//! The disk without a server: the time of bare syncs, the size of a directory, and the page cache.
 
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use hdrhistogram::Histogram;
+use rustix::fs::{Advice, fadvise, statvfs, syncfs};
 
-use super::convert::to_u64;
-use super::failure::Failure;
-use super::load::latency_histogram;
+use crate::statistics::milliseconds;
 
-/// The size of a frame with one BEGIN record, padded to 8 bytes.
-const GROUP_BYTES: usize = 200;
+/// About the sizes of the log records of a BEGIN and of its COMPLETE.
+const RECORDS: [&[u8]; 2] = [&[b'b'; 256], &[b'c'; 1280]];
+const PROBE_FILE_BYTES: usize = 16 << 20;
 
-/// The size of the preallocated file, enough for a run of a few seconds.
-const FILE_BYTES: u64 = 16 << 20;
-
-/// The median time of one write and sync.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct DiskBaseline {
-    /// In a zero-filled file.
-    pub preallocated_ns: u64,
-    /// At the end of a growing file.
-    pub appending_ns: u64,
-}
-
-/// Measures each variant in `dir` for `time`, or for `writes_max` writes if that comes first.
-pub(crate) fn measure(dir: &Path, time: Duration, writes_max: u64) -> Result<DiskBaseline, Failure> {
-    let path = dir.join("bare-sync");
-    let measured = measure_file(&path, time, writes_max).map_err(Failure::io(path.display()));
-    let removed = std::fs::remove_file(&path).map_err(Failure::io(path.display()));
-    let baseline = measured?;
-    removed?;
-    Ok(baseline)
-}
-
-fn measure_file(path: &Path, time: Duration, writes_max: u64) -> io::Result<DiskBaseline> {
-    let appending = time_writes(&File::create(path)?, time, writes_max)?;
-    let file = File::create(path)?;
-    let zeros = vec![0; 1 << 20];
-    for at in (0..FILE_BYTES).step_by(1 << 20) {
-        file.write_all_at(&zeros, at)?;
+/// For `duration`, writes and syncs the two records of an operation. Returns the milliseconds of each pair.
+///
+/// The file is zero-filled, like the logs of idemd and PostgreSQL, so a sync need not persist a new length.
+pub(crate) fn time_two_syncs(dir: &Path, duration: Duration) -> Vec<f64> {
+    let path = dir.join("bare-syncs");
+    let mut file = File::create(&path).expect("the directory is writable");
+    file.write_all(&vec![0; PROBE_FILE_BYTES])
+        .and_then(|()| file.sync_all())
+        .expect("the disk has room");
+    let (start, mut offset, mut latencies_ms) = (Instant::now(), 0, Vec::new());
+    while latencies_ms.is_empty() || start.elapsed() < duration {
+        let began = Instant::now();
+        for record in RECORDS {
+            if offset + record.len() > PROBE_FILE_BYTES {
+                offset = 0;
+            }
+            file.write_all_at(record, offset as u64)
+                .and_then(|()| file.sync_data())
+                .expect("the disk works");
+            offset += record.len();
+        }
+        latencies_ms.push(milliseconds(began.elapsed()));
     }
-    file.sync_all()?;
-    let preallocated = time_writes(&file, time, writes_max)?;
-    Ok(DiskBaseline {
-        preallocated_ns: preallocated.value_at_quantile(0.5),
-        appending_ns: appending.value_at_quantile(0.5),
-    })
+    fs::remove_file(path).expect("the file exists");
+    latencies_ms
 }
 
-fn time_writes(file: &File, time: Duration, writes_max: u64) -> io::Result<Histogram<u64>> {
-    let group = [b'x'; GROUP_BYTES];
-    let mut histogram = latency_histogram();
-    let begun = Instant::now();
-    let mut at = 0;
-    while begun.elapsed() < time && histogram.len() < writes_max && at + to_u64(GROUP_BYTES) < FILE_BYTES {
-        let before = Instant::now();
-        file.write_all_at(&group, at)?;
-        file.sync_data()?;
-        histogram.saturating_record(u64::try_from(before.elapsed().as_nanos()).unwrap_or(u64::MAX));
-        at += to_u64(GROUP_BYTES);
+/// Finishes the pending writes and deletions of the file system, so that they do not slow down the next measurement.
+pub(crate) fn flush(dir: &Path) {
+    syncfs(File::open(dir).expect("the directory exists")).expect("the disk works");
+}
+
+pub(crate) fn free_bytes(dir: &Path) -> u64 {
+    let space = statvfs(dir).expect("the directory exists");
+    space.f_bavail * space.f_frsize
+}
+
+/// The allocated size of the files below `dir`.
+pub(crate) fn used_bytes(dir: &Path) -> u64 {
+    let sizes = open_files(dir).map(|file| file.metadata().expect("the file is open").blocks() * 512);
+    sizes.sum()
+}
+
+/// Removes the files below `dir` from the page cache. This needs no privilege.
+pub(crate) fn evict(dir: &Path) {
+    for file in open_files(dir) {
+        // The kernel drops only clean pages.
+        file.sync_data().expect("the disk works");
+        fadvise(&file, 0, None, Advice::DontNeed).expect("a regular file accepts advice");
     }
-    Ok(histogram)
+}
+
+/// Skips a file that the server removes meanwhile.
+fn open_files(dir: &Path) -> impl Iterator<Item = File> {
+    paths_below(dir)
+        .into_iter()
+        .filter_map(|path| match File::open(&path) {
+            Ok(file) => Some(file),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) => panic!("cannot open {}: {error}", path.display()),
+        })
+}
+
+fn paths_below(dir: &Path) -> Vec<PathBuf> {
+    let mut paths = Vec::new();
+    for entry in fs::read_dir(dir).expect("the directory is readable") {
+        let path = entry.expect("the directory is readable").path();
+        if path.is_dir() {
+            paths.extend(paths_below(&path));
+        } else {
+            paths.push(path);
+        }
+    }
+    paths
 }

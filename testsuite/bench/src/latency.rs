@@ -1,83 +1,85 @@
-//! The BEGIN latency of one sequential client, compared with the disk and network baselines.
+//! The part `latency`: one caller's operation on each set-up, beside the two syncs that no durable system can avoid.
+//!
+//! The speed of a machine drifts. All set-ups therefore run at once, and take short turns while the others are idle.
 
-use std::time::Duration;
+use crate::disk;
+use crate::load::{Generator, WRITE};
+use crate::markdown::table;
+use crate::plan::Plan;
+use crate::report::Report;
+use crate::statistics::{median, percentile};
+use crate::systems::Setup;
 
-use super::disk::{self, DiskBaseline};
-use super::failure::Failure;
-use super::load::{Connections, Numbers, Plan, Stop};
-use super::options::Options;
-use super::pin;
-use super::server::{Server, System, Testbed};
-use super::wire::Phase;
-
-/// Medians of one round, in nanoseconds.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Latency {
-    /// The disk baseline before and after the servers are measured.
-    pub baseline: [DiskBaseline; 2],
-    /// PING on idemd.
-    pub ping_ns: u64,
-    /// BEGIN of a new key on idemd.
-    pub idemd_begin_ns: u64,
-    /// The same on Redis.
-    pub redis_begin_ns: u64,
+/// The figures of one row, with a value for each round.
+#[derive(Default)]
+struct Rounds {
+    medians_ms: Vec<f64>,
+    p99s_ms: Vec<f64>,
 }
 
-impl Latency {
-    /// The baseline for a preallocated file: the mean of both measurements.
-    pub(crate) fn baseline_ns(&self) -> u64 {
-        self.baseline[0]
-            .preallocated_ns
-            .midpoint(self.baseline[1].preallocated_ns)
+impl Rounds {
+    fn add(&mut self, latencies_ms: &[f64]) {
+        self.medians_ms.push(median(latencies_ms));
+        self.p99s_ms.push(percentile(latencies_ms, 99));
+    }
+
+    fn row(&self, label: &str, bare: &Rounds) -> [String; 4] {
+        [
+            label.to_owned(),
+            format!("{:.2}", median(&self.medians_ms)),
+            format!("{:.2}", median(&self.p99s_ms)),
+            format!("{:.1}", median(&self.medians_ms) / median(&bare.medians_ms)),
+        ]
     }
 }
 
-/// Measures one round.
-pub(crate) fn round(testbed: &Testbed, options: &Options, round: usize) -> Result<Latency, Failure> {
-    let baseline = || {
-        pin::on_server_core(testbed.cores, || {
-            disk::measure(&testbed.root, options.phase_time / 2, options.phase_operations)
-        })
-    };
-    let mut servers = Vec::new();
-    for system in System::BOTH {
-        let dir = testbed.root.join(format!("{}-latency-{round}", system.word()));
-        let server = Server::start(testbed, system, &dir)?;
-        if options.wait_for_idle {
-            server.wait_for_idle()?;
+pub(crate) fn run(plan: &Plan, report: &mut Report) {
+    if let Some(text) = report.attempt("latency", || measure(plan)) {
+        report.set_section("One caller", text);
+    }
+}
+
+fn measure(plan: &Plan) -> String {
+    let deployments = Setup::ALL.map(|setup| setup.start(plan));
+    let generators = deployments
+        .each_ref()
+        .map(|deployment| Generator::connect(&**deployment, 1));
+    let mut numbers = 0..;
+    let mut take_turn =
+        |generator: &Generator<'_>| generator.run(WRITE, &mut numbers, plan.turn).latencies_ms;
+    // This round does not count, because a new server still prepares its files.
+    for generator in &generators {
+        take_turn(generator);
+    }
+    disk::flush(&plan.root);
+
+    let mut bare = Rounds::default();
+    let mut measured = Setup::ALL.map(|_| Rounds::default());
+    for round in 1..=plan.rounds {
+        eprintln!("latency: round {round} of {}", plan.rounds);
+        bare.add(&disk::time_two_syncs(&plan.root, plan.turn));
+        for (generator, rounds) in generators.iter().zip(&mut measured) {
+            rounds.add(&take_turn(generator));
         }
-        servers.push(server);
     }
-    let before = baseline()?;
-    let ping_ns = median_ns(&servers[0], Phase::Ping, options.phase_time / 2, options)?;
-    let idemd_begin_ns = median_ns(&servers[0], Phase::Begin, options.phase_time, options)?;
-    let redis_begin_ns = median_ns(&servers[1], Phase::Begin, options.phase_time, options)?;
-    let after = baseline()?;
-    eprintln!(
-        "round {}: one client: BEGIN {} µs, raw write and sync {} µs, PING {} µs",
-        round + 1,
-        idemd_begin_ns / 1000,
-        before.preallocated_ns.midpoint(after.preallocated_ns) / 1000,
-        ping_ns / 1000
-    );
-    for server in servers {
-        server.kill_and_remove()?;
-    }
-    Ok(Latency {
-        baseline: [before, after],
-        ping_ns,
-        idemd_begin_ns,
-        redis_begin_ns,
-    })
-}
 
-fn median_ns(server: &Server, phase: Phase, time: Duration, options: &Options) -> Result<u64, Failure> {
-    let mut connection = Connections::open(server.address(), server.dialect(), 1)?;
-    let measured = connection.run(&Plan {
-        phase,
-        depth: 1,
-        numbers: Numbers::From(0),
-        stop: Stop::After(time, options.phase_operations),
-    })?;
-    Ok(measured.latency.value_at_quantile(0.5))
+    let mut rows = vec![bare.row("two bare syncs", &bare)];
+    let mut remarks = String::new();
+    for ((setup, deployment), rounds) in Setup::ALL.iter().zip(&deployments).zip(&measured) {
+        rows.push(rounds.row(setup.label, &bare));
+        if let Some(remark) = deployment.check_replicas() {
+            remarks += &format!("\n{}: {remark}\n", setup.label);
+        }
+    }
+    format!(
+        "One connection ran one operation after another, on nearly empty stores. A bare sync is a write and an fdatasync \
+         of a preallocated file on the same file system, and an operation needs two. The rows took turns of {:?}, and each \
+         number is the median of {} rounds.\n\n{}{remarks}",
+        plan.turn,
+        plan.rounds,
+        table(
+            ["one operation", "median, ms", "p99, ms", "median ÷ bare syncs"],
+            rows
+        )
+    )
 }

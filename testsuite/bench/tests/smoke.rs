@@ -1,135 +1,51 @@
-//! Runs every part of the benchmark with a few hundred operations. No test here asserts a speed.
+//! Runs every part of the benchmark with `--quick`. No test here asserts a speed.
 
-use std::process::{Command, Stdio};
+use std::fs;
+use std::process::Command;
 
 use idem_harness::process::binaries;
-use idem_harness::require;
 use idem_harness::testdir::TestDir;
 
-/// Runs the selected parts, and returns the report and the progress.
-fn quick_run(only: &str) -> (String, String) {
-    let directory = TestDir::new("bench", 0);
+#[test]
+#[ignore = "needs Redis and PostgreSQL"]
+fn a_quick_run_reports_every_part_and_leaves_no_data() {
+    let (data, out) = (TestDir::in_memory("bench", 1, 4 << 30), TestDir::new("report", 1));
     let output = Command::new(env!("CARGO_BIN_EXE_bench"))
-        .args(["--quick", "--only", only])
+        .arg("--quick")
         .arg("--dir")
-        .arg(directory.path())
+        .arg(data.path())
         .arg("--idemd")
         .arg(binaries::idemd())
-        .arg("--walctl")
-        .arg(binaries::walctl())
+        .arg("--out")
+        .arg(out.path().join("report.md"))
         .output()
-        .expect("the benchmark starts");
-    let (report, stderr) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
     );
-    assert!(output.status.success(), "{stderr}");
-    let left: Vec<_> = std::fs::read_dir(directory.path())
-        .expect("the directory exists")
-        .collect();
-    assert!(left.is_empty(), "the benchmark left {left:?}");
-    (report.into_owned(), stderr.into_owned())
-}
 
-#[test]
-fn every_part_of_the_comparison_runs_on_both_servers() {
-    require::program("redis-server");
-    let (report, _) = quick_run("");
-    for part in [
-        "### Rates",
-        "### Latencies",
-        "### CPU and log",
-        "### One client",
-        "### 300 pending records",
-        "### Snapshots while serving",
-        "### Replication",
-        "a half-open link",
-        "a full replica disk",
-        "### Cluster",
-        "### Shards",
-        "### Gateway",
-        "Quick run",
+    let report = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(fs::read_to_string(out.path().join("report.md")).unwrap(), report);
+    // Each set-up has a row in two tables of the sustained load, and in the table of latencies.
+    for (start, rows) in [
+        ("| idemd, ", 3 * 3),
+        ("| Redis, ", 3),
+        ("| PostgreSQL, ", 3 * 3),
+        ("| two bare syncs ", 1),
+        ("| the primary ", 3),
+        ("| a planned switchover ", 1),
+        ("| a replica ", 3),
     ] {
-        assert!(report.contains(part), "no `{part}` in\n{report}");
+        let found = report.lines().filter(|line| line.starts_with(start));
+        assert_eq!(found.count(), rows, "`{start}` in\n{report}");
     }
-    // A quick run is too short to compare with the targets.
-    assert!(!report.contains("### Targets"), "{report}");
-}
-
-#[test]
-fn the_part_capacity_runs_beside_postgresql() {
-    let (report, progress) = quick_run("capacity");
-    assert!(report.contains("a new replica copies and starts"), "{report}");
-    assert!(!progress.contains("not measured: unshare"), "{progress}");
-    assert!(report.contains("beside postgres (PostgreSQL)"), "{progress}");
-}
-
-#[test]
-fn the_part_replicated_runs_beside_postgresql() {
-    let (report, progress) = quick_run("replicated");
-    assert!(report.contains("| idemd, cluster of three"), "{report}");
-    assert!(report.contains("| PostgreSQL, ANY 1"), "{report}{progress}");
-}
-
-/// `cargo xtask bench --help` prints the saved text, because building the benchmark takes minutes.
-#[test]
-fn the_saved_help_text_is_current() {
-    let output = Command::new(env!("CARGO_BIN_EXE_bench"))
-        .arg("--help")
-        // The width of a terminal must not matter.
-        .env_remove("COLUMNS")
-        .stdin(Stdio::null())
-        .output()
-        .expect("the benchmark starts");
-    let help = String::from_utf8_lossy(&output.stdout);
-    let saved = include_str!("../help.txt");
-    assert!(help == saved, "testsuite/bench/help.txt has to be:\n{help}");
-}
-
-#[test]
-fn the_part_abandoned_runs() {
-    let (report, _) = quick_run("abandoned");
-    assert!(report.contains("### Finding abandoned operations"), "{report}");
-}
-
-#[test]
-fn the_part_arrivals_runs() {
-    let (report, progress) = quick_run("arrivals");
-    assert!(report.contains("| idemd "), "{report}");
-    assert!(report.contains("| PostgreSQL "), "{report}{progress}");
-}
-
-#[test]
-fn the_part_merge_runs() {
-    let (report, _) = quick_run("merge");
-    assert!(report.contains("peak memory with 300 results"), "{report}");
-}
-
-#[test]
-fn the_part_shared_runs() {
-    let (report, _) = quick_run("shared");
-    assert!(
-        report.contains("### Old results over a shared connection"),
-        "{report}"
-    );
-}
-
-#[test]
-fn the_part_libraries_runs() {
-    let (report, _) = quick_run("libraries");
-    assert!(report.contains("| Go") && report.contains("| Java"), "{report}");
-}
-
-#[test]
-fn a_quick_run_rejects_strict() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
-    let output = command
-        .args(["--quick", "--strict"])
-        .output()
-        .expect("the benchmark starts");
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        !output.status.success() && stderr.contains("--strict"),
-        "{stderr}"
+    let plot = fs::read_to_string(out.path().join("report.svg")).unwrap();
+    assert_eq!(plot.matches("<polyline").count(), 7, "{plot}");
+    assert_eq!(
+        fs::read_dir(data.path()).unwrap().count(),
+        0,
+        "the benchmark left files"
     );
 }

@@ -1,4 +1,4 @@
-//! The counted work. Keys have 20 bytes, fingerprints 64, owners 32 and results 256, as in the benchmark.
+//! The counted work. Keys have 20 bytes, fingerprints 64, owners 32 and results 256.
 
 use std::error::Error;
 use std::hint::black_box;

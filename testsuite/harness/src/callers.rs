@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::clients::Library;
 use crate::nodes::Node;
@@ -72,8 +72,8 @@ impl Program {
 struct Ledger {
     charges: BTreeMap<String, u32>,
     receipts: BTreeMap<u64, String>,
-    /// For each process, the times of its results.
-    results: Vec<Vec<Instant>>,
+    /// For each process, the number of its results.
+    results: Vec<usize>,
     is_stopping: bool,
 }
 
@@ -92,7 +92,7 @@ impl Callers {
     /// Starts `count` processes.
     pub fn start(mut command: Command, count: usize) -> Callers {
         let ledger = Arc::new(Mutex::new(Ledger {
-            results: vec![Vec::new(); count],
+            results: vec![0; count],
             ..Ledger::default()
         }));
         let start = |index: usize| {
@@ -125,7 +125,7 @@ impl Callers {
                             ledger.receipts.entry(order).or_insert_with(|| receipt.to_owned()),
                             receipt
                         );
-                        ledger.results[index].push(Instant::now());
+                        ledger.results[index] += 1;
                         order += 1;
                     }
                     std::thread::sleep(Duration::from_millis(2));
@@ -145,9 +145,7 @@ impl Callers {
     #[track_caller]
     pub fn wait_for_progress(&self) {
         // A thread ends after its limit for the first answer.
-        while lock(&self.ledger).results.iter().any(Vec::is_empty)
-            && !self.threads.iter().any(JoinHandle::is_finished)
-        {
+        while lock(&self.ledger).results.contains(&0) && !self.threads.iter().any(JoinHandle::is_finished) {
             std::thread::sleep(Duration::from_millis(5));
         }
         let goal = lock(&self.ledger).receipts.len() + 10;
@@ -156,22 +154,8 @@ impl Callers {
                 !self.threads.iter().any(JoinHandle::is_finished),
                 "a caller has failed"
             );
-            lock(&self.ledger)
-                .results
-                .iter()
-                .all(|results| results.len() >= goal)
+            lock(&self.ledger).results.iter().all(|results| *results >= goal)
         });
-    }
-
-    /// The longest time between two results of one process, the second of which came after `start`.
-    pub fn longest_gap(&self, start: Instant) -> Duration {
-        let ledger = lock(&self.ledger);
-        let pairs = ledger.results.iter().flat_map(|results| results.windows(2));
-        pairs
-            .filter(|pair| pair[1] > start)
-            .map(|pair| pair[1] - pair[0])
-            .max()
-            .unwrap_or_default()
     }
 
     /// Stops the load. Asserts that each order was charged once, and that no key is pending on the `primaries`.

@@ -6,12 +6,6 @@
 use std::ffi::OsStr;
 use std::process::Command;
 
-/// Whether `program --version` succeeds.
-pub fn is_installed(program: impl AsRef<OsStr>) -> bool {
-    let output = Command::new(program).arg("--version").output();
-    output.is_ok_and(|output| output.status.success())
-}
-
 /// Panics unless the program `name` can be started.
 #[track_caller]
 pub fn program(name: impl AsRef<OsStr>) {

@@ -1,4 +1,4 @@
-//! The primary removes a slow member, and no other one. The benchmark's part `slow` measures the times.
+//! The primary removes a slow member, and no other one.
 //!
 //! `IDEM_LONG=1` uses the server's defaults. Otherwise the limits and the delays are larger, so that a busy machine passes.
 
@@ -7,7 +7,7 @@ use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
 use idem_harness::progress::Progress;
-use idem_testsuite::cluster::{Cluster, Downtime, Timeouts, Writers, is_long};
+use idem_testsuite::cluster::{Cluster, Timeouts, Writers, is_long};
 use idem_testsuite::env::quick_or_long;
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::process::{IdemdOptions, binaries, program};
@@ -141,7 +141,7 @@ fn a_replica_that_keeps_pausing_stays_out_until_it_is_needed() {
         cluster.set_timeouts(with_long_wait(Timeouts::PATIENT));
     }
     let version = cluster[primary].number("cluster_version");
-    cluster.flap(late, Downtime::Paused, quick_or_long(1, 30));
+    cluster.flap(late, quick_or_long(1, 30));
     wait_for_removal(&cluster[primary], cluster[late].address, "late");
     assert_eq!(cluster[primary].number("cluster_version"), version);
     cluster[other].kill();

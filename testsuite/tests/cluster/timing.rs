@@ -17,9 +17,9 @@ fn gap_after(writers: &Writers, fault: impl FnOnce()) -> Duration {
     writers.since(start).longest_gap(start)
 }
 
-/// Runs the outage with its target from the benchmark.
+/// Runs the outage, and limits its longest gap in writes.
 #[track_caller]
-fn check(outage: Outage) {
+fn check(outage: Outage, limit_ms: u64) {
     // The limit leaves room for a debug build, but not for a timeout that the outage must not need.
     let margin_ms = 200;
     let stage = Stage {
@@ -28,48 +28,44 @@ fn check(outage: Outage) {
         flood: if is_long() { 900 } else { 100 },
         compares_directories: true,
     };
-    let (_, label, limit_ms) = Outage::ALL
-        .into_iter()
-        .find(|(known, ..)| *known == outage)
-        .unwrap();
     let mut turns = 0..;
     assert_within(
-        label,
-        Duration::from_millis(u64::from(limit_ms) + margin_ms),
+        &format!("{outage:?}"),
+        Duration::from_millis(limit_ms + margin_ms),
         || stage.run(outage, turns.next().unwrap()).unwrap(),
     );
 }
 
 macro_rules! outages {
-    ($($name:ident: $outage:expr,)*) => {$(
+    ($($name:ident: $outage:expr, $limit_ms:literal ms,)*) => {$(
         #[test]
         #[ignore = "slow, and the faults of disks, names and packets need root"]
         fn $name() {
-            check($outage);
+            check($outage, $limit_ms);
         }
     )*};
 }
 
 outages! {
-    timing_a_killed_primary: Outage::KilledPrimary,
-    timing_a_paused_primary: Outage::PausedPrimary,
-    timing_an_isolated_primary: Outage::IsolatedPrimary,
-    timing_a_stopped_replica: Outage::StoppedReplica,
-    timing_a_killed_replica: Outage::KilledReplica,
-    timing_a_paused_replica: Outage::PausedReplica,
-    timing_a_bad_segment: Outage::BadBit(FileKind::Segment),
-    timing_a_bad_snapshot: Outage::BadBit(FileKind::Snapshot),
-    timing_a_bad_result_file: Outage::BadBit(FileKind::Results),
-    timing_a_failover_to_a_bad_segment: Outage::BadBitBeforeFailover(FileKind::Segment),
-    timing_a_failover_to_a_bad_snapshot: Outage::BadBitBeforeFailover(FileKind::Snapshot),
-    timing_a_failover_to_a_bad_result_file: Outage::BadBitBeforeFailover(FileKind::Results),
-    timing_a_full_disk: Outage::Disk(DiskFault::Full),
-    timing_a_frozen_disk: Outage::Disk(DiskFault::Frozen),
-    timing_a_failing_disk: Outage::Disk(DiskFault::Failing),
-    timing_failing_lookups: Outage::Names(NameFault::Failing),
-    timing_hanging_lookups: Outage::Names(NameFault::Slow),
-    timing_a_dead_first_address: Outage::Names(NameFault::DeadAddress),
-    timing_a_tls_flood: Outage::TlsFlood,
+    timing_a_killed_primary: Outage::KilledPrimary, 700 ms,
+    timing_a_paused_primary: Outage::PausedPrimary, 2250 ms,
+    timing_an_isolated_primary: Outage::IsolatedPrimary, 2250 ms,
+    timing_a_stopped_replica: Outage::StoppedReplica, 500 ms,
+    timing_a_killed_replica: Outage::KilledReplica, 500 ms,
+    timing_a_paused_replica: Outage::PausedReplica, 1250 ms,
+    timing_a_bad_segment: Outage::BadBit(FileKind::Segment), 3000 ms,
+    timing_a_bad_snapshot: Outage::BadBit(FileKind::Snapshot), 3000 ms,
+    timing_a_bad_result_file: Outage::BadBit(FileKind::Results), 3000 ms,
+    timing_a_failover_to_a_bad_segment: Outage::BadBitBeforeFailover(FileKind::Segment), 3000 ms,
+    timing_a_failover_to_a_bad_snapshot: Outage::BadBitBeforeFailover(FileKind::Snapshot), 3000 ms,
+    timing_a_failover_to_a_bad_result_file: Outage::BadBitBeforeFailover(FileKind::Results), 3000 ms,
+    timing_a_full_disk: Outage::Disk(DiskFault::Full), 2000 ms,
+    timing_a_frozen_disk: Outage::Disk(DiskFault::Frozen), 2000 ms,
+    timing_a_failing_disk: Outage::Disk(DiskFault::Failing), 2000 ms,
+    timing_failing_lookups: Outage::Names(NameFault::Failing), 3000 ms,
+    timing_hanging_lookups: Outage::Names(NameFault::Slow), 3000 ms,
+    timing_a_dead_first_address: Outage::Names(NameFault::DeadAddress), 3000 ms,
+    timing_a_tls_flood: Outage::TlsFlood, 3000 ms,
 }
 
 /// Runs FAILOVER and asserts that the writers saw no error but READONLY and no closed connection.

@@ -7,7 +7,7 @@ use idem_testsuite::wait::wait_until;
 
 use crate::replication::fixture::{Node, options, pair, proxied_pair, receive, send, stop_and_compare, text};
 
-/// The simulator limits the delay in virtual time, and the benchmark measures it.
+/// The simulator limits the delay in virtual time.
 #[test]
 fn a_single_write_arrives_whole_on_an_idle_link() {
     let (primary, replica) = pair();

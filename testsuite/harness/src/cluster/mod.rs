@@ -24,8 +24,6 @@ mod writers;
 pub use deployment::{Cluster, WITNESS};
 pub use lan::Lan;
 pub use network::{Network, Traffic};
-pub use scripted::Failover;
-pub use slow::Downtime;
 pub use timeouts::Timeouts;
 
 pub use crate::env::is_long;

@@ -14,7 +14,7 @@ const SWITCHOVER_REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cause of a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failover {
+enum Failover {
     /// SIGKILL.
     Kill,
     /// SIGSTOP.
@@ -25,7 +25,7 @@ pub enum Failover {
 
 impl Failover {
     /// All causes.
-    pub const ALL: [Failover; 3] = [Failover::Kill, Failover::Pause, Failover::Command];
+    const ALL: [Failover; 3] = [Failover::Kill, Failover::Pause, Failover::Command];
 }
 
 impl Cluster {
@@ -87,7 +87,7 @@ impl Cluster {
 
     /// Begins a failover away from the primary `old`.
     #[track_caller]
-    pub fn interrupt(&mut self, old: usize, failover: Failover) {
+    fn interrupt(&mut self, old: usize, failover: Failover) {
         match failover {
             Failover::Kill => self[old].kill(),
             Failover::Pause => self.pause(old),
@@ -97,7 +97,7 @@ impl Cluster {
 
     /// Undoes [`Cluster::interrupt`].
     #[track_caller]
-    pub fn restore(&mut self, old: usize, failover: Failover) {
+    fn restore(&mut self, old: usize, failover: Failover) {
         match failover {
             Failover::Kill => self[old].start(),
             Failover::Pause => self.resume(old),

@@ -10,10 +10,9 @@ use std::time::{Duration, Instant};
 
 use super::client::Client;
 use super::kill::Process;
+use crate::wait::TIMEOUT;
 
-/// The limit for a start, which includes the replay of a benchmark's log.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// The interval between connection attempts. It is short, because the benchmark measures the start.
+/// The interval between connection attempts.
 const START_POLL: Duration = Duration::from_millis(2);
 /// Ports tried before the start counts as failed.
 const PORTS: usize = 8;
@@ -52,7 +51,7 @@ impl Redis {
                 .spawn()
                 .map_err(|error| format!("{command:?} failed to start: {error}"))?;
             let process = Process::new(child);
-            let end = Instant::now() + START_TIMEOUT;
+            let end = Instant::now() + TIMEOUT;
             // Redis exits if the port is taken.
             while process.wait_exit(START_POLL).is_none() {
                 if let Some(version) = version_if_ready(address, process.pid()) {

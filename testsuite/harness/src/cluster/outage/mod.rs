@@ -47,6 +47,8 @@ pub enum NameFault {
 pub enum Outage {
     /// `FAILOVER`.
     Switchover,
+    /// SIGTERM of the primary.
+    StoppedPrimary,
     /// SIGKILL of the primary.
     KilledPrimary,
     /// SIGSTOP of the primary.
@@ -69,33 +71,6 @@ pub enum Outage {
     Names(NameFault),
     /// SIGKILL of the primary during a flood of TLS handshakes on all client ports.
     TlsFlood,
-}
-
-impl Outage {
-    /// Each outage with its name in tables, and the target for its longest gap in milliseconds.
-    #[rustfmt::skip]
-    pub const ALL: [(Outage, &str, u32); 20] = [
-        (Outage::Switchover, "FAILOVER", 1000),
-        (Outage::KilledPrimary, "kill -9 of the primary", 700),
-        (Outage::PausedPrimary, "SIGSTOP of the primary", 2250),
-        (Outage::IsolatedPrimary, "a primary that is cut off", 2250),
-        (Outage::StoppedReplica, "SIGTERM of a replica", 500),
-        (Outage::KilledReplica, "kill -9 of a replica", 500),
-        (Outage::PausedReplica, "SIGSTOP of a replica", 1250),
-        (Outage::BadBit(FileKind::Segment), "a bad bit in the primary's segment", 3000),
-        (Outage::BadBit(FileKind::Snapshot), "a bad bit in the primary's snapshot", 3000),
-        (Outage::BadBit(FileKind::Results), "a bad bit in the primary's result file", 3000),
-        (Outage::BadBitBeforeFailover(FileKind::Segment), "a failover to a node with a bad segment", 3000),
-        (Outage::BadBitBeforeFailover(FileKind::Snapshot), "a failover to a node with a bad snapshot", 3000),
-        (Outage::BadBitBeforeFailover(FileKind::Results), "a failover to a node with a bad result file", 3000),
-        (Outage::Disk(DiskFault::Full), "a full disk on the primary", 2000),
-        (Outage::Disk(DiskFault::Frozen), "a frozen disk on the primary", 2000),
-        (Outage::Disk(DiskFault::Failing), "EIO on the primary", 2000),
-        (Outage::Names(NameFault::Failing), "kill -9 of the primary while lookups fail", 3000),
-        (Outage::Names(NameFault::Slow), "kill -9 of the primary while lookups hang", 3000),
-        (Outage::Names(NameFault::DeadAddress), "kill -9 of the primary with a dead first address", 3000),
-        (Outage::TlsFlood, "kill -9 of the primary in a TLS flood", 3000),
-    ];
 }
 
 impl FileKind {

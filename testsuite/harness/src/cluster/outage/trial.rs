@@ -22,7 +22,7 @@ const DISK_BYTES: usize = 48 << 20;
 /// The settings of a trial.
 #[derive(Clone, Debug)]
 pub struct Stage {
-    /// The options of all nodes. They must spill every result, and use small segments.
+    /// The options of all nodes. For a bad bit or a disk's fault, they must spill every result and use small segments.
     pub options: IdemdOptions,
     /// The parent of the data directories, or `None` for memory.
     pub dir: Option<PathBuf>,
@@ -211,6 +211,7 @@ impl Trial {
         };
         match outage {
             Outage::Switchover => self.measure(|cluster| _ = cluster.move_primary()),
+            Outage::StoppedPrimary => self.measure(|cluster| cluster[primary].stop()),
             Outage::KilledPrimary => self.measure(|cluster| cluster[primary].kill()),
             Outage::KilledReplica => self.measure(|cluster| cluster[replica].kill()),
             Outage::StoppedReplica => self.measure(|cluster| cluster[replica].stop()),
