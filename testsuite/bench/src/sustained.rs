@@ -218,7 +218,8 @@ fn render(plan: &Plan, outcomes: &[Outcome]) -> String {
          Memory is the proportional set size (PSS) of the primary's processes, so a shared page counts once, and the page \
          cache does not count. It is the highest of one sample per window. Disk is the primary's directory at the end of the \
          load, with its log. The benchmark then evicted that directory from the page cache, and replayed the oldest tenth of the \
-         results in random order, each at most once, for at most {window} seconds. It compared every byte.\n\n\
+         results in random order, each at most once, for at most {window} seconds. It compared every byte. \
+         The servers kept their own caches, and a replay can find a page that an earlier one has read.\n\n\
          {remarks}"
     )
 }
