@@ -5,6 +5,7 @@ use std::process::Command;
 
 use crate::binaries::build;
 use crate::failure::Failure;
+use crate::release;
 
 /// Builds the benchmark and runs it with `arguments`. The benchmark finds idemd next to itself.
 pub(crate) fn run(arguments: &[OsString]) -> Result<(), Failure> {
@@ -13,9 +14,9 @@ pub(crate) fn run(arguments: &[OsString]) -> Result<(), Failure> {
         build(&["--example", "xtask"], &[], ["bench"])?
     } else {
         // Cargo unifies features per invocation. Building the benchmark separately keeps its features out of the server.
-        build(&["--release"], &["idem-server"], ["idemd"])?;
+        release::build(&["--release"], &["idem-server"], ["idemd"])?;
         // The load generator shares the cores with the servers, so it is optimized too.
-        build(&["--release"], &["idem-bench"], ["bench"])?
+        release::build(&["--release"], &["idem-bench"], ["bench"])?
     };
     let status = Command::new(bench)
         .args(arguments)
