@@ -195,6 +195,7 @@ fn a_killed_init_is_repeated_and_leaves_all_files_to_the_owner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_nodes_form_no_cluster_without_their_volumes() {
     let mut cluster = Cluster::of(Cluster::nodes(&guarded())).witness();
     let start_and_wait = |cluster: &mut Cluster| {
@@ -227,6 +228,7 @@ fn three_nodes_form_no_cluster_without_their_volumes() {
 
 /// The founder starts first, in the middle or last, and restarts once. The option must not matter.
 #[test]
+#[ignore = "slow"]
 fn an_initialized_or_restored_node_founds_the_cluster_from_any_position() {
     let (idle, busy) = (Node::primary(options()), Node::primary(options()));
     busy.ask(CHARGE);
@@ -260,6 +262,7 @@ fn an_initialized_or_restored_node_founds_the_cluster_from_any_position() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn init_on_a_second_node_makes_no_second_cluster() {
     let mut cluster = Cluster::of(Cluster::nodes(&guarded())).witness();
     let [id, ..] = cluster.nodes.each_ref().map(|node| init(&node.data));

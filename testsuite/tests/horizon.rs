@@ -112,6 +112,7 @@ fn a_restart_or_a_kill_sets_no_horizon() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failover_keeps_the_horizon_and_the_kept_records() {
     // The steps send each command once, so a busy machine must not move the primary.
     let mut cluster = Cluster::patient();

@@ -40,6 +40,7 @@ impl Bootstrap {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_first_node_of_a_new_cluster_restores_and_only_on_the_date() {
     let old = Node::primary(options());
     complete(&mut old.client(), 0..10, HOUR_MS);

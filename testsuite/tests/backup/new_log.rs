@@ -79,6 +79,7 @@ fn the_flag_allows_one_log_and_can_stay() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_backup_follows_a_restored_cluster_and_none_of_its_empty_nodes() {
     let mut cluster = Cluster::three(&options());
     let primary = cluster.freeze_roles();

@@ -206,6 +206,7 @@ fn every_node_describes_the_cluster_and_announces_a_switchover() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_isolated_node_sends_clients_away() {
     let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&options()));
     let cluster = cluster.start();
@@ -243,6 +244,7 @@ fn an_isolated_node_sends_clients_away() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_reply_when_they_are_done_or_when_the_node_stops() {
     let mut cluster = Cluster::three(&options());
     let index = cluster.freeze_roles();

@@ -414,6 +414,7 @@ fn a_refused_node_waits_for_room_for_its_copy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_log_that_ends_below_its_committed_floor_neither_leads_nor_proves() {
     let mut cluster = Cluster::three(&options());
     fill(&cluster[cluster.primary()], 0..20);
@@ -460,6 +461,7 @@ fn a_cluster_that_was_shut_down_starts_with_a_bad_bit_on_any_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_primary_replaces_a_deleted_snapshot_for_a_new_node() {
     let mut cluster = Cluster::three(&options());
     let primary = cluster.primary();

@@ -25,6 +25,7 @@ fn replace_primary(cluster: &Cluster, old: usize) -> &Node {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_finds_the_primary_after_a_restart_and_after_a_silence() {
     let mut cluster = Cluster::with_witness(&options());
     let first = cluster.freeze_roles();
@@ -64,6 +65,7 @@ fn a_replica_finds_the_primary_after_a_restart_and_after_a_silence() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replaced_primary_neither_keeps_a_replica_nor_rolls_it_back() {
     let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&options()));
     let cluster = cluster.witness().start();

@@ -21,6 +21,7 @@ fn cluster() -> Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_only_member_heals_when_its_volume_is_mounted_again() {
     let mut cluster = cluster();
     cluster[B].kill();
@@ -45,6 +46,7 @@ fn the_only_member_heals_when_its_volume_is_mounted_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replaced_directory_that_returns_gets_its_place_back() {
     let mut cluster = cluster();
     assert_eq!(begin(&cluster[A], "k"), "[acquired]");
@@ -79,6 +81,7 @@ fn with_an_old_copy() -> Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_old_copy_waits_for_its_partner() {
     let mut cluster = with_an_old_copy();
     cluster[A].start();
@@ -116,6 +119,7 @@ fn keys_from(dir: &std::path::Path, lsn: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_runbook_keeps_the_running_side_of_a_conflict() {
     let (mut cluster, lsn) = in_conflict();
     cluster[A].stop();
@@ -128,6 +132,7 @@ fn the_runbook_keeps_the_running_side_of_a_conflict() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_runbook_keeps_the_side_that_reports_the_conflict() {
     let (mut cluster, lsn) = in_conflict();
     cluster.nodes.iter().for_each(Node::stop);

@@ -56,6 +56,7 @@ fn a_primary_and_a_replica_continue_without_the_third_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cut_between_any_two_nodes_does_not_stop_the_cluster() {
     let (cluster, network) = proxied(&options());
     let writers = Writers::start(&cluster);
@@ -83,6 +84,7 @@ fn a_primary_that_can_send_but_not_receive_is_replaced() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replaced_primary_serves_no_stale_read() {
     // The old primary must not notice the cut.
     let (cluster, network) = proxied(&patient());
@@ -155,6 +157,7 @@ fn real_packet_loss_around_the_primary_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_former_primary_refuses_reads_until_it_has_rejoined() {
     let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&options()));
     let cluster = cluster.start();

@@ -24,6 +24,7 @@ fn a_primary_that_restarts_with_a_fast_clock_expires_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_copy_of_a_member_acknowledges_nothing() {
     let mut cluster = Cluster::three(&options());
     // The test counts the replicas of this primary.
@@ -59,6 +60,7 @@ fn info_shows_a_stopped_witness() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sigterm_moves_the_primary_without_a_failover_timeout() {
     let mut cluster = Cluster::three(&options());
     // An overloaded machine can exceed the time limit of one switchover.

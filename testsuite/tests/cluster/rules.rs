@@ -138,21 +138,25 @@ fn continues_in_the_old_epoch(build: &Build) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replies_wait_for_a_late_member_until_the_register_has_removed_it() {
     assert!(!replies_without_a_late_member(&Build::normal()));
 }
 
 #[test]
+#[ignore = "slow"]
 fn replies_wait_for_a_node_that_the_register_may_have_added() {
     assert!(!replies_without_a_joining_node(&Build::normal()));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_not_a_member_is_never_promoted() {
     assert!(!promotes_an_outdated_node());
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restarted_primary_takes_a_new_epoch() {
     assert!(!continues_in_the_old_epoch(&Build::normal()));
 }

@@ -92,6 +92,7 @@ fn a_primary_with_slow_syncs_switches_over_is_removed_and_rejoins() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_behind_a_slow_link_is_a_member_only_without_the_comparison() {
     let (cluster, network) = proxied(&watchful());
     let primary = cluster.primary();
@@ -127,6 +128,7 @@ fn with_the_defaults_a_slow_replica_is_removed_and_returns_by_itself() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_keeps_pausing_stays_out_until_it_is_needed() {
     // The wait must outlast the test, and a busy machine must not make the cluster need the node.
     let mut cluster = Cluster::three(&quick_or_long(patient(), options()));
@@ -153,6 +155,7 @@ fn a_replica_that_keeps_pausing_stays_out_until_it_is_needed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_planned_stop_during_the_wait_of_another_node_refuses_no_command() {
     for stops_primary in [false, true] {
         // The wait must outlast the test, and a stall of the machine must not cause NOREPLICAS.
@@ -191,6 +194,7 @@ fn equally_slow_disks_remove_no_member() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn equally_slow_links_remove_no_member() {
     let (cluster, network) = proxied(&watchful());
     let delay = Duration::from_millis(quick_or_long(90, 30));

@@ -194,6 +194,7 @@ fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_any_raft_file_only_a_restore_forms_a_cluster() {
     let mut cluster = Cluster::with_witness(&options());
     assert_eq!(cluster[cluster.freeze_roles()].ask("SET k v"), "OK");

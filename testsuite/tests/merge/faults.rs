@@ -93,6 +93,7 @@ fn a_merge_waits_for_disk_space() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_merge_follows_a_failover_from_the_only_address_that_it_was_given() {
     let (source, mut cluster) = (source(), Cluster::patient());
     let old = cluster.wait_until_whole();

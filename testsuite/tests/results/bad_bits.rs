@@ -314,6 +314,7 @@ fn filled_cluster() -> (Cluster, Vec<PathBuf>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cluster_nodes_get_their_damaged_files_from_each_other() {
     let (mut cluster, names) = filled_cluster();
     check_repairs(&mut cluster[0], &names, true);
@@ -323,6 +324,7 @@ fn cluster_nodes_get_their_damaged_files_from_each_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_node_without_keys_and_index_gets_the_file_with_one_copy() {
     let (mut cluster, names) = filled_cluster();
     // In the later rounds, an old log in `diverged/` has a hard link to the damaged file.

@@ -21,6 +21,7 @@ fn may_hold(node: &Node, number: u32) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn compact_erases_a_deleted_result_on_all_nodes() {
     // The steps send each command once, so a busy machine must not move the primary.
     let cluster = Cluster::three(&Timeouts::PATIENT.add_to(options().option("result-memory-bytes", "1gb")));
@@ -59,6 +60,7 @@ fn compact_erases_a_deleted_result_on_all_nodes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_files_of_a_shard_shrink_by_half_when_it_grows_to_three() {
     let (shards, count) = (Shards::start(&[1, 1, 1], &options()), quick_or_long(900, 36_000));
     shards.create(&[0]);

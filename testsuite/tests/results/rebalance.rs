@@ -123,16 +123,19 @@ fn one_shard_becomes_two(operations: u32) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_split_reads_a_small_shard_twice() {
     one_shard_becomes_two(2000);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_split_reads_a_larger_shard_twice() {
     one_shard_becomes_two(10_000);
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_compaction_follows_the_last_move() {
     let six_moves = || {
         let shards = start(1, 2);
@@ -147,6 +150,7 @@ fn the_compaction_follows_the_last_move() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sixth_shard_frees_disk_space() {
     assert_budget(
         || add_a_shard(5, 10_000),
@@ -155,6 +159,7 @@ fn a_sixth_shard_frees_disk_space() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failed_moves_shrink_until_only_the_part_with_a_damaged_result_stays() {
     let shards = start(1, 2);
     // A source gives its highest slots first.

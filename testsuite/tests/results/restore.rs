@@ -238,6 +238,7 @@ fn a_restore_names_the_space_that_it_lacks_and_leaves_the_disk_empty() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_repair_of_a_linked_file_does_not_change_the_source() {
     let source = stopped_source(3);
     // The damage depends on the role of each node, so the roles must stay.

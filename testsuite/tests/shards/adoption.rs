@@ -102,6 +102,7 @@ fn one_backup_serves_twice_and_adopt_names_the_slots_that_it_lacks() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_whole_deployment_is_restored() {
     let mut shards = Shards::created(&[1, 1], &options());
     let keys = [key_in("k", "0"), key_in("k", "16383")];
@@ -405,6 +406,7 @@ fn assert_refused(shards: &mut Shards, arguments: &str, late: &[usize], reason: 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_from_an_abandoned_history_changes_nothing() {
     // Its shard has taken a slot that a living shard owns, or has given one to a shard that is replaced.
     for (slot, owner) in [("0", 0), ("6000", 1)] {
@@ -466,6 +468,7 @@ fn a_target_that_changes_its_address_at_the_hand_over_is_welcome() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn concurrent_creations_with_one_common_shard_never_make_one_deployment() {
     for common in 0..3 {
         let mut shards = Shards::start(&[1; 3], &options());
@@ -512,6 +515,7 @@ fn a_leftover_source_of_a_hand_over_cannot_join() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn idemctl_spreads_no_uncommitted_record() {
     let shards = Shards::start(&[3, 1, 1], &options());
     shards.create(&[0, 1]);

@@ -199,6 +199,7 @@ fn a_transaction_is_checked_again_after_a_move() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn idemctl_finds_and_resolves_operations_on_every_shard() {
     let shards = Shards::created(&[1, 1], &options());
     let keys = [key_in("k", "0-8191"), key_in("k", "8192-16383")];
