@@ -56,10 +56,8 @@ impl Backup {
     /// Waits until the current copy has the log up to `lsn`, or until the guide's check has found damage.
     pub(crate) fn verify(&mut self, lsn: u64) {
         wait_until(&format!("the backup has lsn {lsn}"), || {
-            sleep(CHECK_PAUSE);
-            let Some(output) = self.check() else {
-                return false;
-            };
+            let output = self.pause_and_check();
+            self.resume();
             if output.code != 0 {
                 let first = output
                     .lines
@@ -76,15 +74,20 @@ impl Backup {
         });
     }
 
-    /// `None` between the two renames of a renewal.
-    fn check(&self) -> Option<walctl::Output> {
-        // The copy must not be renamed during the check.
-        self.process.pause();
-        let current = self.current();
-        let output = current
-            .exists()
-            .then(|| walctl::run("verify", &current, &["--max-age", "5m"]));
-        self.resume();
-        output
+    /// Pauses the backup, and returns the end of its current copy.
+    pub(crate) fn pause_at_end(&self) -> u64 {
+        let end = self.pause_and_check().last()["end_lsn"].as_u64();
+        end.expect("an intact log has an end")
+    }
+
+    /// The backup stays paused, so that no renewal renames the copy while walctl reads it.
+    fn pause_and_check(&self) -> walctl::Output {
+        wait_until("the backup is not between the two renames of a renewal", || {
+            self.resume();
+            sleep(CHECK_PAUSE);
+            self.process.pause();
+            self.current().exists()
+        });
+        walctl::run("verify", &self.current(), &["--max-age", "5m"])
     }
 }

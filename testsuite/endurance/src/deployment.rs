@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use idem_harness::cluster::{Cluster, Network};
-use idem_harness::nodes::{Node, assert_same_directories};
+use idem_harness::nodes::{Node, digest};
 use idem_harness::process::IdemdOptions;
 
 use crate::backup::Backup;
@@ -79,22 +79,24 @@ impl Deployment {
         assert_eq!(pid, self.survivor_pid, "the survivor was restarted");
     }
 
-    /// Checks the backup, once it has all that the primary has now. Returns that lsn.
-    pub(crate) fn verify_backup(&mut self) -> u64 {
+    /// Checks the backup, once it has all that the primary has now.
+    pub(crate) fn verify_backup(&mut self) {
         let lsn = self.primary().number("wal_lsn");
         self.backup.verify(lsn);
-        lsn
     }
 
-    /// Ends the nodes, and asserts that an intact backup has the log, the result files and the keys of the primary.
+    /// Ends the nodes, and asserts that an intact backup has the keys, deadlines and results of the primary.
+    ///
+    /// It compares no records, because a copy that began after the last write has only a snapshot.
     pub(crate) fn kill_and_compare(&mut self) {
         let primary = self.cluster.freeze_roles();
-        let lsn = self.verify_backup();
+        self.verify_backup();
         self.assert_all_run();
         self.cluster.kill_together(0..3);
-        self.backup.process.pause();
         if self.backup.damage.is_none() {
-            assert_same_directories(&self.cluster[primary].data, &self.backup.current(), lsn);
+            let end = self.backup.pause_at_end();
+            let (original, copy) = (&self.cluster[primary].data, &self.backup.current());
+            assert_eq!(digest(copy, end), digest(original, end), "the backup differs");
         }
     }
 }
