@@ -48,7 +48,17 @@ pub(crate) fn build<const N: usize>(
     packages: &[&str],
     names: [&str; N],
 ) -> Result<[PathBuf; N], Failure> {
-    let output = cargo()
+    build_with(cargo(), flags, packages, names)
+}
+
+/// Like [`build`], with a `cargo` that has its own environment.
+pub(crate) fn build_with<const N: usize>(
+    mut cargo: Command,
+    flags: &[&str],
+    packages: &[&str],
+    names: [&str; N],
+) -> Result<[PathBuf; N], Failure> {
+    let output = cargo
         .arg("build")
         .args(flags)
         .args(packages.iter().flat_map(|package| ["--package", package]))

@@ -1,7 +1,7 @@
 //! `cargo xtask package`: builds every artifact of a release, with checksums, into `target/package`.
 //!
 //! Two runs on one commit with the same tools give the same checksums, which `packaging/check/reproducible` checks. [`release`]
-//! sees to the programs. Each archive lists its files in a fixed order, with the time `SOURCE_DATE_EPOCH` and fixed permissions.
+//! builds the programs without the builder's paths. Each archive lists its files in a fixed order, with the time `SOURCE_DATE_EPOCH` and fixed permissions.
 
 use std::collections::BTreeSet;
 use std::env::consts::ARCH;

@@ -5,6 +5,7 @@
 //! Deliberately absent: the oldest and newest versions of frameworks. They change without a commit of ours, so
 //! `.github/workflows/versions.yml` checks them every week.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -35,6 +36,8 @@ pub(crate) enum Step {
     Systemd,
     /// Build the image, and run the chart's procedures on three kubelets.
     Chart,
+    /// Build the current commit again in another folder, and compare the checksums.
+    Reproducible,
 }
 
 /// Runs the step `first` and all later ones, until one fails.
@@ -79,6 +82,9 @@ fn run_step(step: Step) -> Result<(), Failure> {
                 command.arg("check").arg(programs.path())
             })
         }
+        Step::Reproducible => run_script("packaging/check/reproducible", |command| {
+            command.arg(Path::new(package::OUT).join("SHA256SUMS"))
+        }),
     }
 }
 

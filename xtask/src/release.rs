@@ -28,24 +28,19 @@ pub(crate) fn build<const N: usize>(
     packages: &[&str],
     names: [&str; N],
 ) -> Result<[PathBuf; N], Failure> {
-    let (mut rust_flags, mut c_flags) = (toml_edit::Array::new(), Vec::new());
+    let (mut rust_flags, mut c_flags) = (Vec::new(), Vec::new());
     for (folder, replacement) in replaced_folders()? {
         let mapping = format!("{}={replacement}", folder.display());
         rust_flags.push(format!("--remap-path-prefix={mapping}"));
         c_flags.push(format!("'-ffile-prefix-map={mapping}'"));
     }
-    let settings = [
-        format!("--config=build.rustflags={rust_flags}"),
-        format!(
-            "--config=env.CFLAGS={}",
-            toml_edit::Value::from(c_flags.join(" "))
-        ),
-        // A folder's name may contain a space.
-        "--config=env.CC_SHELL_ESCAPED_FLAGS='1'".to_owned(),
-    ];
-    let mut flags = [flags, &["--locked"]].concat();
-    flags.extend(settings.iter().map(String::as_str));
-    binaries::build(&flags, packages, names)
+    // These variables win over the builder's own flags, wherever those are set. Both encodings permit a space in a folder's name.
+    let mut cargo = binaries::cargo();
+    cargo
+        .env("CARGO_ENCODED_RUSTFLAGS", rust_flags.join("\x1f"))
+        .env("CFLAGS", c_flags.join(" "))
+        .env("CC_SHELL_ESCAPED_FLAGS", "1");
+    binaries::build_with(cargo, &[flags, &["--locked"]].concat(), packages, names)
 }
 
 /// Each folder with source files, and the name that the programs give it. The last match wins.

@@ -6,6 +6,8 @@ runs:
     - shell: bash
       run: |
         git config --global --add safe.directory "$PWD"
+        # packaging/check/reproducible clones the checkout, and git then checks this folder.
+        git config --global --add safe.directory "$PWD/.git"
         # rust-toolchain.toml would select the newest Rust instead of the image's.
         echo "RUSTUP_TOOLCHAIN=$RUST_VERSION" >>"$GITHUB_ENV"
         apt-get update
