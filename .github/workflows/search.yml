@@ -20,7 +20,6 @@ jobs:
             command: cargo install --locked cargo-fuzz && testsuite/fuzz/run 600
     name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
     container:
       image: rust:1.95-bookworm
       options: --init --shm-size 4g
@@ -28,7 +27,9 @@ jobs:
       - uses: actions/checkout@v5
       # rust-toolchain.toml would select the newest Rust instead of the image's.
       - run: echo "RUSTUP_TOOLCHAIN=$RUST_VERSION" >>"$GITHUB_ENV"
+      # The timeout of a job would cancel the upload too.
       - run: ${{ matrix.command }}
+        timeout-minutes: 120
       # A seed does not fix the timing of real processes, so their logs and data may be the only evidence.
       - uses: actions/upload-artifact@v6
         if: failure()
@@ -36,4 +37,5 @@ jobs:
           name: ${{ matrix.name }}
           path: |
             /tmp/idem-*
+            /dev/shm/idem-*
             testsuite/fuzz/artifacts
