@@ -198,9 +198,8 @@ impl Rules {
     /// Rule 7: the proposal that makes the member `primary` the primary of the next epoch. With `drop_old`, it also
     /// removes the old primary if the minimum remains.
     pub fn propose_primary(&self, primary: NodeId, drop_old: bool) -> Option<Register> {
-        let has_formed = self.register.version > 0;
-        // Only a member is sure to have every committed record.
-        if !has_formed || !self.is_member(primary) {
+        // Only a member is sure to have every committed record. A cluster that has not formed has no members.
+        if !self.is_member(primary) {
             return None;
         }
         let mut next = self.register.successor();

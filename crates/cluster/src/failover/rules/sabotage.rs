@@ -130,7 +130,7 @@ impl SabotagedRules {
 
     /// See [`Rules::propose_primary`].
     pub fn propose_primary(&self, primary: NodeId, drop_old: bool) -> Option<Register> {
-        if self.has(BrokenRule::PromoteNonMember) {
+        if self.has(BrokenRule::PromoteNonMember) && self.real.register.version > 0 {
             let mut falsified = self.real.clone();
             falsified.register.members.insert(primary);
             return falsified.propose_primary(primary, drop_old);
