@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::clients::Library;
 use crate::nodes::Node;
 use crate::process::binaries::target_directory;
 use crate::process::kill::{Process, read_lines};
@@ -26,8 +25,6 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 pub enum Program {
     /// The Rust package.
     Rust,
-    /// The Python or Node package on this library.
-    Package(Library),
     /// The executable with this name that `testsuite/clients/build` has left.
     Built(&'static str),
 }
@@ -35,19 +32,8 @@ pub enum Program {
 impl Program {
     /// The command for these nodes, or the reason why the program cannot run. Several nodes form the cluster `idem`.
     pub fn command(self, nodes: &[SocketAddr]) -> Result<Command, String> {
-        let sources = crate::clients::sources();
         let mut command = match self {
             Program::Rust => Command::new(target_directory().join("debug/examples/orders")),
-            Program::Package(library) => {
-                let mut command = library.missing().map_or_else(|| Ok(library.interpreter()), Err)?;
-                let script = if library == Library::RedisPy {
-                    "orders.py"
-                } else {
-                    "orders.cjs"
-                };
-                command.arg(sources.join(script));
-                command
-            }
             Program::Built(name) => crate::clients::built(name)?,
         };
         let path = Path::new(command.get_program());

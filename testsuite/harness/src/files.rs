@@ -22,6 +22,21 @@ pub fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
+/// The path and the metadata of every file and folder under `dir`. A running server may remove some meanwhile, and those are omitted.
+pub fn walk(dir: &Path) -> Vec<(PathBuf, fs::Metadata)> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let Ok(metadata) = entry.metadata() else {
+            continue;
+        };
+        if metadata.is_dir() {
+            found.extend(walk(&entry.path()));
+        }
+        found.push((entry.path(), metadata));
+    }
+    found
+}
+
 /// Copies every file under `dir` to the same place under `into`.
 pub fn copy(dir: &Path, into: &Path) {
     for (path, bytes) in tree(dir) {

@@ -121,11 +121,10 @@ pub(crate) fn inodes(dir: &Path) -> BTreeSet<(u64, std::time::SystemTime)> {
 
 /// The length of all files under `dir`, which may change meanwhile.
 pub(crate) fn disk_bytes(dir: &Path) -> u64 {
-    let bytes = |entry: fs::DirEntry| match entry.metadata() {
-        Ok(file) if file.is_dir() => disk_bytes(&entry.path()),
-        file => file.map_or(0, |file| file.len()),
-    };
-    fs::read_dir(dir).into_iter().flatten().flatten().map(bytes).sum()
+    let entries = idem_testsuite::files::walk(dir).into_iter();
+    entries
+        .map(|(_, entry)| if entry.is_dir() { 0 } else { entry.len() })
+        .sum()
 }
 
 /// Moves a new node onto a small disk.

@@ -32,7 +32,7 @@ impl Writers {
         Writers::spawn(roles.collect(), Workload::new(keys), nodes[0].dir.seed())
     }
 
-    /// Starts nine writers that send only `workload`. Their pauses limit them to 450 commands a second.
+    /// Starts three writers per node that send only `workload`. Their pauses limit the primary to 150 commands a second.
     #[track_caller]
     pub fn steady(cluster: &Cluster, workload: Workload, seed: u64) -> Writers {
         let roles = cluster.nodes.iter().cycle().take(9).map(|node| Role {

@@ -1,4 +1,4 @@
-//! One fault on one node of a new cluster. The tests and the benchmark run the same trials.
+//! One fault on one node of a new cluster. The tests limit the pause of these trials, and the benchmark reports it.
 //!
 //! A trial measures the longest time without a write. It then lifts the fault, waits until the cluster has healed by
 //! itself, and checks every reply of the writers.
