@@ -38,7 +38,7 @@ impl Deployment {
         for (name, size) in SIZES {
             options = options.option(name, size);
         }
-        // A pass would otherwise begin only once in a run.
+        // A scrub pass would otherwise begin only once in a run.
         options = options.option("scrub-interval-seconds", retention.as_secs().to_string());
         let mut nodes = Cluster::nodes(&options);
         for (index, node) in nodes.iter_mut().enumerate() {

@@ -17,7 +17,7 @@ use crate::deployment::{Deployment, SURVIVOR};
 
 /// A node writes its log many times within this time.
 const TEAR_WITHIN: Duration = Duration::from_secs(1);
-/// Few writes of the log are shorter.
+/// The tear must fall inside the next frame, and few frames are shorter than this.
 const TORN_BYTES_MAX: u64 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,7 +101,7 @@ impl Faults {
         self.rng.pick(&Kind::ALL)
     }
 
-    /// The node that gets the fault, or the role of the primary.
+    /// The node that gets the fault. For a switchover, it is the new primary.
     fn pick_node(&mut self, kind: Kind, primary: usize) -> usize {
         let other = self.rng.pick(&[1, 2]);
         match kind {

@@ -2,20 +2,22 @@
 //!
 //! The first quarter of a run is its warm-up. Each of the other three has a *level*, the amount below which a tenth of its
 //! samples lie. A leak raises that level, whereas snapshots, faults and the primary's role only add peaks above it.
-//! A resource keeps growing if its level rises twice, each time by more than its tolerance. One rise alone passes, because a
-//! table or a pool may grow once for a new peak of the load, and then stay.
+//! A resource keeps growing if the last quarter's level exceeds the second quarter's by more than a tolerance.
 //!
-//! A run therefore sees a steady leak that adds more than four tolerances from its start to its end: about 4 MiB of memory or
-//! disk, 12 descriptors or threads, or 36 files. It misses a slower leak, and one that begins only near the end.
+//! The rule does not ask for a rise in every quarter, because a hash table that is never pruned grows only when it doubles.
+//! Such a table gets more than twice as full between those two levels, so it always doubles between them.
+//!
+//! A run therefore sees a steady leak that adds more than two tolerances from its start to its end: 4 MiB of memory or
+//! disk, 10 descriptors or threads, or 34 files. It misses a slower leak, and one that begins only in the last quarter.
 
 use crate::resources::Resource;
 
 /// A level varies by up to this much without a leak.
 fn tolerance(resource: Resource) -> u64 {
     match resource {
-        Resource::Memory | Resource::Disk => 1 << 20,
-        Resource::Descriptors | Resource::Threads => 2,
-        Resource::Files => 8,
+        Resource::Memory | Resource::Disk => 2 << 20,
+        Resource::Descriptors | Resource::Threads => 4,
+        Resource::Files => 16,
     }
 }
 
@@ -30,8 +32,8 @@ impl Levels {
     }
 
     pub(crate) fn keep_growing(self, resource: Resource) -> bool {
-        let rises = |&[earlier, later]: &[u64; 2]| later > earlier + tolerance(resource);
-        self.0.array_windows().all(rises)
+        let [early, _, late] = self.0;
+        late > early + tolerance(resource)
     }
 }
 
@@ -71,18 +73,15 @@ mod tests {
     }
 
     #[test]
-    fn a_warm_up_passes_even_if_it_takes_half_of_the_run() {
-        assert!(!keeps_growing(Files, |second| second.min(SAMPLES / 2)));
+    fn a_warm_up_in_the_first_quarter_passes() {
+        assert!(!keeps_growing(Files, |second| second.min(SAMPLES / 4)));
     }
 
     #[test]
-    fn a_single_step_passes_at_any_time() {
-        for step in (0..SAMPLES).step_by(50) {
-            assert!(!keeps_growing(Files, |second| if second < step {
-                100
-            } else {
-                200
-            }));
+    fn a_table_that_doubles_fails_whatever_its_phase() {
+        for bytes_per_second in (4000..8000).step_by(100) {
+            let capacity = |second: u64| (second * bytes_per_second).next_power_of_two();
+            assert!(keeps_growing(Memory, capacity), "{bytes_per_second}");
         }
     }
 
@@ -100,11 +99,11 @@ mod tests {
     #[test]
     fn the_smallest_visible_leaks_are_those_of_the_module_comment() {
         for (resource, missed, seen) in [
-            (Memory, 4 * MIB, 4 * MIB + 4),
-            (Disk, 4 * MIB, 4 * MIB + 4),
-            (Descriptors, 8, 12),
-            (Threads, 8, 12),
-            (Files, 32, 36),
+            (Memory, 4 * MIB, 4 * MIB + 2),
+            (Disk, 4 * MIB, 4 * MIB + 2),
+            (Descriptors, 8, 10),
+            (Threads, 8, 10),
+            (Files, 32, 34),
         ] {
             assert!(!keeps_growing(resource, leak(missed)), "{resource:?}");
             assert!(keeps_growing(resource, leak(seen)), "{resource:?}");

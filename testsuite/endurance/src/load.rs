@@ -39,8 +39,8 @@ impl Load {
         }
     }
 
-    /// Asserts that the writers make progress, and resolves their keys. After a failover, or after a retention on an
-    /// overloaded machine, the next pass continues.
+    /// Asserts that the writers make progress, and resolves their keys. A pass stops early if the primary changes, or if it
+    /// takes a whole retention. It leaves its other keys to the next pass.
     pub(crate) fn resolve(&mut self, primary: &Node) {
         self.writers.advance();
         let since = std::mem::replace(&mut self.last_pass, Instant::now());
@@ -125,7 +125,7 @@ impl Outcomes {
                 (Action::Begin(..), Some("completed")) if result_age > Some(retention / 2) => {
                     outcomes.late_replays += 1;
                 }
-                // A BEGIN in doubt has found the key empty.
+                // The result has expired, and a BEGIN that did not get `acquired` has created a new record.
                 (Action::Begin(..), Some("pending" | "abandoned")) if result_age.is_some() => {
                     completed_jobs.remove(key);
                 }

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
+use idem_harness::files;
 use idem_harness::process::Probe;
 
 /// The unit of a file's block count.
@@ -72,19 +72,9 @@ impl Usage {
     /// The allocated bytes of each file and folder under `dir`. The copies of a backup share files as hard links.
     fn bytes_by_inode(&mut self, dir: &Path) -> BTreeMap<u64, u64> {
         let mut bytes = BTreeMap::new();
-        let mut folders = vec![dir.to_owned()];
-        while let Some(folder) = folders.pop() {
-            // The process removes files meanwhile.
-            for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-                let Ok(metadata) = entry.metadata() else {
-                    continue;
-                };
-                bytes.insert(metadata.ino(), metadata.blocks() * BLOCK_BYTES);
-                self.file_names.insert(entry.file_name());
-                if metadata.is_dir() {
-                    folders.push(entry.path());
-                }
-            }
+        for (path, metadata) in files::walk(dir) {
+            bytes.insert(metadata.ino(), metadata.blocks() * BLOCK_BYTES);
+            self.file_names.extend(path.file_name().map(OsString::from));
         }
         bytes
     }
