@@ -3,9 +3,10 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use idem_harness::files;
 use rustix::fs::{Advice, fadvise, statvfs, syncfs};
 
 use crate::statistics::milliseconds;
@@ -68,24 +69,12 @@ pub(crate) fn evict(dir: &Path) {
 
 /// Skips a file that the server removes meanwhile.
 fn open_files(dir: &Path) -> impl Iterator<Item = File> {
-    paths_below(dir)
+    files::walk(dir)
         .into_iter()
-        .filter_map(|path| match File::open(&path) {
+        .filter(|(_, metadata)| metadata.is_file())
+        .filter_map(|(path, _)| match File::open(&path) {
             Ok(file) => Some(file),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => panic!("cannot open {}: {error}", path.display()),
         })
-}
-
-fn paths_below(dir: &Path) -> Vec<PathBuf> {
-    let mut paths = Vec::new();
-    for entry in fs::read_dir(dir).expect("the directory is readable") {
-        let path = entry.expect("the directory is readable").path();
-        if path.is_dir() {
-            paths.extend(paths_below(&path));
-        } else {
-            paths.push(path);
-        }
-    }
-    paths
 }

@@ -10,27 +10,13 @@ use crate::report::Report;
 use crate::statistics::{median, percentile};
 use crate::systems::Setup;
 
-/// The figures of one row, with a value for each round.
-#[derive(Default)]
-struct Rounds {
-    medians_ms: Vec<f64>,
-    p99s_ms: Vec<f64>,
-}
-
-impl Rounds {
-    fn add(&mut self, latencies_ms: &[f64]) {
-        self.medians_ms.push(median(latencies_ms));
-        self.p99s_ms.push(percentile(latencies_ms, 99));
-    }
-
-    fn row(&self, label: &str, bare: &Rounds) -> [String; 4] {
-        [
-            label.to_owned(),
-            format!("{:.2}", median(&self.medians_ms)),
-            format!("{:.2}", median(&self.p99s_ms)),
-            format!("{:.1}", median(&self.medians_ms) / median(&bare.medians_ms)),
-        ]
-    }
+fn row(label: &str, latencies_ms: &[f64], bare_ms: &[f64]) -> [String; 4] {
+    [
+        label.to_owned(),
+        format!("{:.2}", median(latencies_ms)),
+        format!("{:.2}", percentile(latencies_ms, 99)),
+        format!("{:.1}", median(latencies_ms) / median(bare_ms)),
+    ]
 }
 
 pub(crate) fn run(plan: &Plan, report: &mut Report) {
@@ -53,20 +39,20 @@ fn measure(plan: &Plan) -> String {
     }
     disk::flush(&plan.root);
 
-    let mut bare = Rounds::default();
-    let mut measured = Setup::ALL.map(|_| Rounds::default());
+    let mut bare = Vec::new();
+    let mut measured = Setup::ALL.map(|_| Vec::new());
     for round in 1..=plan.rounds {
         eprintln!("latency: round {round} of {}", plan.rounds);
-        bare.add(&disk::time_two_syncs(&plan.root, plan.turn));
-        for (generator, rounds) in generators.iter().zip(&mut measured) {
-            rounds.add(&take_turn(generator));
+        bare.extend(disk::time_two_syncs(&plan.root, plan.turn));
+        for (generator, latencies_ms) in generators.iter().zip(&mut measured) {
+            latencies_ms.extend(take_turn(generator));
         }
     }
 
-    let mut rows = vec![bare.row("two bare syncs", &bare)];
+    let mut rows = vec![row("two bare syncs", &bare, &bare)];
     let mut remarks = String::new();
-    for ((setup, deployment), rounds) in Setup::ALL.iter().zip(&deployments).zip(&measured) {
-        rows.push(rounds.row(setup.label, &bare));
+    for ((setup, deployment), latencies_ms) in Setup::ALL.iter().zip(&deployments).zip(&measured) {
+        rows.push(row(setup.label, latencies_ms, &bare));
         if let Some(remark) = deployment.check_replicas() {
             remarks += &format!("\n{}: {remark}\n", setup.label);
         }
@@ -74,7 +60,7 @@ fn measure(plan: &Plan) -> String {
     format!(
         "One connection ran one operation after another, on nearly empty stores. A bare sync is a write and an fdatasync \
          of a preallocated file on the same file system, and an operation needs two. The rows took turns of {:?}, and each \
-         number is the median of {} rounds.\n\n{}{remarks}",
+         row has all operations of its {} turns.\n\n{}{remarks}",
         plan.turn,
         plan.rounds,
         table(

@@ -24,7 +24,7 @@ pub(crate) const WRITE: &[Step] = &[Step::Begin, Step::Complete];
 /// The step of a duplicate.
 pub(crate) const REPLAY: &[Step] = &[Step::Replay];
 
-/// A shorter stall is a result, and not a failure.
+/// A measurement fails after this time without a reply. A shorter stall is one of its results.
 const SILENCE_MAX: Timespec = Timespec {
     tv_sec: 120,
     tv_nsec: 0,

@@ -9,6 +9,8 @@ use idem_harness::testdir::TestDir;
 pub(crate) struct Plan {
     pub(crate) is_quick: bool,
     pub(crate) idemd: IdemdOptions,
+    /// Small segments, and every result in a file.
+    pub(crate) small_idemd: IdemdOptions,
     /// The parent of all data directories.
     pub(crate) root: PathBuf,
     /// The duration of each set-up's sustained load.
@@ -23,10 +25,12 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn full(idemd: &Path, root: &Path, sustained: Duration) -> Plan {
+        // Unlike `IdemdOptions::default`, these options add no flags that make a test cheaper.
+        let idemd = IdemdOptions::for_binary(idemd).without_test_config();
         Plan {
             is_quick: false,
-            // Unlike `IdemdOptions::default`, these options add no flags that make a test cheaper.
-            idemd: IdemdOptions::for_binary(idemd).without_test_config(),
+            small_idemd: idemd.clone().spilling().option("wal-segment-bytes", "1mb"),
+            idemd,
             root: root.to_owned(),
             sustained,
             window: Duration::from_secs(10),
@@ -40,7 +44,7 @@ impl Plan {
         Plan {
             is_quick: true,
             // Each start would otherwise zero-fill 192 MiB, and no replay would read a file.
-            idemd: full.idemd.spilling().option("wal-segment-bytes", "1mb"),
+            idemd: full.small_idemd.clone(),
             window: Duration::from_millis(100),
             turn: Duration::from_millis(20),
             rounds: 1,

@@ -38,6 +38,18 @@ pub(crate) fn window_rates(
     counts.iter().map(|count| count / window.as_secs_f64()).collect()
 }
 
+/// The lowest rate in any `window` within `duration`, wherever it begins. `events` must be sorted.
+///
+/// Consecutive windows would halve a stall that spans two of them.
+pub(crate) fn worst_rate(events: &[Duration], window: Duration, duration: Duration) -> f64 {
+    let until = |time: Duration| events.partition_point(|event| *event <= time);
+    // A window has the fewest events when it begins just after one.
+    let starts = std::iter::once(&Duration::ZERO).chain(events);
+    let whole = starts.take_while(|start| **start + window <= duration);
+    let fewest = whole.map(|start| until(*start + window) - until(*start)).min();
+    fewest.expect("the run has lasted a window") as f64 / window.as_secs_f64()
+}
+
 pub(crate) fn milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
@@ -46,7 +58,7 @@ pub(crate) fn milliseconds(time: Duration) -> f64 {
 mod tests {
     use std::time::Duration;
 
-    use super::{median, percentile, window_rates};
+    use super::{median, percentile, window_rates, worst_rate};
 
     #[test]
     fn the_median_is_the_middle_of_the_sorted_values() {
@@ -67,6 +79,19 @@ mod tests {
         check(101, 99, 100.0);
         check(1000, 0, 1.0);
         check(1000, 100, 1000.0);
+    }
+
+    #[test]
+    fn the_worst_window_can_begin_anywhere() {
+        let check = |events_ms: &[u64], expected: f64| {
+            let events = Vec::from_iter(events_ms.iter().copied().map(Duration::from_millis));
+            let rate = worst_rate(&events, Duration::from_secs(2), Duration::from_secs(4));
+            assert_eq!(rate, expected, "{events_ms:?}");
+        };
+        check(&[1000, 2000, 3000, 4000], 1.0);
+        check(&[500, 900, 3000, 3500], 0.0);
+        check(&[2500, 3000], 0.0);
+        check(&[500, 1000, 4100], 0.0);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::markdown::{megabytes, table, whole};
 use crate::plan::Plan;
 use crate::plot::{self, Line};
 use crate::report::Report;
-use crate::statistics::{median, percentile, window_rates};
+use crate::statistics::{median, percentile, window_rates, worst_rate};
 use crate::systems::{Deployment, Setup};
 use crate::{disk, memory};
 
@@ -27,6 +27,10 @@ struct Outcome {
     two_syncs_ms: f64,
     /// Operations per second in each window.
     rates: Vec<f64>,
+    worst_rate: f64,
+    duration: Duration,
+    /// The primary has waited for its replicas throughout.
+    is_synchronous: bool,
     p99_ms: f64,
     slowest_ms: f64,
     stored: u64,
@@ -89,15 +93,16 @@ fn measure(plan: &Plan, setup: Setup) -> Outcome {
             duration.as_secs()
         )
     });
-    let remarks = [
-        early_stop,
-        deployment.check_replicas(),
-        Some(deployment.describe()),
-    ];
+    let lost_replica = deployment.check_replicas();
+    let is_synchronous = lost_replica.is_none();
+    let remarks = [early_stop, lost_replica, Some(deployment.describe())];
     Outcome {
         setup,
         two_syncs_ms,
         rates,
+        worst_rate: worst_rate(&measurement.ends, plan.window, duration),
+        duration,
+        is_synchronous,
         p99_ms: percentile(&measurement.latencies_ms, 99),
         slowest_ms: percentile(&measurement.latencies_ms, 100),
         stored: measurement.count(),
@@ -163,6 +168,7 @@ fn render(plan: &Plan, outcomes: &[Outcome]) -> String {
     let rates = table(
         [
             "set-up",
+            "seconds",
             "median, per second",
             &format!("worst {window} seconds"),
             "p99, ms",
@@ -170,10 +176,16 @@ fn render(plan: &Plan, outcomes: &[Outcome]) -> String {
             "two bare syncs, ms",
         ],
         outcomes.iter().map(|outcome| {
+            let caveat = if outcome.is_synchronous {
+                ""
+            } else {
+                ", **at times without one replica**"
+            };
             [
-                outcome.setup.label.to_owned(),
+                format!("{}{caveat}", outcome.setup.label),
+                whole(outcome.duration.as_secs_f64()),
                 whole(median(&outcome.rates)),
-                whole(percentile(&outcome.rates, 0)),
+                whole(outcome.worst_rate),
                 format!("{:.1}", outcome.p99_ms),
                 whole(outcome.slowest_ms),
                 format!("{:.2}", outcome.two_syncs_ms),
@@ -212,7 +224,8 @@ fn render(plan: &Plan, outcomes: &[Outcome]) -> String {
          they store no hold, and keep the deadline of the BEGIN. PostgreSQL's replay is only a SELECT. \
          A cluster of idemd waits for both replicas, and PostgreSQL for one of its two standbys.\n\n\
          {rates}\n\
-         The rates are those of consecutive windows of {window} seconds. The latencies are those of whole operations, \
+         The median is that of consecutive windows of {window} seconds, and the worst window may begin at any time. \
+         The latencies are those of whole operations, \
          over the whole run. The bare syncs were timed just before each set-up, and show how the machine's speed drifted.\n\n\
          {sizes}\n\
          Memory is the proportional set size (PSS) of the primary's processes, so a shared page counts once, and the page \

@@ -34,9 +34,10 @@ fn a_quick_run_reports_every_part_and_leaves_no_data() {
         ("| Redis, ", 3),
         ("| PostgreSQL, ", 3 * 3),
         ("| two bare syncs ", 1),
-        ("| the primary ", 3),
+        ("| the primary", 6),
+        ("| the network ", 1),
         ("| a planned switchover ", 1),
-        ("| a replica ", 3),
+        ("| a replica", 3),
     ] {
         let found = report.lines().filter(|line| line.starts_with(start));
         assert_eq!(found.count(), rows, "`{start}` in\n{report}");

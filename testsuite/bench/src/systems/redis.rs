@@ -1,4 +1,4 @@
-//! Redis with two Lua scripts that do the work of BEGIN and COMPLETE. It syncs each write, and has its defaults otherwise.
+//! Redis with two Lua scripts that do the work of BEGIN and COMPLETE. It syncs each write.
 //!
 //! A record is an 11-byte header, the fingerprint, the owner and the result. The scripts store no hold and check no
 //! limits, which favours Redis.
@@ -19,7 +19,8 @@ use crate::memory;
 use crate::operation::{DUPLICATE_OWNER, Operation, Step, TTL_MS};
 use crate::plan::Plan;
 
-const FLAGS: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
+/// By default, Redis would also write all data to an RDB snapshot every minute, which the AOF makes unnecessary.
+const FLAGS: [&str; 6] = ["--appendonly", "yes", "--appendfsync", "always", "--save", ""];
 
 /// `KEYS[1]`, fingerprint, owner, ttl in milliseconds.
 const BEGIN: &str = r"
@@ -122,10 +123,11 @@ impl Deployment for Scripts {
     fn describe(&self) -> String {
         let mut client = Client::connect(self.server.address).expect("Redis listens");
         format!(
-            "Its only settings are `{}`. It keeps every result in memory. Rewrites of the AOF: {}. RDB snapshots: {}.",
-            FLAGS.join(" "),
+            "Its only settings are `{}`. It keeps every result in memory. Rewrites of the AOF: {}.",
+            FLAGS
+                .map(|word| if word.is_empty() { "''" } else { word })
+                .join(" "),
             client.info("aof_rewrites"),
-            client.info("rdb_saves"),
         )
     }
 }
