@@ -8,7 +8,7 @@
 //! Such a table gets more than twice as full between those two levels, so it always doubles between them.
 //!
 //! A run therefore sees a steady leak that adds more than two tolerances from its start to its end: 4 MiB of memory or
-//! disk, 10 descriptors or threads, or 34 files. It misses a slower leak, and one that begins only in the last quarter.
+//! disk, 10 descriptors or threads, or 98 files. It misses a slower leak, and one that begins only in the last quarter.
 
 use crate::resources::Resource;
 
@@ -17,7 +17,8 @@ fn tolerance(resource: Resource) -> u64 {
     match resource {
         Resource::Memory | Resource::Disk => 2 << 20,
         Resource::Descriptors | Resource::Threads => 4,
-        Resource::Files => 16,
+        // The files of a backup have varied by 18 in an hour.
+        Resource::Files => 48,
     }
 }
 
@@ -103,7 +104,7 @@ mod tests {
             (Disk, 4 * MIB, 4 * MIB + 2),
             (Descriptors, 8, 10),
             (Threads, 8, 10),
-            (Files, 32, 34),
+            (Files, 96, 98),
         ] {
             assert!(!keeps_growing(resource, leak(missed)), "{resource:?}");
             assert!(keeps_growing(resource, leak(seen)), "{resource:?}");

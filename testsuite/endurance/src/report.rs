@@ -39,6 +39,8 @@ pub struct Report {
     pub violations: Vec<String>,
     /// The first failed check of the backup.
     pub backup_damage: Option<String>,
+    /// How often the survivor has loaded its keys again. That frees leaked memory, as a restart does.
+    pub(crate) survivor_reloads: usize,
     pub(crate) counts: Vec<Count>,
     pub(crate) trends: Vec<Trend>,
 }
@@ -77,7 +79,10 @@ impl Report {
         let first = self.violations.first();
         let violation = first.map(|first| format!("{keys} keys contradict the model; the first: {first}"));
         let wrong = violation.into_iter().chain(self.backup_damage.clone());
-        Vec::from_iter(wrong.chain(self.leaks()).chain(self.gaps()))
+        let reloads = self.survivor_reloads;
+        let hidden = (reloads > 0)
+            .then(|| format!("the run has tested too little: {reloads} reloads of the survivor's keys may have hidden a leak"));
+        Vec::from_iter(wrong.chain(self.leaks()).chain(self.gaps()).chain(hidden))
     }
 }
 

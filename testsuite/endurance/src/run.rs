@@ -83,7 +83,6 @@ fn exercise(plan: &Plan, deployment: &mut Deployment) -> Report {
         required("snapshots of the survivor", survivor.files_seen("snap")),
         required("result files of the survivor", survivor.files_seen("res")),
         required("segments of the survivor", survivor.files_seen("wal")),
-        Count::new("reloads of the survivor's keys", deployment.survivor_reloads(), 0),
         required("new copies of the backup", deployment.backup.renewals()),
     ]);
 
@@ -91,6 +90,7 @@ fn exercise(plan: &Plan, deployment: &mut Deployment) -> Report {
     Report {
         violations: model::violations(&ledger.calls, Clocks::Lagging),
         backup_damage: deployment.backup.damage.take(),
+        survivor_reloads: deployment.survivor_reloads(),
         counts,
         trends: Vec::from_iter(trends(&survivor).chain(trends(&backup))),
     }
