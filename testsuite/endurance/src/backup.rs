@@ -88,6 +88,6 @@ impl Backup {
             self.process.pause();
             self.current().exists()
         });
-        walctl::run("verify", &self.current(), &["--max-age", "5m"])
+        walctl::run("verify", self.current(), &["--max-age", "5m"])
     }
 }
