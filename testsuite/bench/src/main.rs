@@ -47,7 +47,7 @@ use crate::report::Report;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask bench --out report.md                 all parts, in about 50 minutes
+  cargo xtask bench --out report.md                 all parts, in about 45 minutes
   cargo xtask bench --only sustained --seconds 30   a first impression
   cargo xtask bench --only latency,failover";
 
