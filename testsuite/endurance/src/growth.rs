@@ -8,7 +8,8 @@
 //! Such a table gets more than twice as full between those two levels, so it always doubles between them.
 //!
 //! A run therefore sees a steady leak that adds more than two tolerances from its start to its end: 4 MiB of memory or
-//! disk, 10 descriptors or threads, or 98 files. It misses a slower leak, and one that begins only in the last quarter.
+//! disk, 10 descriptors or threads, 98 result files, or 18 other files. It misses a slower leak, and one that begins only in
+//! the last quarter.
 
 use crate::resources::Resource;
 
@@ -17,8 +18,9 @@ fn tolerance(resource: Resource) -> u64 {
     match resource {
         Resource::Memory | Resource::Disk => 2 << 20,
         Resource::Descriptors | Resource::Threads => 4,
-        // The files of a backup have varied by 18 in an hour.
-        Resource::Files => 48,
+        // The result files of a backup have varied by 18 in an hour.
+        Resource::ResultFiles => 48,
+        Resource::Files => 8,
     }
 }
 
@@ -50,7 +52,7 @@ mod tests {
     use idem_harness::rng::Rng;
 
     use super::Levels;
-    use crate::resources::Resource::{self, Descriptors, Disk, Files, Memory, Threads};
+    use crate::resources::Resource::{self, Descriptors, Disk, Files, Memory, ResultFiles, Threads};
 
     const SAMPLES: u64 = 3600;
     const MIB: u64 = 1 << 20;
@@ -67,7 +69,7 @@ mod tests {
     #[test]
     fn a_plateau_with_noise_and_ever_higher_peaks_passes() {
         let mut rng = Rng::new(1);
-        assert!(!keeps_growing(Files, |second| match rng.chance(60) {
+        assert!(!keeps_growing(ResultFiles, |second| match rng.chance(60) {
             true => 100 + second,
             false => rng.between(50, 100),
         }));
@@ -104,7 +106,8 @@ mod tests {
             (Disk, 4 * MIB, 4 * MIB + 2),
             (Descriptors, 8, 10),
             (Threads, 8, 10),
-            (Files, 96, 98),
+            (ResultFiles, 96, 98),
+            (Files, 16, 18),
         ] {
             assert!(!keeps_growing(resource, leak(missed)), "{resource:?}");
             assert!(keeps_growing(resource, leak(seen)), "{resource:?}");

@@ -91,11 +91,11 @@ impl fmt::Display for Report {
         for Count { events, seen, .. } in &self.counts {
             writeln!(f, "{seen:>9}  {events}")?;
         }
-        writeln!(f, "\n{:<22}{:>12}{:>12}{:>12}", "level in quarter", 2, 3, 4)?;
+        writeln!(f, "\n{:<23}{:>12}{:>12}{:>12}", "level in quarter", 2, 3, 4)?;
         for trend in &self.trends {
             let [early, middle, late] = trend.levels.0.map(|level| amount(trend.resource, level));
             let (process, resource) = (trend.process, trend.resource.name());
-            writeln!(f, "{process:<10}{resource:<12}{early:>12}{middle:>12}{late:>12}")?;
+            writeln!(f, "{process:<10}{resource:<13}{early:>12}{middle:>12}{late:>12}")?;
         }
         Ok(())
     }

@@ -19,6 +19,9 @@ pub(crate) enum Resource {
     Memory,
     Descriptors,
     Threads,
+    /// Result files and their indexes. Their number varies so much that it would hide a slow leak of other files.
+    ResultFiles,
+    /// All other files and folders.
     Files,
     Disk,
 }
@@ -29,7 +32,8 @@ impl Resource {
             Resource::Memory => "memory",
             Resource::Descriptors => "descriptors",
             Resource::Threads => "threads",
-            Resource::Files => "files",
+            Resource::ResultFiles => "result files",
+            Resource::Files => "other files",
             Resource::Disk => "disk",
         }
     }
@@ -57,27 +61,29 @@ impl Usage {
     }
 
     fn sample(&mut self, probe: Probe, dir: &Path) {
-        let files = self.bytes_by_inode(dir);
+        let entries = files::walk(dir);
+        let names = entries.iter().filter_map(|(path, _)| path.file_name());
+        self.file_names.extend(names.map(OsString::from));
+        // The copies of a backup share files as hard links, which count once.
+        let files = BTreeMap::from_iter(entries.iter().map(|entry| (entry.1.ino(), entry)));
+        let result_files = files.values().filter(|(path, _)| is_result_file(path)).count();
+        let blocks: u64 = files.values().map(|(_, metadata)| metadata.blocks()).sum();
         for (resource, amount) in [
             (Resource::Memory, probe.anonymous_bytes()),
             (Resource::Descriptors, probe.descriptors() as u64),
             (Resource::Threads, probe.threads()),
-            (Resource::Files, files.len() as u64),
-            (Resource::Disk, files.values().sum()),
+            (Resource::ResultFiles, result_files as u64),
+            (Resource::Files, (files.len() - result_files) as u64),
+            (Resource::Disk, blocks * BLOCK_BYTES),
         ] {
             self.samples.entry(resource).or_default().push(amount);
         }
     }
+}
 
-    /// The allocated bytes of each file and folder under `dir`. The copies of a backup share files as hard links.
-    fn bytes_by_inode(&mut self, dir: &Path) -> BTreeMap<u64, u64> {
-        let mut bytes = BTreeMap::new();
-        for (path, metadata) in files::walk(dir) {
-            bytes.insert(metadata.ino(), metadata.blocks() * BLOCK_BYTES);
-            self.file_names.extend(path.file_name().map(OsString::from));
-        }
-        bytes
-    }
+fn is_result_file(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|extension| extension == "res" || extension == "idx")
 }
 
 /// Samples one process and its directory in a thread, until it is dropped.

@@ -42,7 +42,7 @@ fn gate_a_planted_leak_fails_the_run_and_each_resource_is_named() {
     check_run(with_bug("leak"), 15, |report| {
         let failures = report.failures().join("\n");
         println!("{failures}");
-        for resource in ["memory", "descriptors", "threads", "files", "disk"] {
+        for resource in ["memory", "descriptors", "threads", "other files", "disk"] {
             assert!(failures.contains(&format!("the survivor leaks {resource}: ")));
         }
     });
