@@ -85,18 +85,24 @@ impl Deployment {
         self.backup.verify(lsn);
     }
 
-    /// Ends the nodes, and asserts that an intact backup has the keys, deadlines and results of the primary.
+    /// Ends the nodes, and asserts that each one has the keys, deadlines and results of an intact backup.
     ///
     /// It compares no records, because a copy that began after the last write has only a snapshot.
     pub(crate) fn kill_and_compare(&mut self) {
-        let primary = self.cluster.freeze_roles();
+        self.cluster.freeze_roles();
         self.verify_backup();
         self.assert_all_run();
         self.cluster.kill_together(0..3);
         if self.backup.damage.is_none() {
             let end = self.backup.pause_at_end();
-            let (original, copy) = (&self.cluster[primary].data, &self.backup.current());
-            assert_eq!(digest(copy, end), digest(original, end), "the backup differs");
+            let copy = digest(&self.backup.current(), end);
+            for (index, node) in self.cluster.nodes.iter().enumerate() {
+                assert_eq!(
+                    digest(&node.data, end),
+                    copy,
+                    "node {index} and the backup differ"
+                );
+            }
         }
     }
 }

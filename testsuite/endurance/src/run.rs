@@ -39,7 +39,7 @@ pub struct Plan {
 /// Runs `plan` in the empty directory `dir`, and prints a line for each retention.
 ///
 /// # Errors
-/// If a process exits by itself, the cluster does not recover from a fault, or the backup stays behind or differs from the primary.
+/// If a process exits by itself, the cluster does not recover from a fault, the backup stays behind, or the nodes and the backup differ at the end.
 pub fn run(plan: &Plan, dir: &Path) -> Result<Report, String> {
     let mut deployment = Deployment::start(&plan.idemd, plan.retention, dir);
     // The harness panics when it cannot continue. Nodes that are dropped in a panic would print an hour of logs.
