@@ -304,6 +304,24 @@ fn a_grant_after_an_ended_hold_has_a_higher_token() {
     }
 }
 
+/// The random search found this history: a move had made the deadline 297 ms earlier, and the second offer restored it.
+#[test]
+fn only_a_slot_move_lets_a_repeated_merge_prolong_its_own_result() {
+    let offer = |supersede: Option<&str>| Action::Merge {
+        attempt: of("a"),
+        result: Some(Payload::new("r", 1)),
+        supersede: supersede.map(str::to_owned),
+    };
+    let may_reply = |clocks, supersede, reply| {
+        let lines = [(0, 0, offer(None), "[stored]"), (1, 1, offer(supersede), reply)];
+        is_legal(clocks, &lines)
+    };
+    assert!(may_reply(Clocks::Sharded, Some("a"), "[stored]"));
+    assert!(may_reply(Clocks::Sharded, Some("a"), "[unchanged]"));
+    assert!(!may_reply(Clocks::Sharded, None, "[stored]"));
+    assert!(!may_reply(Clocks::Lagging, Some("a"), "[stored]"));
+}
+
 #[test]
 fn no_lag_of_the_clock_makes_an_operation_younger() {
     let begin = |owner, age_ms, repeat_ms| {

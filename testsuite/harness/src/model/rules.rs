@@ -53,7 +53,7 @@ pub(super) fn execute(key: &mut Key, command: &Command, now: &mut Now<'_>) -> Ex
                 supersede,
             },
             stored,
-        ) => merge(stored, attempt, result.as_ref(), supersede.as_deref()),
+        ) => merge(stored, attempt, result.as_ref(), supersede.as_deref(), now),
     }
 }
 
@@ -312,6 +312,7 @@ fn merge(
     offered: &Attempt,
     result: Option<&Payload>,
     supersede: Option<&str>,
+    now: &mut Now<'_>,
 ) -> Expected {
     let mut is_successor = false;
     if let Stored::Record(record) = stored {
@@ -330,7 +331,7 @@ fn merge(
             (Phase::Completed(_), Some(_))
                 if is_same_owner
                     && supersede == Some(&offered.owner)
-                    && !record.deadline.is_some_and(Moment::is_distant) =>
+                    && (!record.deadline.is_some_and(Moment::is_distant) || now.has_moved_earlier()) =>
             {
                 record.deadline = Some(Moment::distant(FAR_FUTURE_MS, false));
                 return Expected::words(&["stored"]);

@@ -239,6 +239,11 @@ impl Now<'_> {
             || self.has_reached(self.span, created.span.plus(ms))
     }
 
+    /// Whether a slot move has converted a Unix time that a command has stated to an earlier one.
+    pub(super) fn has_moved_earlier(&mut self) -> bool {
+        self.clocks == Clocks::Sharded && self.choices.either()
+    }
+
     fn conversion_error_ms(&self) -> i64 {
         match self.clocks {
             Clocks::Steady | Clocks::Lagging => 0,
