@@ -7,6 +7,8 @@ use std::time::Duration;
 use idem_harness::cluster::{Cluster, Network};
 use idem_harness::nodes::{Node, digest};
 use idem_harness::process::IdemdOptions;
+use idem_harness::wait::wait_until;
+use idem_harness::walctl;
 
 use crate::backup::Backup;
 
@@ -89,12 +91,11 @@ impl Deployment {
     ///
     /// It compares no records, because a copy that began after the last write has only a snapshot.
     pub(crate) fn kill_and_compare(&mut self) {
-        self.cluster.freeze_roles();
-        self.verify_backup();
+        let primary = self.cluster.freeze_roles();
+        let end = self.pause_at_common_end(primary);
         self.assert_all_run();
         self.cluster.kill_together(0..3);
-        if self.backup.damage.is_none() {
-            let end = self.backup.pause_at_end();
+        if let Some(end) = end {
             let copy = digest(&self.backup.current(), end);
             for (index, node) in self.cluster.nodes.iter().enumerate() {
                 assert_eq!(
@@ -104,6 +105,30 @@ impl Deployment {
                 );
             }
         }
+    }
+
+    /// Pauses the primary and the backup at a moment when all four logs have the same end. `None` if the backup is damaged.
+    ///
+    /// The primary writes without clients too, because records expire. A node that is only one record ahead of the backup
+    /// may already have removed the files that an earlier state needs.
+    fn pause_at_common_end(&mut self, primary: usize) -> Option<u64> {
+        let mut common_end = None;
+        wait_until("the nodes and the backup end at the same lsn", || {
+            self.verify_backup();
+            if self.backup.damage.is_some() {
+                return true;
+            }
+            self.cluster[primary].pause();
+            let end = self.backup.pause_at_end();
+            let has_end = |node: &Node| walctl::verify(&node.data).last()["end_lsn"] == end;
+            if self.cluster.nodes.iter().all(has_end) {
+                common_end = Some(end);
+            } else {
+                self.cluster[primary].resume();
+            }
+            common_end.is_some()
+        });
+        common_end
     }
 }
 
