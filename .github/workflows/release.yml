@@ -31,7 +31,7 @@ jobs:
           micromamba create --yes --prefix "$RUNNER_TEMP/helm" --channel conda-forge kubernetes-helm=4.2.0
           echo "$RUNNER_TEMP/helm/bin" >>"$GITHUB_PATH"
       - run: cargo xtask package
-      - run: packaging/check/reproducible target/package/SHA256SUMS
+      - run: packaging/check/reproducible target/package
       - run: packaging/check/wheel target/package
       - name: Call the static server from each client package
         run: |

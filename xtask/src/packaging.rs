@@ -5,7 +5,6 @@
 //! Deliberately absent: the oldest and newest versions of frameworks. They change without a commit of ours, so
 //! `.github/workflows/versions.yml` checks them every week.
 
-use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -83,7 +82,7 @@ fn run_step(step: Step) -> Result<(), Failure> {
             })
         }
         Step::Reproducible => run_script("packaging/check/reproducible", |command| {
-            command.arg(Path::new(package::OUT).join("SHA256SUMS"))
+            command.arg(package::OUT)
         }),
     }
 }
