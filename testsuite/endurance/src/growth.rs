@@ -4,6 +4,10 @@
 //! samples lie. A leak raises that level, whereas snapshots, faults and the primary's role only add peaks above it.
 //! A resource keeps growing if the last quarter's level exceeds the second quarter's by more than a tolerance.
 //!
+//! The survivor uses about 4 MiB more as the primary, and its threads for reads end only ten seconds after that role. Each quarter
+//! must therefore contain several long periods as a replica, which takes a run of an hour. In a run of ten minutes, the survivor
+//! has been the primary for nearly all of the last quarter, and the rule has reported a leak that did not exist.
+//!
 //! The rule does not ask for a rise in every quarter, because a hash table that is never pruned grows only when it doubles.
 //! Such a table gets more than twice as full between those two levels, so it always doubles between them.
 //!

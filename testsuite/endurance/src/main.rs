@@ -15,8 +15,8 @@ const RETENTIONS: u32 = 36;
 /// Runs three nodes and a backup through 36 retentions under random faults. Fails on a wrong reply, or on a leak.
 #[derive(Parser)]
 struct Flags {
-    /// The length of the run. A longer run sees slower leaks.
-    #[arg(long, value_name = "N", default_value_t = 60, value_parser = clap::value_parser!(u64).range(10..=240))]
+    /// The length of the run. A longer run sees slower leaks, and a shorter one than the default would report false ones.
+    #[arg(long, value_name = "N", default_value_t = 60, value_parser = clap::value_parser!(u64).range(60..=240))]
     minutes: u64,
     /// Selects the faults and the commands, but not the timing [default: the current time]
     #[arg(long, value_name = "N")]
