@@ -15,7 +15,7 @@ jobs:
   package:
     needs: [ci, advisories]
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 180
     # The Debian package needs this image's glibc, or a later one.
     container: rust:1.95-bookworm
     steps:
