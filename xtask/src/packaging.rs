@@ -2,8 +2,11 @@
 //!
 //! The steps share only the files in `target/package`, so a run can resume at any step.
 //!
-//! Deliberately absent: the oldest and newest versions of frameworks. They change without a commit of ours, so
-//! `.github/workflows/versions.yml` checks them every week.
+//! Deliberately absent:
+//!
+//! * The oldest and newest versions of frameworks. They change without a commit of ours, so
+//!   `.github/workflows/versions.yml` checks them every week.
+//! * A second build with the same checksums. `.github/workflows/release.yml` checks that for the files that are published.
 
 use std::process::Command;
 use std::time::Instant;
@@ -35,8 +38,6 @@ pub(crate) enum Step {
     Systemd,
     /// Build the image, and run the chart's procedures on three kubelets.
     Chart,
-    /// Build the current commit again in another folder, and compare the checksums.
-    Reproducible,
 }
 
 /// Runs the step `first` and all later ones, until one fails.
@@ -81,9 +82,6 @@ fn run_step(step: Step) -> Result<(), Failure> {
                 command.arg("check").arg(programs.path())
             })
         }
-        Step::Reproducible => run_script("packaging/check/reproducible", |command| {
-            command.arg(package::OUT)
-        }),
     }
 }
 
