@@ -4,9 +4,9 @@
 //! samples lie. A leak raises that level, whereas snapshots, faults and the primary's role only add peaks above it.
 //! A resource keeps growing if the last quarter's level exceeds the second quarter's by more than a tolerance.
 //!
-//! The survivor uses about 4 MiB more as the primary, and its threads for reads end only ten seconds after that role. Each quarter
-//! must therefore contain several long periods as a replica, which takes a run of an hour. In a run of ten minutes, the survivor
-//! has been the primary for nearly all of the last quarter, and the rule has reported a leak that did not exist.
+//! The survivor uses more memory as the primary, by up to about 5 MiB, which exceeds the tolerance. Its level is therefore that of a
+//! replica only if it has been one for a tenth of the quarter. The faults choose its role at random, so a short quarter can miss that,
+//! and the rule then reports a leak. For this reason, the program refuses a run of less than an hour.
 //!
 //! The rule does not ask for a rise in every quarter, because a hash table that is never pruned grows only when it doubles.
 //! Such a table gets more than twice as full between those two levels, so it always doubles between them.
