@@ -163,7 +163,7 @@ fn a_result_that_all_nodes_have_lost_gets_ioerr() {
     cluster
         .nodes
         .iter()
-        .for_each(|node| FileKind::Results.damage(node));
+        .for_each(|node| _ = FileKind::Results.damage(node));
     let primary = cluster.primary();
     assert_eq!(unreadable(&mut cluster[primary].client(), 0..3), [0].into());
     for other in cluster.others(primary) {
@@ -196,13 +196,13 @@ fn a_replica_rejoins_a_primary_whose_log_or_snapshot_is_damaged() {
         let primary = cluster.primary();
         let [replica, _] = cluster.others(primary);
         cluster[replica].kill();
-        kind.damage(&cluster[primary]);
+        let damaged = kind.damage(&cluster[primary]);
         if kind != FileKind::Segment {
             cluster[replica].wipe();
         }
         cluster[replica].start();
         cluster.wait_until_whole();
-        cluster[primary].scrub_until_repaired();
+        kind.scrub_under_load(&cluster[primary], damaged);
         writers
             .stop()
             .check(&mut cluster[cluster.freeze_roles()].client());
@@ -279,7 +279,7 @@ fn known_damage_outlasts_a_restart_and_keeps_the_other_nodes_in_the_cluster() {
     cluster
         .nodes
         .iter()
-        .for_each(|node| FileKind::Results.damage(node));
+        .for_each(|node| _ = FileKind::Results.damage(node));
     assert!(cluster[damaged].ask("GET op:0").starts_with("-IOERR"));
     wait_until("the file has its mark", || {
         files::tree(&cluster[damaged].data.join("results"))
@@ -320,7 +320,7 @@ fn a_copy_of_a_damaged_file_begins_the_repair_at_both_ends() {
 fn rot(node: &Node, is_hole: bool) {
     match &files::segments(&node.data)[0] {
         first if is_hole => fs::remove_file(first).unwrap(),
-        _ => FileKind::Segment.damage(node),
+        _ => _ = FileKind::Segment.damage(node),
     }
     assert!(walctl::verify(&node.data).code >= 4);
 }

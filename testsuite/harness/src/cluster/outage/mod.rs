@@ -7,7 +7,11 @@ mod flood;
 mod hosts;
 mod trial;
 
+use std::path::PathBuf;
+
 pub use self::trial::Stage;
+use crate::nodes::Node;
+use crate::wait::{wait_for_scrub, wait_until};
 
 /// The kind of file that gets a bad bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,9 +78,9 @@ pub enum Outage {
 }
 
 impl FileKind {
-    /// Flips one bit of such a file on a running node.
+    /// Flips one bit of such a file on a running node, and returns the file's path.
     #[track_caller]
-    pub fn damage(self, node: &crate::nodes::Node) {
+    pub fn damage(self, node: &Node) -> PathBuf {
         use idem_protocol::wal::{FRAME_HEADER_BYTES, SEGMENT_HEADER_BYTES};
         let (mut paths, offset) = match self {
             FileKind::Segment => (
@@ -88,10 +92,34 @@ impl FileKind {
                 (crate::files::snapshots(&node.data), 100)
             }
             FileKind::Results => {
-                crate::wait::wait_until("a result is on disk", || node.number("results_on_disk") > 0);
+                wait_until("a result is on disk", || node.number("results_on_disk") > 0);
                 (crate::files::result_files(&node.data), 30)
             }
         };
-        crate::files::flip(&paths.pop().expect("the node has such a file"), offset as u64);
+        let path = paths.pop().expect("the node has such a file");
+        crate::files::flip(&path, offset as u64);
+        path
+    }
+
+    /// Like [`Node::scrub_until_repaired`], for a node with writers. `damaged` is the result of [`FileKind::damage`].
+    ///
+    /// Writers make files obsolete: each dead result file causes two snapshots within a second. The node can thus remove
+    /// the damaged file before scrubbing reaches it. The fault has then not happened, so this function damages another file.
+    #[track_caller]
+    pub fn scrub_under_load(self, node: &Node, mut damaged: PathBuf) {
+        wait_for_scrub("the node has found a damaged file", || {
+            node.try_ask("CONFIG SET scrub-interval-seconds 1");
+            // A repair removes the file too, but only after it has counted the damage. The count is therefore read last.
+            let is_gone = !damaged.exists();
+            let Some(found) = node.try_info("damaged_files_found") else {
+                return false;
+            };
+            if is_gone && found == "0" {
+                println!("{} was removed before scrubbing reached it", damaged.display());
+                damaged = self.damage(node);
+            }
+            found != "0"
+        });
+        node.scrub_until_repaired();
     }
 }

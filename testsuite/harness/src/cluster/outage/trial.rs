@@ -239,7 +239,7 @@ impl Trial {
 
 /// Flips a bit, runs `step`, and lets scrubbing run until the file is replaced.
 fn damage_and_repair(cluster: &Cluster, victim: usize, kind: FileKind, step: impl FnOnce(&Cluster)) {
-    kind.damage(&cluster[victim]);
+    let damaged = kind.damage(&cluster[victim]);
     step(cluster);
-    cluster[victim].scrub_until_repaired();
+    kind.scrub_under_load(&cluster[victim], damaged);
 }
