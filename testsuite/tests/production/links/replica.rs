@@ -178,8 +178,9 @@ fn links_can_end_at_any_moment_of_a_full_copy() {
     let first = Node::primary(site.options());
     write_kib(&first, 256);
     assert_eq!(first.ask("SAVE"), "OK");
-    let [second, replica] = [(); 2].map(|()| Node::replica(first.address, site.options()));
+    let [mut second, replica] = [(); 2].map(|()| Node::replica(first.address, site.options()));
     second.promote();
+    second.remove_replicaof();
     let (mut primaries, mut rng) = ([first, second], Rng::new(site.dir.seed()));
     primaries.iter().for_each(|primary| write_kib(primary, 256));
     let follow = |primary: &Node| {
