@@ -160,10 +160,9 @@ fn a_result_that_all_nodes_have_lost_gets_ioerr() {
     // The damage depends on the role of each node, so the roles must stay.
     let cluster = Cluster::three(&patient());
     fill_all(&cluster, 3);
-    cluster
-        .nodes
-        .iter()
-        .for_each(|node| _ = FileKind::Results.damage(node));
+    for node in &cluster.nodes {
+        FileKind::Results.damage(node);
+    }
     let primary = cluster.primary();
     assert_eq!(unreadable(&mut cluster[primary].client(), 0..3), [0].into());
     for other in cluster.others(primary) {
@@ -276,10 +275,9 @@ fn known_damage_outlasts_a_restart_and_keeps_the_other_nodes_in_the_cluster() {
             .exists()
     });
     // No node can supply the result, so the repair does not end.
-    cluster
-        .nodes
-        .iter()
-        .for_each(|node| _ = FileKind::Results.damage(node));
+    for node in &cluster.nodes {
+        FileKind::Results.damage(node);
+    }
     assert!(cluster[damaged].ask("GET op:0").starts_with("-IOERR"));
     wait_until("the file has its mark", || {
         files::tree(&cluster[damaged].data.join("results"))
@@ -318,9 +316,10 @@ fn a_copy_of_a_damaged_file_begins_the_repair_at_both_ends() {
 
 /// Destroys the first record of a stopped node, or removes its log.
 fn rot(node: &Node, is_hole: bool) {
-    match &files::segments(&node.data)[0] {
-        first if is_hole => fs::remove_file(first).unwrap(),
-        _ => _ = FileKind::Segment.damage(node),
+    if is_hole {
+        fs::remove_file(&files::segments(&node.data)[0]).unwrap();
+    } else {
+        FileKind::Segment.damage(node);
     }
     assert!(walctl::verify(&node.data).code >= 4);
 }
