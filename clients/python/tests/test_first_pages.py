@@ -1,4 +1,4 @@
-"""The examples of docs/how-it-works.md, docs/guides/clients.md and docs/guides/http.md."""
+"""The examples of docs/how-it-works.md, docs/guides/worker.md and docs/guides/http.md."""
 
 import sys
 import time
@@ -36,7 +36,7 @@ def test_a_late_delivery_asks_the_bank(server, monkeypatch):
     bank = SimpleNamespace(charge=never, find_charge=lambda reference: RECEIPT)
     monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(bank=bank, queue=None))
     late = SimpleNamespace(id="1001", card="visa", cents=2000, shipped_at=time.time() - 10 * 86_400)
-    assert load(server, "docs/guides/clients.md", "worker.py", "late.py", order=late).receipt == RECEIPT
+    assert load(server, "docs/guides/worker.md", "worker.py", "late.py", order=late).receipt == RECEIPT
 
 
 def test_the_route_charges_once(monkeypatch):
@@ -78,7 +78,7 @@ def test_a_failed_insert_after_the_call_is_repeated_without_a_charge(server, mon
     bank, db, queue = Mock(Declined=PermissionError), Mock(), Mock()
     bank.charge.side_effect, db.insert_payment.side_effect = [RECEIPT], [ConnectionError, None]
     monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(bank=bank, queue=queue))
-    worker = vars(load(server, "docs/guides/clients.md", "worker.py", db=db, order=order(1002)))
+    worker = vars(load(server, "docs/guides/worker.md", "worker.py", db=db, order=order(1002)))
     code = example("charge_and_row.py", "", page="docs/guides/ask-or-repeat.md")
     with pytest.raises(ConnectionError):
         exec(code, worker)

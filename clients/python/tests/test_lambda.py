@@ -1,4 +1,4 @@
-"""The handler of docs/guides/clients.md, in a process that is frozen between calls and killed in one, as on Lambda."""
+"""The handler of docs/guides/worker.md, in a process that is frozen between calls and killed in one, as on Lambda."""
 
 import json
 import signal
@@ -46,7 +46,7 @@ class Sandbox:
 
     def __init__(self, url, database):
         # The handler uses the bank and the resolver of the page's worker.
-        code = "".join(example(name, url, page="docs/guides/clients.md") for name in ("worker.py", "handler.py"))
+        code = "".join(example(name, url, page="docs/guides/worker.md") for name in ("worker.py", "handler.py"))
         code = code.replace("settle_for=5", "settle_for=0.5")
         command = [sys.executable, "-c", SHOP + code + RUNTIME, url, database]
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)

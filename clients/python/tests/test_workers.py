@@ -39,7 +39,7 @@ def test_the_first_call(server, capsys):
     assert f"```text\n{capsys.readouterr().out}```" in (ROOT / "clients/python/README.md").read_text()
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/guides/clients.md"])
+@pytest.mark.parametrize("page", ["README.md", "docs/guides/worker.md"])
 def test_the_first_pages_have_the_same_worker(page):
     assert example("worker.py", "URL", page=page) == example("worker.py", "URL")
 
