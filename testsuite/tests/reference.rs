@@ -35,5 +35,5 @@ fn the_manual_lists_the_commands() {
     let rows = families
         .into_iter()
         .map(|(family, names)| [family.to_owned(), names.join(", ")]);
-    check_table("reference/protocol.md", "commands", ["family", "commands"], rows);
+    check_table("reference/commands.md", "commands", ["family", "commands"], rows);
 }

@@ -1,4 +1,4 @@
-//! Goal: `limit::call` follows the formulas in docs/reference/protocol.md, and every refusal reports the shortest sufficient
+//! Goal: `limit::call` follows the formulas in docs/reference/commands.md, and every refusal reports the shortest sufficient
 //! wait.
 //!
 //! Method: compare all short call sequences with a model that lists every call and finds waits by brute force. Property

@@ -1,4 +1,4 @@
-//! Goal: the transition functions match the tables in docs/reference/protocol.md, and no call sequence breaks their guarantees.
+//! Goal: the transition functions match the tables in docs/reference/idem.md, and no call sequence breaks their guarantees.
 //!
 //! Method: for every stored record and argument, exactly one table row must apply and match the function. Then run
 //! every sequence of five calls over two fingerprints, two owners, two results and expiry.

@@ -680,7 +680,7 @@ fn a_first_log_is_refused_if_the_bucket_has_a_copy_or_cannot_tell() {
 
 /// The variable of the guide's table that has this name.
 fn documented(name: &str) -> (&str, &'static str) {
-    let guide = include_str!("../../../docs/guides/region-loss.md");
+    let guide = include_str!("../../../docs/guides/backup.md");
     let (_, rest) = guide.split_once(&format!("`{name}=")).unwrap();
     (name, rest.split_once('`').unwrap().0)
 }

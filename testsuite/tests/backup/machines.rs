@@ -29,7 +29,6 @@ pub(super) fn block(name: &str) -> String {
             "guides/repair.md",
             "guides/restore.md",
             "guides/undo-a-deletion.md",
-            "guides/region-loss.md",
             "guides/replication.md",
         ]
         .iter()
