@@ -1,11 +1,11 @@
-//! Runs every `console` block of the README, the runbook and the guides on logs and recovery, and compares the output.
+//! Runs the `console` blocks that read a prepared log, in README and in the guides, and compares the output.
 //!
 //! * `$ walctl …` is a command. Its stdout and then its stderr follow. A last line such as `[exit code 4]` reports a failure.
 //! * `[…]` matches any text in a line, and `...` matches any lines.
 //! * Absolute paths are mapped into a temporary directory.
-//! * `<!-- log: torn, clean at /backup/idemd -->` installs fixtures for the next block. Without such a comment, a block
-//!   continues with the files of the previous one.
-//! * The `sh` blocks need servers. `idemctl/tests/idemctl/incident.rs` and `testsuite/tests/backup` run them.
+//! * `<!-- log: torn, clean at /backup/idemd -->` installs fixtures for the block below it. After `<!-- log: same -->`,
+//!   a block continues with the files of the previous one.
+//! * A block without such a comment needs servers, and `testsuite/guides/transcript.py` runs it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,52 +16,23 @@ use crate::support::fixtures;
 const DATA: &str = "/var/lib/idemd";
 
 #[test]
-fn every_runbook_command_prints_the_documented_output() {
-    check_text(&read("docs/guides/runbook.md"), 1);
-}
-
-#[test]
-fn every_recovery_command_prints_the_documented_output() {
-    check_text(&read("docs/guides/repair.md"), 1);
-    check_text(&read("docs/guides/restore.md"), 1);
-}
-
-#[test]
-fn every_command_for_reading_a_log_prints_the_documented_output() {
-    check_text(&read("docs/guides/read-a-log.md"), 6);
-}
-
-#[test]
-fn every_command_of_the_readme_prints_the_documented_output() {
-    let readme = read("README.md");
-    let mut sections = readme.split("\n## ");
-    check_text(
-        sections
-            .find(|section| section.starts_with("The promise"))
-            .unwrap(),
-        3,
-    );
-}
-
-fn read(page: &str) -> String {
-    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page)).unwrap()
-}
-
-fn check_text(text: &str, blocks_min: usize) {
-    let blocks = parse(text).unwrap_or_else(|error| panic!("{error}"));
-    assert!(
-        blocks.len() >= blocks_min,
-        "only {} blocks were found",
-        blocks.len()
-    );
-    let mut failures = Vec::new();
-    let mut root = FakeRoot::new();
-    for block in &blocks {
-        if let Err(failure) = run(block, &mut root) {
-            failures.push(failure);
+fn every_command_on_a_prepared_log_prints_the_documented_output() {
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let guides = std::fs::read_dir(repository.join("docs/guides")).unwrap();
+    let pages = guides.map(|entry| entry.unwrap().path());
+    let (mut failures, mut block_count) = (Vec::new(), 0);
+    for page in pages.chain([repository.join("README.md")]) {
+        let text = std::fs::read_to_string(&page).unwrap();
+        let mut root = FakeRoot::new();
+        for block in parse(&text).unwrap_or_else(|error| panic!("{}: {error}", page.display())) {
+            block_count += 1;
+            if let Err(failure) = run(&block, &mut root) {
+                failures.push(format!("{}: {failure}", page.display()));
+            }
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(block_count >= 10, "only {block_count} blocks were found");
 }
 
 /// A fenced block with its fixtures and commands.
@@ -81,7 +52,6 @@ struct RunbookCommand {
 
 fn parse(text: &str) -> Result<Vec<Block>, String> {
     let mut blocks = Vec::new();
-    let mut logs = None;
     let mut open: Option<Block> = None;
     let mut lines = text.lines().enumerate();
     while let Some((index, line)) = lines.next() {
@@ -89,21 +59,14 @@ fn parse(text: &str) -> Result<Vec<Block>, String> {
         let Some(block) = &mut open else {
             if let Some(comment) = line.strip_prefix("<!-- log: ") {
                 let names = comment.strip_suffix(" -->");
-                logs = Some(parse_logs(
-                    names.ok_or(format!("line {number}: an open comment"))?,
-                ));
-            } else if line == "```console" {
+                let names = names.ok_or(format!("line {number}: an open comment"))?;
+                if lines.next().is_none_or(|(_, line)| line != "```console") {
+                    return Err(format!("line {number}: no console block follows"));
+                }
                 open = Some(Block {
-                    logs: logs.take(),
+                    logs: (names != "same").then(|| parse_logs(names)),
                     commands: Vec::new(),
                 });
-            } else if line == "```sh" || line == "```acl" {
-                // Other tests run these.
-                lines
-                    .find(|(_, line)| *line == "```")
-                    .ok_or("a block is not closed")?;
-            } else if line.starts_with("```") {
-                return Err(format!("line {number}: a block that nothing tests"));
             }
             continue;
         };
@@ -276,15 +239,25 @@ fn an_incorrect_page_fails() {
         let mut root = FakeRoot::new();
         blocks.iter().try_for_each(|block| run(block, &mut root))
     };
+    let same = "<!-- log: same -->\n";
     let verify = "<!-- log: killed -->\n```console\n$ walctl verify /var/lib/idemd\n";
     let good = format!("{verify}CLEAN: the log is valid[…]\n...\n```\n");
     assert_eq!(check(&good), Ok(()));
     for (text, words) in [
-        ("```console\n```\n".to_owned(), "without a command"),
-        ("```console\nCLEAN\n```\n".to_owned(), "output without a command"),
-        ("```\n$ walctl --version\n```\n".to_owned(), "nothing tests"),
-        ("```console\n$ walctl --version\n".to_owned(), "not closed"),
-        ("```console\n$ rm -r /\n```\n".to_owned(), "rm is not run here"),
+        (format!("{same}```console\n```\n"), "without a command"),
+        (
+            format!("{same}```console\nCLEAN\n```\n"),
+            "output without a command",
+        ),
+        (
+            format!("{same}```\n$ walctl --version\n```\n"),
+            "no console block",
+        ),
+        (format!("{same}```console\n$ walctl --version\n"), "not closed"),
+        (
+            format!("{same}```console\n$ rm -r /\n```\n"),
+            "rm is not run here",
+        ),
         (
             format!("{verify}CLEAN: the log is complete[…]\n...\n```\n"),
             "CLEAN: the log is valid",

@@ -1,0 +1,33 @@
+# The shell into which transcript.py types a page's commands. It runs as root of its own namespaces, and $1 has the page's scenes.
+# shellcheck shell=bash
+set -e
+ip link set lo up
+for n in {1..9}; do ip address add "10.0.0.$n/32" dev lo; done
+for path in /var/lib /var/backups /mnt; do
+    mkdir -p "..$path"
+    mount --bind "..$path" "$path"
+done
+set +e
+
+# stands_for SHOWN REAL: later commands get the time or id REAL where the page has SHOWN.
+stands_for() { printf '\x1f%s\x1f%s\x1f' "$1" "$2"; }
+
+# wait_until COMMAND…: repeats the command until it succeeds. transcript.py has the timeout.
+wait_until() { until "$@" >/dev/null 2>&1; do sleep 0.05; done; }
+
+# prints TEXT COMMAND…: the output of the command contains TEXT. The exit code is ignored.
+prints() { [[ $("${@:2}" 2>&1) == *"$1"* ]]; }
+
+# serve PORT FLAG…: starts a server, and waits until it answers. Its log is PORT.log.
+serve() {
+    idemd --port "$@" >>"$1.log" 2>&1 &
+    wait_until prints PONG redis-cli -p "$1" PING
+}
+
+# shellcheck disable=SC1090
+[ ! -e "$1" ] || source "$1"
+
+while IFS= read -r -d '' -u "$KEYBOARD" typed; do
+    eval "$typed"
+    printf '\x1e%s\x1e' $?
+done

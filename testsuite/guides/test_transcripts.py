@@ -1,0 +1,61 @@
+"""Every `console` block of the repository shows what its commands really print. transcript.py has the rules."""
+
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from transcript import ROOT, Command, Mismatch, check, compare, steps
+
+
+def pages():
+    listed = subprocess.run(["git", "ls-files", "*.md"], cwd=ROOT, capture_output=True, text=True, check=True)
+    for page in listed.stdout.split():
+        if any(isinstance(step, Command) for step in steps((ROOT / page).read_text())):
+            yield page
+
+
+@pytest.fixture(scope="module")
+def runs(request):
+    """Starts the selected pages side by side, because they mostly wait for servers."""
+    selected = [test.callspec.params["page"] for test in request.session.items if "page" in test.fixturenames]
+    with ThreadPoolExecutor(4) as pool:
+        yield {page: pool.submit(check, ROOT / page) for page in selected}
+
+
+@pytest.mark.parametrize("page", list(pages()))
+def test_the_commands_print_what_the_page_shows(runs, page):
+    runs[page].result()
+
+
+@pytest.mark.parametrize(
+    ("shown", "printed", "is_equal"),
+    [
+        ("", "", True),
+        ("", "a warning", False),
+        ("a", "", False),
+        ("a  b", "a    b\n\n", True),
+        ("20 added", "21 added", False),
+        ("took 3s", "took 1m 12s", True),
+        ("took 3s", "took long", False),
+        ("at 2027-01-31T14:05:00Z", "at 2030-12-01T09:00:01.250Z", True),
+        ("a […] c", "a b b c", True),
+        ("a […] c", "a b\nb c", False),
+        ("a\n...\nc", "a\nb\nb\nc", True),
+        ("...\nb", "a\nb\na", False),
+    ],
+)
+def test_only_the_varying_values_may_differ(shown, printed, is_equal):
+    assert (compare(shown.splitlines(), printed) is not None) == is_equal
+
+
+@pytest.mark.parametrize("block", ["$ echo a\nb", "$ echo a >&2", "$ false", "$ true\n[exit code 1]", "$ exit", "a"])
+def test_a_wrong_page_fails(tmp_path, block):
+    (tmp_path / "wrong.md").write_text(f"```console\n{block}\n```\n")
+    with pytest.raises(Mismatch):
+        check(tmp_path / "wrong.md")
+
+
+def test_a_later_command_gets_the_real_id(tmp_path):
+    shown = "4eac14dd130b3546aaff298ceeadc34b"
+    (tmp_path / "id.md").write_text(f"```console\n$ md5sum </dev/null | cut -c-32 | tee id\n{shown}\n$ grep -c {shown} id\n1\n```\n")
+    check(tmp_path / "id.md")
