@@ -1,4 +1,4 @@
-//! Keeps the generated tables of the manuals equal to the code.
+//! Keeps the generated parts of the manuals equal to the code.
 
 use std::fs::File;
 use std::io::{Read, Seek, Write};
@@ -18,6 +18,13 @@ pub fn check_table<const N: usize>(
         + &"|---".repeat(N)
         + "|\n"
         + &rows.into_iter().map(line).collect::<String>();
+    check_section(page, name, &table);
+}
+
+/// Asserts that `docs/PAGE` has exactly `text` between `<!-- generated: NAME -->` and `<!-- end -->`, each of which is a line.
+/// With `IDEM_BLESS=1`, writes it there.
+#[track_caller]
+pub fn check_section(page: &str, name: &str, text: &str) {
     let is_blessing = crate::env::number("IDEM_BLESS", 0) == 1;
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../docs")
@@ -29,23 +36,24 @@ pub fn check_table<const N: usize>(
         .expect("the page exists");
     // Two tests can share a page.
     file.lock().expect("the page can be locked");
-    let mut text = String::new();
-    file.read_to_string(&mut text).expect("the page is UTF-8");
+    let mut content = String::new();
+    file.read_to_string(&mut content).expect("the page is UTF-8");
     let marker = format!("<!-- generated: {name} -->\n");
-    let begin = text.find(&marker).expect("the page has the marker") + marker.len();
-    let end = begin + text[begin..].find("<!-- end -->").expect("the table has an end");
+    let begin = content.find(&marker).expect("the page has the marker") + marker.len();
+    let length = content[begin..].find("<!-- end -->");
+    let end = begin + length.expect("the section has an end");
     if !is_blessing {
         assert!(
-            text[begin..end] == table,
-            "docs/{page} is outdated; IDEM_BLESS=1 writes this table:\n{table}"
+            content[begin..end] == *text,
+            "docs/{page} is outdated; IDEM_BLESS=1 writes this text:\n{text}"
         );
         return;
     }
-    text.replace_range(begin..end, &table);
+    content.replace_range(begin..end, text);
     let written = file
         .set_len(0)
         .and_then(|()| file.rewind())
-        .and_then(|()| file.write_all(text.as_bytes()));
+        .and_then(|()| file.write_all(content.as_bytes()));
     written.expect("the page is writable");
 }
 
