@@ -10,6 +10,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use idem_harness::docs::matches;
+
 use crate::support::fixtures;
 
 /// The default path of a fixture.
@@ -183,54 +185,7 @@ fn run(block: &Block, root: &mut FakeRoot) -> Result<(), String> {
     Ok(())
 }
 
-fn matches(expected: &[String], found: &[String]) -> bool {
-    match expected.split_first() {
-        None => found.is_empty(),
-        Some((line, rest)) if line == "..." => (0..=found.len()).any(|from| matches(rest, &found[from..])),
-        Some((line, rest)) => found
-            .split_first()
-            .is_some_and(|(first, others)| is_line(line, first) && matches(rest, others)),
-    }
-}
-
-fn is_line(pattern: &str, line: &str) -> bool {
-    match pattern.split_once("[…]") {
-        None => pattern == line,
-        Some((start, rest)) => line.strip_prefix(start).is_some_and(|line| {
-            let ends = line.char_indices().map(|(at, _)| at).chain([line.len()]);
-            ends.into_iter().any(|at| is_line(rest, &line[at..]))
-        }),
-    }
-}
-
 // The harness must be able to fail.
-
-fn lines(text: &str) -> Vec<String> {
-    text.lines().map(str::to_owned).collect()
-}
-
-#[test]
-fn wildcards_match_text_and_lines() {
-    for (expected, found, is_same) in [
-        ("", "", true),
-        ("a", "a", true),
-        ("a", "b", false),
-        ("a", "a\nb", false),
-        ("a\nb", "a", false),
-        ("lsn […], […] records", "lsn 7, 12 records", true),
-        ("lsn […]", "lsn ", true),
-        ("[…]ä", "ää", true),
-        ("lsn […] records", "lsn 7 record", false),
-        ("...", "", true),
-        ("...\nb", "a\na\nb", true),
-        ("...\nb", "a\nb\na", false),
-        ("a\n...\nc", "a\nb\nb\nc", true),
-        ("a\n...\nc", "b\nc", false),
-    ] {
-        let (expected, found) = (lines(expected), lines(found));
-        assert_eq!(matches(&expected, &found), is_same, "{expected:?} and {found:?}");
-    }
-}
 
 #[test]
 fn an_incorrect_page_fails() {

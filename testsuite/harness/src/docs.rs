@@ -91,3 +91,56 @@ pub fn check_chart_options<'a>(program: &str, names: impl IntoIterator<Item = &'
     let known = std::fs::read_to_string(&path).expect("the chart has the list");
     assert_eq!(known, list, "{path} is outdated; IDEM_BLESS=1 writes it");
 }
+
+/// Whether the lines `found` are those that a page shows. `[…]` matches any text in a line, and `...` matches any lines.
+pub fn matches(expected: &[String], found: &[String]) -> bool {
+    match expected.split_first() {
+        None => found.is_empty(),
+        Some((line, rest)) if line == "..." => (0..=found.len()).any(|from| matches(rest, &found[from..])),
+        Some((line, rest)) => found
+            .split_first()
+            .is_some_and(|(first, others)| is_line(line, first) && matches(rest, others)),
+    }
+}
+
+fn is_line(pattern: &str, line: &str) -> bool {
+    match pattern.split_once("[…]") {
+        None => pattern == line,
+        Some((start, rest)) => line.strip_prefix(start).is_some_and(|line| {
+            let ends = line.char_indices().map(|(at, _)| at).chain([line.len()]);
+            ends.into_iter().any(|at| is_line(rest, &line[at..]))
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::matches;
+
+    fn lines(text: &str) -> Vec<String> {
+        text.lines().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn wildcards_match_text_and_lines() {
+        for (expected, found, is_same) in [
+            ("", "", true),
+            ("a", "a", true),
+            ("a", "b", false),
+            ("a", "a\nb", false),
+            ("a\nb", "a", false),
+            ("lsn […], […] records", "lsn 7, 12 records", true),
+            ("lsn […]", "lsn ", true),
+            ("[…]ä", "ää", true),
+            ("lsn […] records", "lsn 7 record", false),
+            ("...", "", true),
+            ("...\nb", "a\na\nb", true),
+            ("...\nb", "a\nb\na", false),
+            ("a\n...\nc", "a\nb\nb\nc", true),
+            ("a\n...\nc", "b\nc", false),
+        ] {
+            let (expected, found) = (lines(expected), lines(found));
+            assert_eq!(matches(&expected, &found), is_same, "{expected:?} and {found:?}");
+        }
+    }
+}
