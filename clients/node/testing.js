@@ -15,7 +15,7 @@ const OUTER_FILTER =
   "Middleware or an error handler outside idempotent(…) probably needs a value that only the handler sets, or the class of its error. " +
   "Move it inside.";
 const SECOND_RUN = "the route is repeatable, but a second run of its handler";
-const SEE_RECIPE = 'See "The recipe" in docs/guides/ask-or-repeat.md';
+const SEE_RECIPE = 'See "Make the work safe to repeat" in docs/guides/ask-or-repeat.md';
 
 /** Accepts a response of `fetch` or of supertest. */
 async function read(response, { ignore, replayHeader }) {

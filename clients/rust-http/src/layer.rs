@@ -186,7 +186,8 @@ impl<S: Store> Builder<S> {
     /// attempt may have charged, so nothing frees the key, and only a 2xx or a 402 is stored. The client then gets the layer's
     /// 409 in place of any other 4xx, except 401, 408 and 429.
     ///
-    /// Follow "The recipe" in `docs/guides/ask-or-repeat.md`, and check the handler with [`Retry`](crate::testing::Retry).
+    /// Follow "Make the work safe to repeat" in `docs/guides/ask-or-repeat.md`, and check the
+    /// handler with [`Retry`](crate::testing::Retry).
     pub fn repeatable(mut self, repeatable: bool) -> Self {
         self.settings.repeatable.is_on = repeatable;
         self

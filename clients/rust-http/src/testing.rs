@@ -49,7 +49,7 @@ use tower_service::Service;
 
 use crate::key::IDEMPOTENCY_KEY;
 
-const RECIPE: &str = "See \"The recipe\" in docs/guides/ask-or-repeat.md";
+const RECIPE: &str = "See \"Make the work safe to repeat\" in docs/guides/ask-or-repeat.md";
 
 /// Sends one request several times with a new key.
 #[must_use = "call `assert_idempotent`"]

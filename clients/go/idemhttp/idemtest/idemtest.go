@@ -42,7 +42,7 @@ type Options struct {
 const (
 	uncovered   = "the route is probably not covered by the middleware"
 	outerFilter = "middleware outside probably depends on the handler, which a replay skips; move that middleware inside"
-	seeRecipe   = `See "The recipe" in docs/guides/ask-or-repeat.md`
+	seeRecipe   = `See "Make the work safe to repeat" in docs/guides/ask-or-repeat.md`
 )
 
 // AssertIdempotent sends the request twice with a new key, and fails the test unless the second response is a replay of the first.

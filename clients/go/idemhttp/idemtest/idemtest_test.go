@@ -151,7 +151,7 @@ func withExecutor(s *shop, id string) (int, string) {
 }
 
 func TestRepeatableHandlerRunsAgain(t *testing.T) {
-	const anotherEffect = `had another effect. Give the provider the derived id as its idempotency key, and write rows under that id. See "The recipe"`
+	const anotherEffect = `had another effect. Give the provider the derived id as its idempotency key, and write rows under that id. See "Make the work safe to repeat"`
 	repeatable := idemhttp.Config{Repeatable: true}
 	encrypted := idemhttp.Config{Repeatable: true, KeyRing: h.Must(idemd.ReadKeyFile(h.KeyFile(t)))}
 	for name, c := range map[string]struct {

@@ -18,7 +18,7 @@ Send: TypeAlias = Callable[[dict[str, str]], Any]
 
 _OUTER_FILTER = "a middleware or decorator outside the adapter may need a value that only the handler sets"
 _SECOND_RUN = "the route is repeatable, but a second run of its handler"
-_RECIPE = 'See "The recipe" in docs/guides/ask-or-repeat.md'
+_RECIPE = 'See "Make the work safe to repeat" in docs/guides/ask-or-repeat.md'
 
 
 def assert_idempotent(

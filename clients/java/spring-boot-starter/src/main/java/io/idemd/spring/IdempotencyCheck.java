@@ -46,7 +46,7 @@ public final class IdempotencyCheck<R> {
     private static final String MARKER = "Idempotent-Replayed";
     private static final String OUTER_FILTER = " A filter or an interceptor outside probably depends on the handler."
             + " Move that code into the controller or a ResponseBodyAdvice.";
-    private static final String RECIPE = " See \"The recipe\" in docs/guides/ask-or-repeat.md";
+    private static final String RECIPE = " See \"Make the work safe to repeat\" in docs/guides/ask-or-repeat.md";
 
     private record Response(int status, boolean isReplay, String location, byte[] body) {
         /** {@code header} returns null for a missing header. */
