@@ -7,7 +7,6 @@
   <version>0.5.0</version>
   <packaging>pom</packaging>
   <name>idemd-parent</name>
-  <url>${repository.url}</url>
   <description>The Java libraries for idemd</description>
   <licenses>
     <license>
@@ -20,13 +19,8 @@
   <developers>
     <developer>
       <name>The idemd authors</name>
-      <url>${repository.url}</url>
     </developer>
   </developers>
-  <scm child.scm.url.inherit.append.path="false" child.scm.connection.inherit.append.path="false">
-    <url>${repository.url}</url>
-    <connection>scm:git:${repository.url}</connection>
-  </scm>
 
   <modules>
     <module>core</module>
@@ -36,7 +30,6 @@
   </modules>
 
   <properties>
-    <repository.url>https://idemd.example/idemd</repository.url>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <maven.compiler.release>17</maven.compiler.release>
     <maven.compiler.parameters>true</maven.compiler.parameters>

@@ -2,15 +2,16 @@
 //!
 //! The pages are written for GitHub, and lie all over the repository. This task copies them into one folder in the same
 //! layout, so their relative links still work. It also copies the examples and configuration files that they link.
-//! Any other link, such as one to a folder, becomes a link to the repository.
+//! Any other link, such as one to a folder, would be dead on the site, so only its text remains.
 //!
 //! Deliberately absent: a check of the links, which `cargo xtask tidy` makes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
+use std::ops::Range;
 use std::process::Command;
 
-use pulldown_cmark::{Event, LinkType, Tag};
+use pulldown_cmark::{Event, Tag, TagEnd};
 
 use crate::binaries::{stdout_of, workspace};
 use crate::failure::Failure;
@@ -20,7 +21,6 @@ use crate::tidy::{Repository, follow, parse};
 const HOME: &str = "README.md";
 const CONTENTS: &str = "docs/README.md";
 const OUT: &str = "target/site";
-const SOURCE_URL: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main");
 
 pub(crate) fn run() -> Result<(), Failure> {
     if Command::new("mdbook").arg("--version").output().is_err() {
@@ -44,7 +44,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     stage("src/SUMMARY.md", site.summary.as_bytes())?;
     for file in &site.files {
         let bytes = match repository.text(file) {
-            Some(text) if file.ends_with(".md") => site.with_source_urls(file, text).into_bytes(),
+            Some(text) if file.ends_with(".md") => site.without_dead_links(file, text).into_bytes(),
             _ => fs::read(root.join(file)).map_err(Failure::io(file))?,
         };
         stage(&format!("src/{file}"), &bytes)?;
@@ -96,25 +96,25 @@ impl Site {
             files.insert(file.to_owned());
         }
         for page in files.clone().iter().filter(|file| file.ends_with(".md")) {
-            let linked = links(repository.text(page).unwrap_or_default()).into_values();
-            let targets = linked.filter_map(|link| follow(page, &link));
+            let linked = links(repository.text(page).unwrap_or_default()).into_iter();
+            let targets = linked.filter_map(|link| follow(page, &link.destination));
             files.extend(targets.filter(|file| !file.ends_with(".md") && repository.text(file).is_some()));
         }
         Ok(Site { summary, files })
     }
 
-    /// The `text` of `page`, in which each link to a file outside the site leads to the repository.
-    fn with_source_urls(&self, page: &str, text: &str) -> String {
+    /// The `text` of `page`, in which each link to a file outside the site is replaced by its label.
+    fn without_dead_links(&self, page: &str, text: &str) -> String {
         let mut rewritten = text.to_owned();
         // Going backwards keeps the remaining offsets valid.
-        for (start, link) in links(text).into_iter().rev() {
-            let (path, _) = link.split_once('#').unwrap_or((&link, ""));
+        for link in links(text).into_iter().rev() {
+            let (path, _) = link
+                .destination
+                .split_once('#')
+                .unwrap_or((&link.destination, ""));
             let is_relative = !path.is_empty() && !path.contains(':');
-            if is_relative
-                && let Some(target) = follow(page, path)
-                && !self.files.contains(&target)
-            {
-                rewritten.replace_range(start..start + path.len(), &format!("{SOURCE_URL}/{target}"));
+            if is_relative && follow(page, path).is_some_and(|target| !self.files.contains(&target)) {
+                rewritten.replace_range(link.whole, &text[link.label]);
             }
         }
         rewritten
@@ -129,28 +129,32 @@ fn list_item(line: &str) -> Option<(&str, &str, &str)> {
     indent.trim().is_empty().then_some((indent, title, link))
 }
 
-/// The destination of each link, by its byte offset in `text`.
-fn links(text: &str) -> BTreeMap<usize, String> {
-    let parser = parse(text);
-    let mut spans = Vec::new();
-    for (_, definition) in parser.reference_definitions().iter() {
-        spans.push((definition.span.clone(), definition.dest.to_string()));
-    }
-    for (event, span) in parser.into_offset_iter() {
-        if let Event::Start(Tag::Link {
-            link_type: LinkType::Inline,
-            dest_url,
-            ..
-        }) = event
-        {
-            spans.push((span, dest_url.into_string()));
+/// The ranges are byte offsets in the page.
+struct Link {
+    whole: Range<usize>,
+    /// The text between the first pair of brackets.
+    label: Range<usize>,
+    destination: String,
+}
+
+fn links(text: &str) -> Vec<Link> {
+    let mut links = Vec::new();
+    let mut open: Option<Link> = None;
+    for (event, span) in parse(text).into_offset_iter() {
+        match (event, &mut open) {
+            (Event::Start(Tag::Link { dest_url, .. }), _) => {
+                open = Some(Link {
+                    label: span.start + 1..span.start + 1,
+                    whole: span,
+                    destination: dest_url.into_string(),
+                });
+            }
+            (Event::End(TagEnd::Link), _) => links.extend(open.take()),
+            (_, Some(link)) => link.label.end = span.end,
+            (_, None) => {}
         }
     }
-    // The link's text can repeat the destination, so the search begins at the end.
-    spans
-        .into_iter()
-        .filter_map(|(span, link)| Some((span.start + text[span].rfind(&link)?, link)))
-        .collect()
+    links
 }
 
 #[cfg(test)]
@@ -190,10 +194,13 @@ mod tests {
     fn only_links_that_leave_the_site_change() {
         let site = site(LIST).unwrap();
         let inside = "[a](../docs/a.md#x) [b](#x) [f](example.go) [c](https://a.example) [d](../docs/images/a.svg) `[e](main.go)`";
-        assert_eq!(site.with_source_urls("go/README.md", inside), inside);
+        assert_eq!(site.without_dead_links("go/README.md", inside), inside);
         assert_eq!(
-            site.with_source_urls("go/README.md", "[main.go#L3](main.go#L3) [b]\n\n[b]: ../go/"),
-            format!("[main.go#L3]({SOURCE_URL}/go/main.go#L3) [b]\n\n[b]: {SOURCE_URL}/go")
+            site.without_dead_links(
+                "go/README.md",
+                "[the `main` *file*](main.go#L3) [b]\n\n[b]: ../go/"
+            ),
+            "the `main` *file* b\n\n[b]: ../go/"
         );
     }
 }

@@ -9,7 +9,6 @@
   </parent>
   <artifactId>idemd-core</artifactId>
   <name>idemd-core</name>
-  <url>${repository.url}</url>
   <description>Runs work once per key, with idemd as the store</description>
 
   <dependencies>

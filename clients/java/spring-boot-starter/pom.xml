@@ -9,7 +9,6 @@
   </parent>
   <artifactId>idemd-spring-boot-starter</artifactId>
   <name>idemd-spring-boot-starter</name>
-  <url>${repository.url}</url>
   <description>@Idempotent for Spring Boot 3.5 and 4</description>
 
   <dependencyManagement>

@@ -8,7 +8,6 @@ use crate::failure::Failure;
 
 pub(super) struct Originals {
     version: String,
-    url: String,
     maven_group: String,
     go_module: String,
     /// The path in go.mod. Go's compiler rejects an import that differs from it.
@@ -30,7 +29,6 @@ impl Originals {
         let in_use = go_mod.lines().find_map(|line| line.strip_prefix("module "));
         Ok(Originals {
             version: get("package", "version")?,
-            url: get("package", "repository")?,
             maven_group: get("metadata", "maven-group")?,
             go_module: get("metadata", "go-module")?,
             go_module_in_use: in_use
@@ -60,7 +58,6 @@ impl Originals {
                 "clients/node/package.json" => ("\"version\": \"", &self.version, '"'),
                 "packaging/helm/Chart.yaml" if line.starts_with("version") => (" ", &self.version, '\n'),
                 _ if line.contains("${") => return None,
-                "clients/java/pom.xml" if line.contains("<repository.url>") => (">", &self.url, '<'),
                 _ if names_our_artifact(index + 1) => ("<groupId>", &self.maven_group, '<'),
                 _ if names_our_artifact(index.checked_sub(1)?) => ("<version>", &self.version, '<'),
                 _ => return None,
@@ -116,7 +113,6 @@ mod tests {
         let old = Originals::read(&repository).unwrap();
         let new = Originals {
             version: "9.8.7".into(),
-            url: "https://other.example".into(),
             maven_group: "example.other".into(),
             go_module: "other.example/go".into(),
             go_module_in_use: old.go_module_in_use,
@@ -127,7 +123,6 @@ mod tests {
             ("packaging/helm/Chart.yaml", old.version.clone()),
             ("clients/java/", format!(">{}<", old.version)),
             ("clients/java/", format!(">{}<", old.maven_group)),
-            ("clients/java/", old.url),
             ("clients/go/idemgin/go.mod", format!(" v{}\n", old.version)),
             ("testsuite/conformance/apps/go/", old.go_module.clone()),
             ("clients/go/", old.go_module),
