@@ -2,11 +2,12 @@
 
 import json
 import re
+import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from support import until
+from support import PATIENCE, ROOT, until
 
 from guides import DAY, load, run_until_killed, running, save
 from provider import OUTAGE, charge, charges, new_order
@@ -49,6 +50,15 @@ def next_dead_letter(queues):
         return delivery and (properties.headers["error"].partition("(")[0], body.decode())
 
     return until(poll)
+
+
+def test_the_worker_prints_what_the_page_shows(server, queues):
+    for block in ["provider.py", "send.py"]:
+        save("queue-worker.md", block, server)
+    subprocess.run([sys.executable, "send.py"], check=True, timeout=PATIENCE)
+    with open("printed", "w") as printed, running(sys.executable, "-u", "worker.py", stdout=printed):
+        assert next_dead_letter(queues)[0] == "ConflictError"
+    assert f"```text\n{Path('printed').read_text()}```" in (ROOT / "docs/guides/queue-worker.md").read_text()
 
 
 @pytest.mark.parametrize("moment", ["before_charge", "after_charge"])

@@ -1,4 +1,4 @@
-// Charges each order once, with StackExchange.Redis. ../README.md describes the input and the environment.
+// Charges each order once, with StackExchange.Redis. docs/guides/redis-driver.md describes the input and the environment.
 using System.Diagnostics;
 using System.Security.Cryptography;
 using System.Text;

@@ -19,16 +19,21 @@ DAY = 86_400
 AUTHORIZED = {"declined": False}
 
 
+def block(name, url):
+    """The tests provide the shop, and load all blocks into one module."""
+    return re.sub(r"from (shop|ledger) import .*", "", example(name, url, page=PAGE))
+
+
 def load(server, *names, **module):
     for name in names:
-        exec(example(name, server.url, page=PAGE).replace("hold=30", "hold=2"), module)
+        exec(block(name, server.url).replace("hold=30", "hold=2"), module)
     return SimpleNamespace(**module)
 
 
 def load_in_memory(*names, **module):
     module["store"] = idemd.MemoryStore()
     for name in names:
-        exec(re.sub(r'Store\("URL"\)|"URL"', "store", example(name, "URL", page=PAGE)), module)
+        exec(re.sub(r'Store\("URL"\)|"URL"', "store", block(name, "URL")), module)
     return SimpleNamespace(**module)
 
 
@@ -158,7 +163,8 @@ def test_an_operator_resolves_the_receipt_and_a_retry_finishes(server, providers
         shop.pay(order)
     with pytest.raises(idemd.AbandonedError):
         retry(lambda: shop.pay(order))
-    script = re.search(r"```sh\n(.*?)```", (ROOT / PAGE).read_text(), re.DOTALL)[1].replace("7379", str(server.port))
+    commands = re.findall(r"^\$ ((?:idemctl|echo) .*)", (ROOT / PAGE).read_text(), re.MULTILINE)
+    script = "\n".join(commands).replace(":1002", ":1001").replace("7379", str(server.port))
     path = {"PATH": str(Path(os.environ["IDEMD"]).parent)}
     assert b"payments:receipt:1001" in subprocess.check_output(["/bin/sh", "-ec", script], env=path, cwd=tmp_path)
     assert shop.pay(order) == AUTHORIZED
