@@ -1,6 +1,6 @@
 package main
 
-// This file is the specification: the tables of IDEM in docs/reference/commands.md, for one key.
+// This file is the specification: the tables of IDEM in docs/reference/idem.md, for one key.
 // It has no clock, because every hold and every retention outlasts the run.
 
 import (

@@ -49,7 +49,7 @@ impl Payload {
     }
 }
 
-/// The arguments of BEGIN after the owner. `docs/reference/commands.md` explains them.
+/// The arguments of BEGIN after the owner. `docs/reference/idem.md` explains them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields have the names of the options")]
 pub struct Begin {

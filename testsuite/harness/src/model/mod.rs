@@ -11,7 +11,7 @@
 //! A feature that the model and the workload know thus meets the faults and the other features. Each test chooses its [`Keys`].
 //! Only the kill loop has all of them, so a prefix's limit and the edits of strings meet no failover here.
 //!
-//! The model is a second implementation of `docs/reference/commands.md`, for one key. **It shares no rule with the product,**
+//! The model is a second implementation of `docs/reference/idem.md`, for one key. **It shares no rule with the product,**
 //! and imports only the decoder of replies, because a shared mistake would be invisible.
 //!
 //! | file | subject |

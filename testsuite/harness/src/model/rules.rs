@@ -1,4 +1,4 @@
-//! What each command does to its key, in the order of `docs/reference/commands.md`.
+//! What each command does to its key, as `docs/reference/idem.md` and `commands.md` specify it.
 
 use super::command::{
     Action, Attempt, Begin, Command, DISTANT_PAST_MS, FAR_FUTURE_MS, MERGED_TTL_MS, Payload,
