@@ -1,7 +1,180 @@
 # Prometheus alert rules for idemd. docs/guides/monitoring.md has the scrape configuration.
 # Each cluster, or primary with its replicas, needs its own job whose name begins with `idemd`.
+#
+# Rules that call for the same first action share a name and their texts, and the label `cause` tells them apart.
+# A test generates docs/guides/alerts.md from the annotations, so the page and the notifications say the same:
+#   summary      one line with the affected node or job       risk       what is at risk
+#   condition    when this rule fires                         action     what to do first
+#   description  what happened                                procedure  where the further steps are, if there are any
+#   docs         the alert's entry on that page
 groups:
-  - name: idemd
+  - name: idemd-operations
+    interval: 15s
+    rules:
+      # With key-prefixes, the label `prefix` lets Alertmanager route this rule and IdemPrefixLimit to a team.
+      # Operations whose records may be lost are left to IdemOperationsInDoubt. A retry often resolves an abandoned operation, so
+      # the rule waits. It sees only a count, and thus also fires if different operations are abandoned at every scrape for that long.
+      - alert: IdemAbandonedOperations
+        expr: max by (job, prefix) ((idem_prefix_abandoned_records - idem_prefix_forgotten_records) or on (job, instance) (idem_abandoned_records - idem_forgotten_records) or on (job, instance) idem_abandoned_records) > 0
+        for: 15m
+        labels: { severity: warning, cause: waiting }
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} operations{{ with $labels.prefix }} with the prefix {{ . }}{{ end }} whose workers died or outlived their hold."
+          condition: At least one operation is abandoned.
+          <<: &IdemAbandonedOperations
+            description: |
+              A worker began an operation, and stored no result within its hold, the time that it had asked for. The worker may have died
+              before or after the charge, so idemd answers every retry with `abandoned` until it is told what happened.
+            risk: |
+              The order is delayed until the operation is resolved. Some records also expire while they wait, which is the default for
+              HTTP requests. The next retry then runs the operation again, and may charge the card twice.
+            action: |
+              List the abandoned operations. Those that expire first are at the top.
+
+              ```sh
+              idemctl pending 10.0.0.1:6379 --abandoned
+              ```
+
+              If the cause is `expiring`, gain a day with `idemctl resolve 10.0.0.1:6379 --prefix '' --postpone 1d`. Then ask the payment
+              provider about each operation.
+            procedure: |
+              [Operations are stuck](docs/guides/runbook.md#operations-are-stuck) shows how to store the provider's answers. For thousands
+              of operations, see [A provider was down](docs/guides/runbook.md#a-provider-was-down).
+            docs: docs/guides/alerts.md#idemabandonedoperations
+
+      - alert: IdemAbandonedOperations
+        expr: min by (job) (idem_abandoned_time_left_seconds) < 3600
+        labels: { severity: critical, cause: expiring }
+        annotations:
+          summary: "{{ $labels.job }} has an abandoned operation that expires in {{ $value | humanizeDuration }}, and can then run again."
+          condition: The record of an abandoned operation expires in less than an hour.
+          <<: *IdemAbandonedOperations
+
+      # A restart resets the counter, and a restore is a restart. `increase` can miss the operations before the first scrape.
+      - alert: IdemOperationsInDoubt
+        expr: max by (job) (increase(idem_begins_in_doubt_total[10m]) > 0 or (idem_begins_in_doubt_total > 0 and idem_uptime_seconds < 600) or idem_forgotten_records > 0)
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} reports operations as abandoned, because their records may have expired or been lost."
+          condition: Such an operation is waiting, or one has arrived in the last 10 minutes.
+          description: |
+            A worker has asked about an order for which the server has no record. The order's creation time (`created_at`) is so early
+            that the server cannot rule out an earlier run, so it reports the operation as abandoned. Either the order is older than the
+            server's horizon, the time before which its records may be incomplete, or the order's record could have expired by now.
+          risk: |
+            These orders do not run. They wait until your code or an operator has asked the payment provider. If records were really
+            lost, a caller that sends no `created_at` is not stopped, and runs its operation again.
+          action: |
+            Ask the server for its horizon, and read the column `CAUSE`:
+
+            ```sh
+            idemctl horizon 10.0.0.1:6379
+            ```
+
+            * With `new_deployment`, the horizon is the first start of a new server, which cannot know what became of older orders. If
+              none of them has run anywhere, not even in your code from before idemd, run `idemctl horizon 10.0.0.1:6379 --clear`. Each
+              order then runs at its next delivery. If some may have run, leave the horizon, and ask the provider about each order. If
+              the server should not be new, it has started on an empty directory, so stop it and check its volume.
+            * With another cause, such as `restore` or `promotion`, that event may have lost the last records. Do not clear the horizon,
+              because the lost operations would run again.
+            * If the server has no horizon, or the orders are younger than it, they arrive so late that their results may have expired.
+              Look for a backlog or a replayed topic, and consider [a longer retention](docs/reference/server.md#a-longer-retention).
+          procedure: |
+            After a loss, follow [After a restore](docs/guides/runbook.md#after-a-restore).
+            [Operations are stuck](docs/guides/runbook.md#operations-are-stuck) shows how to store the provider's answers.
+          docs: docs/guides/alerts.md#idemoperationsindoubt
+
+      # Records that expire during a downtime are counted before the first scrape, so `increase` can miss them.
+      - alert: IdemPossibleDuplicates
+        expr: max by (job) (increase(idem_expired_pending_records_total[10m]) > 0 or (idem_expired_pending_records_total > 0 and idem_uptime_seconds < 600))
+        labels: { severity: warning, cause: expired }
+        annotations:
+          summary: "{{ $labels.job }} has operations that expired without a result, so they can run again."
+          condition: An operation has expired without a result in the last 10 minutes.
+          <<: &IdemPossibleDuplicates
+            description: |
+              An operation has lost its protection before its result was stored. With the cause `expired`, its record expired while it was
+              still pending. With `refused`, a worker sent its result after the record had expired, or after another worker or an operator
+              had decided the operation.
+            risk: |
+              The first attempt may have charged the card, and a retry may charge it again, or has already done so.
+            action: |
+              Find the keys, and look for two charges of each at the payment provider. The server logs the keys that have expired:
+
+              ```sh
+              journalctl --unit idemd --grep 'a pending operation has expired'
+              ```
+
+              The server does not log a refused result, but the libraries do, for example as `The work ran, but its result was dropped`,
+              so search the workers' logs too. To prevent the next case, turn on `keep_unresolved` in the library, which stops pending
+              records from expiring, and [check the hold](docs/guides/worker.md#choosing-the-arguments).
+            docs: docs/guides/alerts.md#idempossibleduplicates
+
+      - alert: IdemPossibleDuplicates
+        expr: increase(idem_completes_total{outcome="refused"}[10m]) > 0
+        labels: { severity: warning, cause: refused }
+        annotations:
+          summary: "{{ $labels.instance }} refused results, so operations may run twice."
+          condition: The server has refused a result in the last 10 minutes.
+          <<: *IdemPossibleDuplicates
+
+      - alert: IdemOperationsDestroyed
+        expr: max by (job) (increase(idem_destroyed_records_total[10m]) > 0 or (idem_destroyed_records_total > 0 and idem_uptime_seconds < 600))
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has lost operations to DEL, SET, EXPIRE, PERSIST or a flush, so they can run again."
+          condition: A command has destroyed a record in the last 10 minutes.
+          description: |
+            A client has removed or changed the records of operations with an ordinary Redis command, such as `DEL`, `SET`, `EXPIRE`,
+            `PERSIST` or `FLUSHALL`. A cleanup script is the usual cause.
+          risk: |
+            The server no longer knows that these operations have run, so a retry can charge each card again.
+          action: |
+            Find the user, its address and the keys in the primary's log, and stop that client:
+
+            ```sh
+            journalctl --unit idemd --grep destroyed
+            ```
+
+            Then bring the records back soon, because a node holds only its recent history.
+          procedure: |
+            [Undo a deletion](docs/guides/undo-a-deletion.md) brings them back with `walctl merge --undelete-since`, while the servers
+            keep running.
+          docs: docs/guides/alerts.md#idemoperationsdestroyed
+
+      - alert: IdemPrefixLimit
+        expr: max by (job, prefix) (idem_prefix_pending_operations / (idem_prefix_pending_limit > 0)) > 0.85
+        labels: { severity: warning, cause: near }
+        annotations:
+          summary: "The prefix {{ $labels.prefix }} of {{ $labels.job }} uses more than 85% of its limit on pending operations."
+          condition: A prefix uses more than 85% of its limit.
+          <<: &IdemPrefixLimit
+            description: |
+              The option `key-prefixes` limits how many operations of one team may be pending, and the team in the label `prefix` is near
+              or at its limit. Usually its provider is down, so that each attempt leaves an abandoned operation behind.
+            risk: |
+              At the limit, the team's new operations get the error `OOM`, and do not run. Its running operations still finish, and other
+              teams are not affected.
+            action: |
+              List the abandoned operations, and let the team resolve its own. If there are few, the team has outgrown its limit, so raise
+              it.
+
+              ```sh
+              idemctl pending 10.0.0.1:6379 --abandoned
+              ```
+            procedure: |
+              [A prefix has reached its limit](docs/guides/teams.md#a-prefix-has-reached-its-limit) shows both.
+            docs: docs/guides/alerts.md#idemprefixlimit
+
+      - alert: IdemPrefixLimit
+        expr: sum by (job, prefix) (increase(idem_prefix_outcomes_total{outcome="limited"}[5m])) > 0
+        labels: { severity: critical, cause: reached }
+        annotations:
+          summary: "{{ $labels.job }} refuses new operations with the prefix {{ $labels.prefix }}, because too many are pending."
+          condition: The server has refused an operation at the limit in the last 5 minutes.
+          <<: *IdemPrefixLimit
+
+  - name: idemd-nodes
     interval: 15s
     rules:
       - alert: IdemDown
@@ -10,31 +183,63 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer scrapes."
-          description: Check the machine and the service log, and follow the runbook if the exit code is 3.
+          condition: Prometheus cannot scrape the node.
+          description: |
+            The server has exited, its machine is down, or Prometheus cannot reach its metrics port.
+          risk: |
+            If this was the only server or the primary of a pair, no operation can begin. A cluster continues without one node, but
+            stops at the next failure. A crash loses no acknowledged record.
+          action: |
+            Read the end of the server's log, which says why it has exited:
 
-      - alert: IdemBlocked
-        expr: idem_healthy == 0
-        for: 30s
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} has a blocked core loop."
-          description: Check the disk and swap activity, then restart the server.
+            ```sh
+            journalctl --unit idemd --lines 20
+            ```
 
-      - alert: IdemNotReady
-        expr: idem_ready == 0
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} is not ready."
-          description: Request /readyz and look up its reason in docs/guides/monitoring.md.
+            Correct that cause, and run `systemctl start idemd`. Do not start a former primary whose replica has been promoted
+            meanwhile, because you would have two primaries.
+          procedure: |
+            [The server does not start](docs/guides/troubleshooting.md#the-server-does-not-start) explains the messages. If a primary's
+            machine is lost, [promote its replica](docs/guides/replication.md#promote-a-replica).
+          docs: docs/guides/alerts.md#idemdown
 
       - alert: IdemNoPrimary
         expr: max by (job) (up{job=~"idemd.*"}) unless on (job) (idem_ready == 1 and on (job, instance) idem_role{role="primary"} == 1)
         for: 30s
-        labels: { severity: critical }
+        labels: { severity: critical, cause: not-ready }
         annotations:
           summary: "{{ $labels.job }} has no ready primary."
-          description: Bring back a majority of a cluster, or the replicas that sync-replicas requires; otherwise restart the primary or promote a replica.
+          condition: No node of the job is a ready primary.
+          <<: &IdemNoPrimary
+            description: |
+              No server accepts writes, either for all keys or for those of one shard. A cluster has lost two of its three nodes, a
+              primary is down, or a primary is missing a replica that its option `sync-replicas` requires.
+            risk: |
+              Workers get errors, and begin no work, so payments are delayed but not repeated. A worker that has already charged a card
+              keeps trying to store its result, so do not restart the workers.
+            action: |
+              Ask all nodes what is missing, and bring those nodes back with their data:
+
+              ```sh
+              idemctl status 10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379
+              ```
+
+              If the cause is `slots` and every shard is healthy, the shards cannot reach each other, so check their peer ports and their
+              secret.
+            procedure: |
+              If the nodes cannot return, [promote the replica](docs/guides/replication.md#promote-a-replica) of a pair,
+              [form a new cluster](docs/guides/repair.md#the-last-directory-of-a-cluster) from the last node, or
+              [replace the lost shard](docs/guides/restore.md#a-shard-is-lost).
+            docs: docs/guides/alerts.md#idemnoprimary
+
+      - alert: IdemNoPrimary
+        expr: max by (job) (idem_shard_slots_down) > 0
+        for: 1m
+        labels: { severity: warning, cause: slots }
+        annotations:
+          summary: "{{ $labels.job }} sees no primary for {{ $value }} slots."
+          condition: A shard sees no primary for some slots, the parts into which shards divide the keys.
+          <<: *IdemNoPrimary
 
       - alert: IdemTwoPrimaries
         expr: count by (job) (idem_ready == 1 and on (job, instance) idem_role{role="primary"} == 1) > 1
@@ -42,129 +247,383 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has several primaries, so operations can run twice."
-          description: Stop the old primary, then follow "Promote a replica" in docs/guides/replication.md.
+          condition: More than one node of the job is a ready primary.
+          description: |
+            Two servers both accept writes. If you have promoted a replica, even days ago, the old primary has come back, for example
+            because its machine was rebooted. It does not know of the promotion, so it serves its old data to every client that still
+            has its address. The alert also fires if one Prometheus job lists unrelated servers, which then only need separate jobs.
+          risk: |
+            Neither server sees the other's records, so each can let a worker charge the same order. Each may also have results that the
+            other is missing, so **do not delete either data directory, and do not make either server a replica yet.**
+          action: |
+            Stop the old primary, and copy its records into the promoted server:
 
-      # With key-prefixes, the label `prefix` lets Alertmanager route this alert and the next two to a team.
-      # Forgotten operations are left to IdemOperationsInDoubt. A retry often heals an abandoned operation, so the alert waits.
-      # It sees only a count, and thus also fires if different operations are abandoned at every scrape for that long.
-      - alert: IdemAbandonedOperations
-        expr: max by (job, prefix) ((idem_prefix_abandoned_records - idem_prefix_forgotten_records) or on (job, instance) (idem_abandoned_records - idem_forgotten_records) or on (job, instance) idem_abandoned_records) > 0
-        for: 15m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.job }} has {{ $value }} operations{{ with $labels.prefix }} with the prefix {{ . }}{{ end }} whose workers died or outlived their hold."
-          description: Run `idemctl status ADDR --user NAME`, and follow "Operations are stuck" in runbook.md.
+            1. Run `idemctl status 10.0.0.1:6379,10.0.0.2:6379` with both addresses. It reports `several-primaries`, with a sentence
+               such as `10.0.0.2:6379 was promoted 1d ago`. If that was your last promotion, this server stays, and the other one is the
+               old primary. If you are not sure, run `redis-cli -h 10.0.0.1 INFO | grep wal_recovered_epoch` for each server. The one
+               with the higher number before the slash was promoted last, and stays.
+            2. On the old primary's machine, run `systemctl disable --now idemd`, so that it also stays stopped after a reboot.
+            3. On that machine, run `walctl merge /var/lib/idemd --to 10.0.0.2:6379`. It shows a preview, asks, and adds the records
+               that only the old primary has. Until then, a retry of those operations can run again, so pause the workers if you can.
+            4. Check each key that the merge lists as `may have run twice` with the payment provider, and refund any second charge.
+            5. Point all clients and the backup at the promoted server.
+          procedure: |
+            [Promote a replica](docs/guides/replication.md#promote-a-replica) shows how the old machine becomes a replica with an empty
+            directory. With [`sync-replicas`](docs/guides/replication.md#choose-sync-replicas), an old primary that returns cannot
+            serve.
+          docs: docs/guides/alerts.md#idemtwoprimaries
 
-      - alert: IdemPrefixNearLimit
-        expr: max by (job, prefix) (idem_prefix_pending_operations / (idem_prefix_pending_limit > 0)) > 0.85
-        labels: { severity: warning }
-        annotations:
-          summary: "The prefix {{ $labels.prefix }} of {{ $labels.job }} uses more than 85% of its limit on pending operations."
-          description: Follow "A prefix has reached its limit" in teams.md.
-
-      - alert: IdemPrefixAtLimit
-        expr: sum by (job, prefix) (increase(idem_prefix_outcomes_total{outcome="limited"}[5m])) > 0
+      - alert: IdemReplicaAhead
+        expr: idem_replica_ahead == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} refuses new operations with the prefix {{ $labels.prefix }}, because too many are pending."
-          description: Follow "A prefix has reached its limit" in teams.md.
+          summary: "{{ $labels.instance }} is ahead of its primary, which has lost records. It keeps its data, and does not follow."
+          condition: A replica has records that its primary is missing.
+          description: |
+            The primary has lost records that its replica still has, usually because it has started on an empty directory or on an old
+            copy. The replica keeps its data, and has stopped following the primary.
+          risk: |
+            Without `sync-replicas`, the primary keeps serving, and lets the lost operations run again. The replica may have their only
+            copy, so do not empty its directory or send it `REPLICAOF` with an address.
+          action: |
+            Unless you have restored the primary on purpose, stop it with `systemctl disable --now idemd`. Then promote the replica,
+            here 10.0.0.2:
 
-      - alert: IdemAbandonedOperationsExpireSoon
-        expr: min by (job) (idem_abandoned_time_left_seconds) < 3600
+            ```sh
+            redis-cli -h 10.0.0.2 REPLICAOF NO ONE
+            ```
+
+            Without `sync-replicas`, the stopped primary has new records of its own, so merge its directory into the promoted server.
+          procedure: |
+            [A replica is ahead](docs/guides/replication.md#a-replica-is-ahead) has all steps, and a way to keep the primary instead.
+          docs: docs/guides/alerts.md#idemreplicaahead
+
+      - alert: IdemClusterConflict
+        expr: idem_cluster_state{state="conflict"} == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} has an abandoned operation without KEEP, which can run again in {{ $value | humanizeDuration }}."
-          description: Resolve it now, or gain time with `idemctl resolve ADDR --user NAME --prefix '' --postpone 1d`.
+          summary: "{{ $labels.instance }} has acknowledged records that its cluster is missing."
+          condition: A node is in the state `conflict`.
+          description: |
+            One node has acknowledged records that the rest of its cluster is missing, for example because other nodes have started on
+            old copies of their directories.
+          risk: |
+            The cluster does not know those operations, so their retries can run again right now. This node may have their only copy.
+          action: |
+            Stop the applications, and then this node. Keep the data directories of all nodes.
 
-      # A restart resets the counter, and a restore is a restart. `increase` can miss the doubts before the first scrape.
-      - alert: IdemOperationsInDoubt
-        expr: max by (job) (increase(idem_begins_in_doubt_total[10m]) > 0 or (idem_begins_in_doubt_total > 0 and idem_uptime_seconds < 600) or idem_forgotten_records > 0)
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.job }} gets operations whose records may have expired or been lost."
-          description: Run `idemctl horizon ADDR --user NAME`, and follow "After a restore" in runbook.md.
+            ```sh
+            systemctl stop idemd
+            ```
+          procedure: |
+            [A node reports conflict](docs/guides/runbook.md#a-node-reports-conflict) copies its records into the cluster.
+          docs: docs/guides/alerts.md#idemclusterconflict
 
-      # Records that expire during a downtime are counted before the first scrape, so `increase` can miss them.
-      - alert: IdemPendingOperationsExpired
-        expr: max by (job) (increase(idem_expired_pending_records_total[10m]) > 0 or (idem_expired_pending_records_total > 0 and idem_uptime_seconds < 600))
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.job }} has operations that expired without a result, so they can run again."
-          description: Find their keys with "has expired" in the server's log, and check them for duplicates.
-
-      - alert: IdemOperationsDestroyed
-        expr: max by (job) (increase(idem_destroyed_records_total[10m]) > 0 or (idem_destroyed_records_total > 0 and idem_uptime_seconds < 600))
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.job }} has lost operations to DEL, SET, EXPIRE, PERSIST or a flush, so they can run again."
-          description: Find the user and the keys with "destroyed" in the server's log, and run `walctl merge --undelete-since` on a node's own directory, which undoes all but SET, and lists the keys that SET has overwritten. After a flush, it usually names the backup for a second run. See undo-a-deletion.md.
-
-      - alert: IdemRefusedCompletions
-        expr: increase(idem_completes_total{outcome="refused"}[10m]) > 0
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} refused results, so operations may run twice."
-          description: Check those operations for duplicates, and raise the TTL and the hold above the longest handler time.
-
-      - alert: IdemDiskFull
-        expr: idem_wal_disk_full == 1
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} cannot allocate or write its log."
-          description: Free or add disk space, or lower wal-keep-bytes, but never delete files in wal/ or snap/.
-
-      - alert: IdemResultDiskFull
-        expr: idem_result_disk_full == 1
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} has no disk space for more results, so it takes no new operations."
-          description: Add disk space or wait for records to expire, but never delete files in results/.
-
-      - alert: IdemUnreadableResults
-        expr: increase(idem_result_read_errors_total[10m]) > 0
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} cannot read stored results, so their keys get IOERR."
-          description: List the keys with `walctl verify`, then follow "A key gets IOERR" in docs/guides/runbook.md.
-
-      - alert: IdemDamageFound
-        expr: increase(idem_damaged_files_found_total[1h]) > 0 or idem_damaged_files > 0
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} has found a damaged file."
-          description: Check the disk, and check the backup with `walctl verify --max-age 5m`.
-
-      # A node's age is +Inf until a backup confirms a state to it, so neither a failover nor a restart ends this alert.
-      - alert: IdemBackupStale
-        expr: max by (job) (up{job=~"idemd.*"}) unless on (job) idem_backup_age_seconds < 120
-        for: 3m
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.job }} has no current backup, so a restore would forget operations."
-          description: Read `journalctl --unit 'idemd-backup@*'` on the backup machine, and follow "The backup is stale" in runbook.md.
-
-      - alert: IdemDiskAlmostFull
-        expr: idem_disk_available_bytes / idem_disk_size_bytes < 0.15
+      - alert: IdemDegraded
+        expr: idem_ready == 0
         for: 5m
-        labels: { severity: warning }
+        labels: { severity: warning, cause: not-ready }
         annotations:
-          summary: "{{ $labels.instance }} has less than 15% free disk space."
-          description: Add disk space or wait for records to expire, and check that snapshots succeed.
+          summary: "{{ $labels.instance }} is not ready."
+          condition: A node answers `/readyz` with an error.
+          <<: &IdemDegraded
+            description: |
+              A node is missing, or is running without doing its part. As long as a primary serves, the applications notice nothing.
+            risk: |
+              The next failure may stop the service. A replica that does not follow is also missing the newest records, so its promotion
+              would lose them.
+            action: |
+              Ask all nodes for their state. idemctl prints each problem with its cause, and with a line `Next:` that says what to do.
+              Restart no healthy node until the problem has ended.
 
-      - alert: IdemDiskFrozen
+              ```sh
+              idemctl status 10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379
+              ```
+            procedure: |
+              The reasons are explained for [a replica](docs/guides/replication.md#when-a-replica-does-not-follow), for
+              [a cluster's node](docs/guides/cluster.md#when-a-node-is-not-ok), and for
+              [`/readyz`](docs/guides/monitoring.md#when-a-node-is-not-ready).
+            docs: docs/guides/alerts.md#idemdegraded
+
+      - alert: IdemDegraded
+        expr: idem_replica_link_up == 0
+        for: 2m
+        labels: { severity: warning, cause: link-down }
+        annotations:
+          summary: "{{ $labels.instance }} does not follow its primary."
+          condition: A replica does not follow its primary.
+          <<: *IdemDegraded
+
+      - alert: IdemDegraded
+        expr: max by (job) (idem_cluster_voters_down) > 0 or min by (job) (idem_cluster_voters) < 3
+        for: 2m
+        labels: { severity: warning, cause: node-missing }
+        annotations:
+          summary: "{{ $labels.job }} is missing a node, so another failure may stop it."
+          condition: A node of a cluster is unreachable, or the cluster has fewer than three nodes.
+          <<: *IdemDegraded
+
+      - alert: IdemDegraded
+        expr: idem_cluster_healthy == 0
+        for: 2m
+        labels: { severity: warning, cause: disk }
+        annotations:
+          summary: "{{ $labels.instance }} has a problem with its disk."
+          condition: A node of a cluster reports a fault of its disk.
+          <<: *IdemDegraded
+
+      - alert: IdemStalled
+        expr: idem_healthy == 0
+        for: 30s
+        labels: { severity: critical, cause: blocked }
+        annotations:
+          summary: "{{ $labels.instance }} is running, but executes no commands."
+          condition: The server fails `/healthz`, because its main thread does not run.
+          <<: &IdemStalled
+            description: |
+              The server's process is running, but makes no progress. Usually its disk has stopped answering, or its machine is swapping.
+            risk: |
+              idemd replies only after a record is on disk, so the clients of a stalled primary wait and time out. No acknowledged record
+              is lost. A cluster replaces a stalled primary by itself, but a pair does not.
+            action: |
+              Look for disk errors in the kernel's log, and for swapping in the columns `si` and `so` of `vmstat`:
+
+              ```sh
+              journalctl --dmesg --lines 50
+              vmstat 1 5
+              ```
+
+              If the machine is healthy, restart the server with `systemctl restart idemd`. Otherwise move the primary to another machine.
+            procedure: |
+              [Promote a replica](docs/guides/replication.md#promote-a-replica) moves the primary of a pair.
+            docs: docs/guides/alerts.md#idemstalled
+
+      - alert: IdemStalled
         expr: idem_wal_write_wait_seconds > 5
-        labels: { severity: critical }
+        labels: { severity: critical, cause: disk }
         annotations:
           summary: "{{ $labels.instance }} has a log write that does not finish."
-          description: Check the kernel log and the volume, and move the primary to another machine.
+          condition: A write to the log has waited for more than 5 seconds.
+          <<: *IdemStalled
 
-      - alert: IdemSlowSyncs
+      - alert: IdemSlowNode
         expr: histogram_quantile(0.99, rate(idem_wal_sync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning, cause: syncs }
+        annotations:
+          summary: "{{ $labels.instance }} needs more than 100 ms for 1% of its syncs."
+          condition: More than 1% of the writes to the disk take over 100 ms.
+          <<: &IdemSlowNode
+            description: |
+              A node's disk or network cannot keep up with the load, or pauses from time to time.
+            risk: |
+              Replies take longer, and each election pauses the writes. If the index stays behind, new operations will have to wait. A
+              replica that lags is missing the newest records, so do not promote it.
+            action: |
+              Find the slow node with `idemctl status 10.0.0.1:6379`. On its machine, look for a busy disk and for packet loss to the
+              other nodes:
+
+              ```sh
+              iostat -x 1 5
+              ping -c 100 -i 0.2 10.0.0.2
+              ```
+
+              Move other programs off that disk, or use a faster one. The index also needs free space. If the primary of a cluster has the
+              slow link, `idemctl failover 10.0.0.1:6379` moves its role. If elections come from pauses that are normal for your machines,
+              raise `failover-timeout-ms`.
+            procedure: |
+              [Slow nodes](docs/guides/cluster.md#slow-nodes) explains what a cluster does by itself, and the setting for a node in
+              another region.
+            docs: docs/guides/alerts.md#idemslownode
+
+      - alert: IdemSlowNode
+        expr: max by (job, address) (max_over_time(idem_cluster_node_slow[1m])) == 1
+        for: 2m
+        labels: { severity: warning, cause: member }
+        annotations:
+          summary: "{{ $labels.address }} is slower than the other nodes of {{ $labels.job }}."
+          condition: One node of a cluster is much slower than the others.
+          <<: *IdemSlowNode
+
+      - alert: IdemSlowNode
+        expr: avg_over_time(idem_cluster_ack_delay_seconds[2m]) > 0.2
+        for: 5m
+        labels: { severity: warning, cause: commits }
+        annotations:
+          summary: "{{ $labels.instance }} waits more than 200 ms for its members."
+          condition: A cluster's primary waits more than 200 ms for the other nodes.
+          <<: *IdemSlowNode
+
+      - alert: IdemSlowNode
+        expr: idem_replica_lag_seconds > 5 and idem_replica_link_up == 1
+        for: 2m
+        labels: { severity: warning, cause: lag }
+        annotations:
+          summary: "{{ $labels.instance }} is more than 5 seconds behind its primary."
+          condition: A connected replica is more than 5 seconds behind its primary.
+          <<: *IdemSlowNode
+
+      - alert: IdemSlowNode
+        expr: max by (job) (idem_cluster_epoch - min_over_time(idem_cluster_epoch[15m])) > 3
+        labels: { severity: warning, cause: elections }
+        annotations:
+          summary: "{{ $labels.job }} had more than three elections in 15 minutes."
+          condition: A cluster has had more than three elections in 15 minutes.
+          <<: *IdemSlowNode
+
+      - alert: IdemSlowNode
+        expr: idem_index_files > 32
+        for: 30m
+        labels: { severity: warning, cause: index }
+        annotations:
+          summary: "{{ $labels.instance }} merges its index too slowly, so BEGIN will soon wait."
+          condition: More than 32 index files are waiting to be merged.
+          <<: *IdemSlowNode
+
+      - alert: IdemClockAhead
+        expr: idem_clock_ahead_seconds > 60
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} needs more than 100 ms for 1% of its syncs."
-          description: Move other writers off this disk, or use a faster disk.
+          summary: "{{ $labels.instance }} is more than a minute ahead of its machine's clock."
+          condition: The server's time is more than a minute ahead of its machine's clock.
+          description: |
+            The server never lets its own time run backwards, and its machine's clock now shows an earlier time. Either that clock is
+            behind, or a clock was ahead earlier.
+          risk: |
+            A running server counts elapsed time, so no record expires early now. But a clock that jumps ahead while the server is
+            stopped does expire records early, and their operations can then run again.
+          action: |
+            Check the time synchronization on every node, and correct a wrong clock while its server is running:
+
+            ```sh
+            timedatectl status
+            ```
+          procedure: |
+            [When the clock is wrong](docs/reference/durability.md#when-the-clock-is-wrong) explains what the server does with each kind
+            of error.
+          docs: docs/guides/alerts.md#idemclockahead
+
+      - alert: IdemForeignKeys
+        expr: max by (job) (idem_shard_foreign_keys) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has had keys of slots that it does not own for an hour."
+          condition: A shard has keys of slots that it does not own.
+          description: |
+            Shards divide the keys into slots, and this shard has keys of slots that are not its own. That is normal while slots move.
+            After an hour, either the move is very large or waits for a shard that is down, or this shard has lost its slots to a
+            replacement.
+          risk: |
+            A waiting move is harmless. But if this shard was replaced, it may have records that the new owner is missing, and those
+            operations can run again.
+          action: |
+            Ask for the state of all shards. If one is down, bring it back, so that the move can finish.
+
+            ```sh
+            idemctl status 10.0.0.1:6379
+            ```
+          procedure: |
+            If status reports `two-owners`, or the shard's log says that it has lost slots, follow
+            [A shard has lost its slots](docs/guides/runbook.md#a-shard-has-lost-its-slots).
+          docs: docs/guides/alerts.md#idemforeignkeys
+
+  - name: idemd-resources
+    interval: 15s
+    rules:
+      - alert: IdemLowMemory
+        expr: idem_memory_used_bytes / (idem_memory_limit_bytes > 0) > 0.85
+        for: 5m
+        labels: { severity: warning, cause: almost-full }
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 85% of maxmemory."
+          condition: The data uses more than 85% of `maxmemory`.
+          <<: &IdemLowMemory
+            description: |
+              The server is running out of memory. Completed operations move to the disk, but pending ones and all ordinary keys stay in
+              memory, up to the option `maxmemory`.
+            risk: |
+              At that limit, new operations get the error `OOM`, while running ones still finish. A server that is configured to evict
+              keys removes some instead, and with `idem-evictable yes`, a pending operation that it removes can run again. Filters that
+              outgrow the machine get the server killed.
+            action: |
+              See how much memory each node uses, and how many operations are pending:
+
+              ```sh
+              idemctl status 10.0.0.1:6379
+              ```
+
+              Resolve a pile of abandoned operations, or give the server more memory. A container's new limit counts only after a restart
+              of the server. For the cause `filters`, add memory or a shard, or shorten the retention.
+            procedure: |
+              [Memory is full](docs/guides/runbook.md#memory-is-full) has the steps.
+            docs: docs/guides/alerts.md#idemlowmemory
+
+      - alert: IdemLowMemory
+        expr: increase(idem_memory_refusals_total[5m]) > 0
+        labels: { severity: critical, cause: full }
+        annotations:
+          summary: "{{ $labels.instance }} rejects writes at maxmemory."
+          condition: The server has refused a write at `maxmemory` in the last 5 minutes.
+          <<: *IdemLowMemory
+
+      - alert: IdemLowMemory
+        expr: increase(idem_evicted_keys_total[10m]) > 0
+        labels: { severity: warning, cause: evictions }
+        annotations:
+          summary: "{{ $labels.instance }} evicts keys."
+          condition: The server has removed keys to make room in the last 10 minutes.
+          <<: *IdemLowMemory
+
+      - alert: IdemLowMemory
+        expr: idem_index_memory_bytes / (idem_system_memory_bytes > 0) > 0.6
+        for: 5m
+        labels: { severity: warning, cause: filters }
+        annotations:
+          summary: "The key filters of {{ $labels.instance }} use more than 60% of its machine's memory."
+          condition: The filters, which take a few bytes for each result on disk, use more than 60% of the machine's memory.
+          <<: *IdemLowMemory
+
+      - alert: IdemLowDiskSpace
+        expr: idem_disk_available_bytes / idem_disk_size_bytes < 0.15
+        for: 5m
+        labels: { severity: warning, cause: almost-full }
+        annotations:
+          summary: "{{ $labels.instance }} has less than 15% free disk space."
+          condition: Less than 15% of the disk is free.
+          <<: &IdemLowDiskSpace
+            description: |
+              The disk of the data directory is full, or soon will be.
+            risk: |
+              On a full disk, new operations get the error `MISCONF`, and do not run. Nothing is lost, and running operations finish in
+              space that the server has reserved for them.
+            action: |
+              Check the volume, and grow it or delete other programs' files. The server then resumes by itself. Delete no file in the data
+              directory, because its operations could run again.
+
+              ```sh
+              df -h /var/lib/idemd
+              ```
+            procedure: |
+              [The disk is full, or a sync failed](docs/guides/runbook.md#the-disk-is-full-or-a-sync-failed) has the steps.
+            docs: docs/guides/alerts.md#idemlowdiskspace
+
+      - alert: IdemLowDiskSpace
+        expr: idem_wal_disk_full == 1
+        labels: { severity: critical, cause: log }
+        annotations:
+          summary: "{{ $labels.instance }} cannot allocate or write its log."
+          condition: The server cannot extend or write its log.
+          <<: *IdemLowDiskSpace
+
+      - alert: IdemLowDiskSpace
+        expr: idem_result_disk_full == 1
+        labels: { severity: critical, cause: results }
+        annotations:
+          summary: "{{ $labels.instance }} has no disk space for more results, so it takes no new operations."
+          condition: The disk has no room for more results.
+          <<: *IdemLowDiskSpace
 
       - alert: IdemSnapshotFailed
         expr: idem_snapshot_failed == 1
@@ -172,45 +631,52 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot write a snapshot, so its log keeps growing."
-          description: Fix the cause that the server log names, then run BGSAVE.
+          condition: The last snapshot has failed.
+          description: |
+            The server could not write a snapshot, the file with its current state that lets it remove old parts of its log.
+          risk: |
+            No record is lost, because the log has them all. But the log grows until the disk is full, and the next start takes longer.
+          action: |
+            Find the reason in the server's log, and correct it. Then ask that node for a new snapshot:
 
-      - alert: IdemMemoryAlmostFull
-        expr: idem_memory_used_bytes / (idem_memory_limit_bytes > 0) > 0.85
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} uses more than 85% of maxmemory."
-          description: Raise maxmemory, or the container's limit. It holds pending operations, tombstones, recent results and all other values.
+            ```sh
+            journalctl --unit idemd --grep snapshot
+            redis-cli -h 10.0.0.1 BGSAVE
+            ```
+          docs: docs/guides/alerts.md#idemsnapshotfailed
 
-      - alert: IdemFiltersFillMemory
-        expr: idem_index_memory_bytes / (idem_system_memory_bytes > 0) > 0.6
-        for: 5m
-        labels: { severity: warning }
+      - alert: IdemDamageFound
+        expr: increase(idem_damaged_files_found_total[1h]) > 0 or idem_damaged_files > 0
+        labels: { severity: warning, cause: checksum }
         annotations:
-          summary: "The key filters of {{ $labels.instance }} use more than 60% of its machine's memory."
-          description: Add memory or a shard, or use a shorter retention.
+          summary: "{{ $labels.instance }} has found a damaged file."
+          condition: A file is damaged, or the server has found a damaged one in the last hour.
+          <<: &IdemDamageFound
+            description: |
+              A file in the data directory has a wrong checksum, or cannot be read. The server tries to replace it from its memory or from
+              another node.
+            risk: |
+              A retry whose result is unreadable gets the error `IOERR`, so the operation does not run again. This node's memory or
+              another node may have the only intact copy, so do not restart or replace any node yet.
+            action: |
+              Check the node's files, which is safe while it runs. walctl names each damaged file, and the keys whose results are
+              unreadable.
 
-      - alert: IdemIndexBehind
-        expr: idem_index_files > 32
-        for: 30m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} merges its index too slowly, so BEGIN will soon wait."
-          description: Check the free space and the speed of the disk.
+              ```sh
+              walctl verify /var/lib/idemd
+              ```
+            procedure: |
+              Follow [A file is damaged](docs/guides/runbook.md#a-file-is-damaged), and for the cause `unreadable`,
+              [A key gets IOERR](docs/guides/runbook.md#a-key-gets-ioerr).
+            docs: docs/guides/alerts.md#idemdamagefound
 
-      - alert: IdemOutOfMemory
-        expr: increase(idem_memory_refusals_total[5m]) > 0
-        labels: { severity: critical }
+      - alert: IdemDamageFound
+        expr: increase(idem_result_read_errors_total[10m]) > 0
+        labels: { severity: critical, cause: unreadable }
         annotations:
-          summary: "{{ $labels.instance }} rejects writes at maxmemory."
-          description: Follow "Memory is full" in runbook.md. idem_prefix_memory_bytes names the team.
-
-      - alert: IdemEvictions
-        expr: increase(idem_evicted_keys_total[10m]) > 0
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} evicts keys."
-          description: Raise maxmemory or the container's limit, and check that idem-evictable is no.
+          summary: "{{ $labels.instance }} cannot read stored results, so their keys get IOERR."
+          condition: The server has failed to read a stored result in the last 10 minutes.
+          <<: *IdemDamageFound
 
       - alert: IdemTooManyClients
         expr: idem_clients / idem_clients_limit > 0.9 or increase(idem_connections_rejected_total[5m]) > 0
@@ -218,115 +684,69 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is at or near maxclients."
-          description: As an operator, find the user with CLIENT LIST. `ACL SETUSER NAME off` stops its leak. Otherwise raise maxclients.
+          condition: More than 90% of `maxclients` are connected, or the server has rejected a connection in the last 5 minutes.
+          description: |
+            The server has nearly as many connections as its option `maxclients` allows. Usually one application opens connections and
+            does not close them.
+          risk: |
+            At the limit, workers cannot connect, so they can neither begin operations nor store results. An operator can still connect.
+          action: |
+            Count the connections of each user:
 
-      - alert: IdemClockAhead
-        expr: idem_clock_ahead_seconds > 60
-        for: 10m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} is more than a minute ahead of its wall clock."
-          description: Check the time synchronization of all nodes.
+            ```sh
+            redis-cli -h 10.0.0.1 CLIENT LIST | grep -o ' user=[^ ]*' | sort | uniq -c
+            ```
 
-      - alert: IdemReplicaLinkDown
-        expr: idem_replica_link_up == 0
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} does not follow its primary."
-          description: Fix the cause that master_link_error in INFO names.
+            If the numbers are what you expect, raise `maxclients`. If one user leaks connections, such as `mail`, then
+            `ACL SETUSER mail off` closes them all, and locks that application out until you switch it `on` again.
+          docs: docs/guides/alerts.md#idemtoomanyclients
 
-      - alert: IdemReplicaAhead
-        expr: idem_replica_ahead == 1
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} is ahead of its primary, which has lost records. It keeps its data, and does not follow."
-          description: Unless you have restored the primary on purpose, stop it, and promote this replica with REPLICAOF NO ONE. Without sync-replicas, then merge the primary's directory into it. You can instead `walctl merge` this replica's directory into such a primary, and then send the replica REPLICAOF host port. See "A replica is ahead" in docs/guides/replication.md.
-
-      - alert: IdemReplicaLagging
-        expr: idem_replica_lag_seconds > 5 and idem_replica_link_up == 1
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} is more than 5 seconds behind its primary."
-          description: Check the disk and the network of the replica, and do not promote it meanwhile.
-
-      - alert: IdemClusterDegraded
-        expr: max by (job) (idem_cluster_voters_down) > 0 or min by (job) (idem_cluster_voters) < 3
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.job }} lacks a voter, so another failure may stop it."
-          description: Find the missing node with NODES, and restart or replace it.
-
-      - alert: IdemClusterConflict
-        expr: idem_cluster_state{state="conflict"} == 1
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} has committed records that its cluster lacks."
-          description: Keep its directory, and follow "A node reports conflict" in the runbook.
-
-      - alert: IdemNodeUnhealthy
-        expr: idem_cluster_healthy == 0
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} has a problem with its disk."
-          description: Read cluster_health in INFO, and fix the disk.
-
-      - alert: IdemSlowNode
-        expr: max by (job, address) (max_over_time(idem_cluster_node_slow[1m])) == 1
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.address }} is slower than the other nodes of {{ $labels.job }}."
-          description: Check its disk and its network. For a node in another region, set member-lag-ms 0 on all nodes.
-
-      - alert: IdemSlowCommits
-        expr: avg_over_time(idem_cluster_ack_delay_seconds[2m]) > 0.2
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} waits more than 200 ms for its members."
-          description: Look for packet loss and slow disks, and send FAILOVER if the primary's link is the cause.
-
-      - alert: IdemFrequentElections
-        expr: max by (job) (idem_cluster_epoch - min_over_time(idem_cluster_epoch[15m])) > 3
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.job }} had more than three elections in 15 minutes."
-          description: Look for slow syncs, packet loss or restarts, and raise failover-timeout-ms if the pauses are normal.
-
-      - alert: IdemSlotsDown
-        expr: max by (job) (idem_shard_slots_down) > 0
-        for: 1m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.job }} sees no primary for {{ $value }} slots."
-          description: Run idemctl status. If it shows every shard as healthy, check the peer ports and secrets between the shards.
-
-      - alert: IdemForeignKeys
-        expr: max by (job) (idem_shard_foreign_keys) > 0
-        for: 1h
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.job }} has had keys without their slots for an hour."
-          description: Run idemctl status. A move may wait for a shard that is down, or the shard has lost its slots; see the runbook.
-
+  - name: idemd-security
+    interval: 15s
+    rules:
       - alert: IdemAccessDenied
         expr: rate(idem_acl_denials_total[5m]) > 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps denying logins or commands."
-          description: Find the client with ACL LOG, then fix its password or rules, or block its address.
+          condition: The server denies more than one login or command in 10 seconds, on average.
+          description: |
+            A client keeps sending a wrong password, or a command or key that its user may not use.
+          risk: |
+            If the client is one of your applications, it cannot begin its operations or store their results. Otherwise an attacker may
+            be guessing passwords.
+          action: |
+            List the latest denials, each with its user, reason and client address. Then correct that client's password or rules, or
+            block its address.
+
+            ```sh
+            redis-cli -h 10.0.0.1 ACL LOG
+            ```
+          procedure: |
+            [Changing users](docs/guides/security.md#changing-users) shows how to change a password without an outage.
+          docs: docs/guides/alerts.md#idemaccessdenied
 
       - alert: IdemCertificateExpiring
         expr: idem_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has a certificate that expires within 14 days."
-          description: Replace the certificate and key files.
+          condition: A loaded certificate expires within 14 days.
+          description: |
+            The TLS certificate of a server, a gateway or a backup is about to expire.
+          risk: |
+            Once it has expired, new connections fail, both from clients and between nodes.
+          action: |
+            Issue a new certificate, and check it against the CA file that your clients use. Then replace the certificate and key files.
+            The program loads them within seconds, without a restart.
+
+            ```sh
+            openssl verify -CAfile ca.crt new.crt
+            ```
+          procedure: |
+            [Renew certificates](docs/guides/security.md#renew-certificates) has the steps.
+          docs: docs/guides/alerts.md#idemcertificateexpiring
 
       # The nodes of a cluster may learn a new password minutes after the gateway.
       - alert: IdemReloadFailed
@@ -335,22 +755,72 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot load a replaced certificate or secret file, and still uses the old one."
-          description: Fix the cause after "cannot reload" in its log. Do not restart it with a bad file.
+          condition: A replaced file cannot be loaded.
+          description: |
+            A certificate, secret, password or users file was replaced, and the server, gateway or backup cannot use the new file. The
+            program continues with the old contents.
+          risk: |
+            Clients notice nothing yet, but your change is not in effect. The next start would have only the bad file, so do not restart
+            the program.
+          action: |
+            Read the reason in the program's log, and correct the file. The program then loads it by itself.
+
+            ```sh
+            journalctl --unit 'idem*' --grep 'cannot reload'
+            ```
+          docs: docs/guides/alerts.md#idemreloadfailed
 
   # The job of a backup's --metrics-port must begin with `idem-backup`.
   - name: idem-backup
     interval: 15s
     rules:
+      # A node's age is +Inf until a backup confirms a state to it, so neither a failover nor a restart ends this alert.
+      - alert: IdemBackupStale
+        expr: max by (job) (up{job=~"idemd.*"}) unless on (job) idem_backup_age_seconds < 120
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has no current backup, so a restore would lose operations."
+          condition: No backup has confirmed a state of the last 2 minutes to any node.
+          description: |
+            The backup, a `walctl fetch` that copies the primary's log continuously, has stopped, has fallen behind, or was never set
+            up. It also stops on purpose when the server runs on a wrong volume or on an old copy of its directory.
+          risk: |
+            A restore would lose every record since the backup stopped, and those operations could run again.
+          action: |
+            Read the backup's log on its machine:
+
+            ```sh
+            journalctl --unit 'idemd-backup@*' --lines 20
+            ```
+          procedure: |
+            [The backup is stale](docs/guides/runbook.md#the-backup-is-stale) says what to do about each message.
+          docs: docs/guides/alerts.md#idembackupstale
+
       # The age is +Inf until a process has completed a copy, so a restart does not end this alert.
       - alert: IdemUploadStale
         expr: up{job=~"idem-backup.*"} == 0 or idem_upload_age_seconds > 2 * idem_upload_interval_seconds + 60
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} has no current copy in object storage, so the loss of its region would forget operations."
-          description: Read the log of walctl fetch. It retries by itself, and the first upload of a large backup can take hours.
+          summary: "{{ $labels.job }} has no current copy in object storage, so the loss of its region would lose operations."
+          condition: Prometheus cannot scrape the backup, or its newest upload is older than two intervals and a minute.
+          description: |
+            The backup has not completed a recent upload to object storage, or is not running.
+          risk: |
+            If the region with the servers and their backup is lost, every record since the last upload is lost too.
+          action: |
+            Read the backup's log on its machine, and correct the credentials, the bucket or the network that it names. The backup
+            retries by itself. The first upload of a large backup can take hours, and then you only need to wait.
 
-  # The job of a gateway must begin with `idem-gateway`. IdemCertificateExpiring and IdemReloadFailed cover it too.
+            ```sh
+            journalctl --unit 'idemd-backup@*' --lines 20
+            ```
+          procedure: |
+            [Copies in object storage](docs/guides/backup.md#copies-in-object-storage) has the bucket's settings.
+          docs: docs/guides/alerts.md#idemuploadstale
+
+  # The job of a gateway must begin with `idem-gateway`. IdemCertificateExpiring and IdemReloadFailed watch it too.
   - name: idem-gateway
     interval: 15s
     rules:
@@ -360,51 +830,106 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer scrapes."
-          description: Check the service log; the exit code 2 means an invalid option or file.
+          condition: Prometheus cannot scrape the gateway.
+          description: |
+            The gateway has exited, its machine is down, or Prometheus cannot reach its metrics port.
+          risk: |
+            HTTP clients get no connection to this gateway. The requests that it was running have no stored response, so their retries
+            get 409 until you resolve them or they expire.
+          action: |
+            Read the end of the gateway's log, correct the cause, and start it again. The exit code 2 means an invalid option or file.
 
-      - alert: IdemGatewayNotReady
+            ```sh
+            journalctl --unit idem-gateway --lines 20
+            ```
+          procedure: |
+            [Operations are stuck](docs/guides/runbook.md#operations-are-stuck) shows how to resolve the interrupted requests.
+          docs: docs/guides/alerts.md#idemgatewaydown
+
+      - alert: IdemGatewayFailing
         expr: idem_gateway_ready == 0
         for: 1m
-        labels: { severity: critical }
+        labels: { severity: critical, cause: not-ready }
         annotations:
-          summary: "{{ $labels.instance }} has not reached its store since its start."
-          description: Read the reason after "the store is unusable" in its log.
+          summary: "{{ $labels.instance }} is not ready for requests."
+          condition: The gateway has not reached idemd since its start, or its certificate has expired.
+          <<: &IdemGatewayFailing
+            description: |
+              The gateway answers requests with errors instead of passing them to the backend, the service behind it.
+            risk: |
+              Payments are delayed. These requests have not reached the backend, so clients can safely retry them with the same key.
+            action: |
+              Read the gateway's log, and then act on the label `cause`:
 
-      - alert: IdemGatewayStoreUnavailable
+              ```sh
+              journalctl --unit idem-gateway --lines 20
+              ```
+
+              * For `not-ready` or `idemd`, run `idemctl status 10.0.0.1:6379`. If idemd is healthy, check the gateway's password and
+                certificates, and its options `deployment` and `max-detached`. A restore
+                [changes the deployment id](docs/guides/restore.md#return-to-service).
+              * For `backend`, start the backend, or correct the option `upstream` or its CA file.
+              * For `auth`, make the `auth-url` answer in time with 2xx, 401 or 403. It must not redirect to a login page.
+              * For `overloaded`, look for a slow backend or slow uploads. Then add gateways, or raise `max-connections` and
+                `max-detached`.
+            docs: docs/guides/alerts.md#idemgatewayfailing
+
+      - alert: IdemGatewayFailing
         expr: increase(idem_http_outcomes_total{job=~"idem-gateway.*",outcome="unavailable"}[2m]) > 0
         for: 3m
-        labels: { severity: critical }
+        labels: { severity: critical, cause: idemd }
         annotations:
-          summary: "{{ $labels.instance }} keeps replying 503 to covered requests."
-          description: Run idemctl status, and follow "The gateway" in runbook.md.
+          summary: "{{ $labels.instance }} keeps replying 503, because it cannot use idemd."
+          condition: Requests keep getting 503, because the gateway cannot use idemd.
+          <<: *IdemGatewayFailing
 
-      - alert: IdemGatewayBackendUnreachable
+      - alert: IdemGatewayFailing
         expr: increase(idem_gateway_errors_total{reason="unreachable"}[2m]) > 0
         for: 3m
-        labels: { severity: critical }
+        labels: { severity: critical, cause: backend }
         annotations:
           summary: "{{ $labels.instance }} cannot connect to its backend."
-          description: Start the backend, or fix the cause that the log names. Clients can retry safely.
+          condition: Requests keep getting 502, because the gateway cannot connect to the backend.
+          <<: *IdemGatewayFailing
 
-      - alert: IdemGatewayAuthFailing
+      - alert: IdemGatewayFailing
         expr: increase(idem_gateway_errors_total{reason="auth_failed"}[2m]) > 0
         for: 3m
-        labels: { severity: critical }
+        labels: { severity: critical, cause: auth }
         annotations:
           summary: "{{ $labels.instance }} gets no valid answer from its auth-url."
-          description: Make the auth-url answer 2xx, 401 or 403 in time.
+          condition: Requests keep getting 503, because the `auth-url` gives no valid answer.
+          <<: *IdemGatewayFailing
 
-      - alert: IdemGatewayOverloaded
+      - alert: IdemGatewayFailing
         expr: increase(idem_gateway_errors_total{reason="overloaded"}[2m]) > 0
         for: 3m
-        labels: { severity: warning }
+        labels: { severity: warning, cause: overloaded }
         annotations:
           summary: "{{ $labels.instance }} has too many requests in flight."
-          description: Look for a slow backend or slow uploads, then add gateways or raise max-connections and max-detached.
+          condition: Requests keep getting 503, because too many are running.
+          <<: *IdemGatewayFailing
 
       - alert: IdemGatewayUnknownOutcomes
         expr: increase(idem_http_outcomes_total{job=~"idem-gateway.*",outcome="failed"}[10m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has sent requests without storing their responses, so their keys stay pending."
-          description: Follow "The gateway" in runbook.md.
+          condition: A request has ended without a stored response in the last 10 minutes.
+          description: |
+            The gateway has passed a request to the backend, and got no response that it could store. The backend timed out, broke the
+            connection, or sent too large a response.
+          risk: |
+            The backend may have charged the card. The client got a 5xx status, and its retries get 409 until the operation is resolved.
+            By default, its record expires after a day, and a later retry then runs again.
+          action: |
+            List the unfinished operations, and ask the backend what became of each. They count as abandoned once their hold has ended.
+
+            ```sh
+            idemctl pending 10.0.0.1:6379
+            ```
+
+            If clients got 500, raise `max-response-bytes`. If they got 504, make the backend faster, or raise `response-timeout-ms`.
+          procedure: |
+            [Operations are stuck](docs/guides/runbook.md#operations-are-stuck) shows how to store the backend's answers.
+          docs: docs/guides/alerts.md#idemgatewayunknownoutcomes

@@ -12,7 +12,7 @@ use crate::tls::tls_flags;
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/monitoring/alerts.yml");
 
-/// Each fault changes one series that a healthy gateway exports, from minute 5 on.
+/// Each fault changes one series that a healthy gateway exports, from minute 5 on. A cause follows its alert's name.
 #[test]
 #[ignore = "needs promtool"]
 fn each_fault_fires_its_alert_and_no_other() {
@@ -28,26 +28,27 @@ fn each_fault_fires_its_alert_and_no_other() {
     );
     let faults = [
         ("up", "0x9", "IdemGatewayDown"),
-        ("idem_gateway_ready", "0x9", "IdemGatewayNotReady"),
-        ("\"unavailable", "1+1x9", "IdemGatewayStoreUnavailable"),
-        ("\"unreachable", "1+1x9", "IdemGatewayBackendUnreachable"),
-        ("\"auth_failed", "1+1x9", "IdemGatewayAuthFailing"),
-        ("\"overloaded", "1+1x9", "IdemGatewayOverloaded"),
+        ("idem_gateway_ready", "0x9", "IdemGatewayFailing not-ready"),
+        ("\"unavailable", "1+1x9", "IdemGatewayFailing idemd"),
+        ("\"unreachable", "1+1x9", "IdemGatewayFailing backend"),
+        ("\"auth_failed", "1+1x9", "IdemGatewayFailing auth"),
+        ("\"overloaded", "1+1x9", "IdemGatewayFailing overloaded"),
         ("\"failed", "1x9", "IdemGatewayUnknownOutcomes"),
         ("idem_reload_failed", "1x9", "IdemReloadFailed"),
         ("idem_tls_certificate", "86400x9", "IdemCertificateExpiring"),
     ];
     let tests = faults.map(|(part, faulty, alert)| {
-        assert!(include_str!("../../../docs/guides/runbook.md").contains(alert), "{alert}");
+        let (alert, cause) = alert.split_once(' ').unwrap_or((alert, ""));
         let series = healthy.iter().map(|(series, value)| {
             let is_faulty = series.split(['{', '=']).any(|word| word.starts_with(part));
             let (name, labels) = series.split_once('{').unwrap_or((series, "}"));
             let later = if is_faulty { faulty.to_owned() } else { format!("{value}x9") };
             json!({"series": format!("{name}{{job=\"idem-gateway\",{labels}"), "values": format!("{value}x4 {later}")})
         });
-        let fired = json!([{"labels": format!("{{alertname=\"{alert}\"}}"), "value": 1}]);
+        let labels = format!("{{alertname=\"{alert}\",cause=\"{cause}\"}}").replace(",cause=\"\"", "");
+        let fired = json!([{"labels": labels, "value": 1}]);
         let checks = [("4m", json!([])), ("10m", fired)].map(|(time, samples)| {
-            json!({"expr": "count by (alertname) (ALERTS{alertstate=\"firing\"})", "eval_time": time, "exp_samples": samples})
+            json!({"expr": "count by (alertname, cause) (ALERTS{alertstate=\"firing\"})", "eval_time": time, "exp_samples": samples})
         });
         json!({"interval": "1m", "input_series": Vec::from_iter(series), "promql_expr_test": checks})
     });

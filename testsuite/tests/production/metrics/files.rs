@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::probe::{Probe, options, parse, with_certificate};
 
-const ALERTS: &str = include_str!("../../../../packaging/monitoring/alerts.yml");
+pub(super) const ALERTS: &str = include_str!("../../../../packaging/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../../packaging/monitoring/dashboard.json");
 
 /// The words of PromQL, of templates and of Prometheus itself. Any other word must be a metric or one of its labels.
@@ -74,7 +74,6 @@ fn queries(dashboard: &Value) -> Vec<String> {
         .skip(1)
         .filter(|alert| !alert.starts_with("IdemGateway") && !alert.starts_with("IdemUpload"))
     {
-        assert!(alert.contains("description: "), "{alert}");
         let expression = alert.lines().find_map(|line| line.trim().strip_prefix("expr: "));
         queries.push(expression.expect("an alert has an expression").to_owned());
     }
@@ -188,7 +187,7 @@ fn check_syntax(dir: &Path, pages: &[String], dashboard: &Value) {
 }
 
 /// Each series has a sample every 15 seconds, or `_` for none. The fault begins at minute 30, and is over by minute 60.
-/// The alert for abandoned operations waits 15 minutes, and the others fire at once.
+/// The alert for abandoned operations waits 15 minutes, and the others fire at once. A cause follows its alert's name.
 #[test]
 #[ignore = "needs promtool"]
 fn the_alerts_about_stuck_operations_fire() {
@@ -206,7 +205,7 @@ fn the_alerts_about_stuck_operations_fire() {
                 ("idem_abandoned_records", "9x119 50x79 9x40"),
                 ("idem_forgotten_records", "9x240"),
             ],
-            "IdemAbandonedOperations",
+            "IdemAbandonedOperations waiting",
         ),
         (
             &[
@@ -225,29 +224,30 @@ fn the_alerts_about_stuck_operations_fire() {
         // Retries heal the operations of minutes 15 to 28, which therefore do not shorten the wait.
         (
             &[("idem_abandoned_records", "0x59 3x55 0x3 50x79 0x40")],
-            "IdemAbandonedOperations",
+            "IdemAbandonedOperations waiting",
         ),
         (
             &[("idem_abandoned_time_left_seconds", "5385-15x199")],
-            "IdemAbandonedOperationsExpireSoon",
+            "IdemAbandonedOperations expiring",
         ),
         (
             &[(expired, "0x119 3x120"), (uptime, "900+15x240")],
-            "IdemPendingOperationsExpired",
+            "IdemPossibleDuplicates expired",
         ),
         (
             &[(expired, "_x120 3x120"), (uptime, "_x120 0+15x120")],
-            "IdemPendingOperationsExpired",
+            "IdemPossibleDuplicates expired",
         ),
     ];
     let tests = cases.map(|(series, alert)| {
         let series = series.iter().map(|(name, values)| json!({ "series": format!("{name}{{job=\"idemd\"}}"), "values": values }));
         let times = match alert {
-            "IdemAbandonedOperations" => ["44m45s", "45m", "60m"],
+            "IdemAbandonedOperations waiting" => ["44m45s", "45m", "60m"],
             _ => ["29m", "30m", "60m"],
         };
+        let (alert, cause) = alert.split_once(' ').unwrap_or((alert, ""));
         let checks = times.into_iter().zip([0, 1, 0]).map(|(time, count)| {
-            let expr = format!("count(ALERTS{{alertname=\"{alert}\",alertstate=\"firing\"}}) or vector(0)");
+            let expr = format!("count(ALERTS{{alertname=\"{alert}\",cause=\"{cause}\",alertstate=\"firing\"}}) or vector(0)");
             json!({ "expr": expr, "eval_time": time, "exp_samples": [{ "labels": "{}", "value": count }] })
         });
         json!({ "interval": "15s", "input_series": series.collect::<Vec<_>>(), "promql_expr_test": checks.collect::<Vec<_>>() })
@@ -279,12 +279,15 @@ fn a_prefix_at_its_limit_alerts_only_its_own_team() {
         json!({ "series": name, "values": values })
     });
     let expected = [
-        "IdemAbandonedOperations",
-        "IdemPrefixNearLimit",
-        "IdemPrefixAtLimit",
+        ("IdemAbandonedOperations", "waiting"),
+        ("IdemPrefixLimit", "near"),
+        ("IdemPrefixLimit", "reached"),
     ]
-    .map(|alert| json!({ "labels": format!("{{alertname=\"{alert}\",prefix=\"mail:\"}}"), "value": 1 }));
-    let expr = r#"count by (alertname, prefix) (ALERTS{alertname=~"Idem(Abandoned|Prefix|OutOfMemory).*"})"#;
+    .map(|(alert, cause)| {
+        let labels = format!("{{alertname=\"{alert}\",cause=\"{cause}\",prefix=\"mail:\"}}");
+        json!({ "labels": labels, "value": 1 })
+    });
+    let expr = r#"count by (alertname, cause, prefix) (ALERTS{alertname=~"Idem(Abandoned|Prefix).*"} or ALERTS{cause="full"})"#;
     let check = json!({ "expr": expr, "eval_time": "1m", "exp_samples": expected });
     let test =
         json!({ "interval": "1m", "input_series": Vec::from_iter(series), "promql_expr_test": [check] });

@@ -1,5 +1,6 @@
 //! The metrics port, the dashboard and the alert rules.
 
+mod alerts_page;
 mod files;
 mod health;
 mod hostile;
