@@ -25,7 +25,7 @@ def backend_url():
 
     @app.get("/whoami")
     def whoami():
-        """Identifies each caller by its token, which the guide lists as a trap."""
+        """Identifies each caller by its token, which the guide warns of."""
         return "", 200, {"X-Principal": request.authorization.token}
 
     backend = make_server("127.0.0.1", 0, app, threaded=True)
@@ -102,7 +102,7 @@ def test_an_unreachable_service_is_retried_for_less_than_its_retention(caller, p
     with pytest.raises(caller.RetryLater, match="no response"):
         caller.send(payment, "ada")
     payment["created_at"] -= 0.9 * DAY
-    with pytest.raises(caller.NeedsReview, match="forgotten"):
+    with pytest.raises(caller.NeedsReview, match="expired"):
         caller.send(payment, "ada")
 
 

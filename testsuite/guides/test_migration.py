@@ -81,7 +81,7 @@ def pay_until_timeout(release, order, moment):
 
 
 def run_command(program, server):
-    [command] = re.findall(rf"```sh\n *({program} .*)", PAGE)
+    [command] = re.findall(rf"```console\n\$ ({program} .*)", PAGE)
     command = command.replace("7379", str(server.port)).replace("/var/lib/idemd", str(server.directory))
     subprocess.run(command.split(), check=True, timeout=PATIENCE)
 
@@ -318,6 +318,6 @@ def test_the_import_covers_unfinished_and_later_operations(server, store):
     store.age_claims()
     for order in [charged, not_charged]:
         assert failure("old", order) == "InProgress"
-        bridge.settle(bridge.claims.find(order["id"]))
+        bridge.resolve_claim(bridge.claims.find(order["id"]))
     for order in orders:
         assert [pay("old", order)] == charges(order["id"])

@@ -3,7 +3,7 @@
 import provider
 
 
-def ship(order, reference):
+def ship(order, reference, timeout):
     return provider.charge(provider.new_order(reference))
 
 
