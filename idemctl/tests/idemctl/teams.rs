@@ -8,12 +8,19 @@ use serde_json::{Value, json};
 
 use crate::support::{abandon, check, idemctl, json_lines, run, shell};
 
+const GUIDE: &str = include_str!("../../../docs/guides/teams.md");
+
 fn block(language: &str) -> &'static str {
-    let mut blocks = include_str!("../../../docs/guides/teams.md").split("```");
+    let mut blocks = GUIDE.split("```");
     blocks
         .find_map(|block| block.strip_prefix(language))
         .unwrap()
         .trim()
+}
+
+/// The rest of the first line that begins with `start`.
+fn line_after(start: &str) -> &'static str {
+    GUIDE.lines().find_map(|line| line.strip_prefix(start)).unwrap()
 }
 
 fn prefixes() -> &'static str {
@@ -37,7 +44,7 @@ fn a_team_at_its_limit_stops_only_itself_also_after_a_restart() {
     node.ask("SAVE");
     abandon(&node, (500..1000).map(|number| format!("mail:{number}")));
     node.kill_and_start();
-    assert!(begin(&node, "mail:new").contains(block("text")));
+    assert!(begin(&node, "mail:new").contains(line_after("(error) ")));
     assert!(begin(&node, "payments:1").contains("acquired"));
     check(
         &idemctl(&node, "status ADDR"),
@@ -52,7 +59,8 @@ fn a_team_at_its_limit_stops_only_itself_also_after_a_restart() {
         node.ask("CONFIG SET key-prefixes mail:")
             .contains("only the limits")
     );
-    assert_eq!(node.ask(block("redis")), "OK");
+    let raised = line_after("$ redis-cli -p 7379 CONFIG SET ").replace('\'', "");
+    assert_eq!(node.ask(&format!("CONFIG SET {raised}")), "OK");
     assert!(begin(&node, "mail:new").contains("acquired"));
 }
 
@@ -104,8 +112,11 @@ fn a_team_lists_and_resolves_only_its_own_operations() {
             .env("REDISCLI_AUTH", "CHANGE-mail-oncall")
             .arg(line))
     };
-    for line in block("sh").lines() {
-        let output = as_team(line);
+    let commands = GUIDE.lines().filter_map(|line| line.strip_prefix("$ "));
+    let commands = Vec::from_iter(commands.filter(|line| line.contains("--user mail-oncall")));
+    assert_eq!(commands.len(), 3);
+    for line in commands {
+        let output = as_team(&line.replace("127.0.0.1:7379", "ADDR"));
         check(&output, 0, "mail:17");
         assert!(!output.stdout.contains("secret"), "{output:?}");
     }
