@@ -2,7 +2,6 @@
 
 mod clocks;
 mod faults;
-mod guide;
 mod lineage;
 mod refusals;
 mod sources;
