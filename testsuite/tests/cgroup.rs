@@ -14,9 +14,10 @@ const OWNER: &[u8] = &[b'o'; 32];
 
 /// A cgroup with a limit, and a child without one for the server.
 ///
-/// Each limit gets a new cgroup, because the kernel refuses a limit below the files that a dead server has left in memory.
+/// A lower limit needs a new cgroup, because the kernel refuses a limit below the files that a dead server has left in memory.
 struct Cgroup {
     dir: PathBuf,
+    limit_file: &'static str,
 }
 
 impl Cgroup {
@@ -29,13 +30,17 @@ impl Cgroup {
         };
         let dir = Path::new(&parent).join(format!("idem-{name}-{}", std::process::id()));
         fs::create_dir_all(dir.join("server")).unwrap();
-        let cgroup = Cgroup { dir };
-        fs::write(cgroup.dir.join(limit_file), (limit_mb << 20).to_string()).unwrap();
+        let cgroup = Cgroup { dir, limit_file };
+        cgroup.set_limit(limit_mb);
         // Swap would hide an excess. A kernel without swap lacks these files.
         for file in ["memory.swap.max", "server/memory.swappiness"] {
             let _ = fs::write(cgroup.dir.join(file), "0");
         }
         cgroup
+    }
+
+    fn set_limit(&self, limit_mb: u64) {
+        fs::write(self.dir.join(self.limit_file), (limit_mb << 20).to_string()).unwrap();
     }
 
     fn options(&self) -> IdemdOptions {
@@ -136,6 +141,31 @@ fn a_full_server_answers_oom_and_restarts_with_every_key() {
             .contains("does not fit into the cgroup's memory limit of 128mb"),
         "{failure:?}"
     );
+}
+
+/// The cure in "Memory is full" of `docs/guides/runbook.md`.
+#[test]
+#[ignore = "needs root"]
+fn a_higher_limit_ends_oom_only_after_a_restart() {
+    let cgroup = Cgroup::create("raised", 128);
+    let mut node = start_on_disk(cgroup.options());
+    let begin = |node: &Node, first| batch(&mut node.client(), first, b"BEGIN", b"600000000", "[acquired");
+    let mut next = 0;
+    while begin(&node, next) > 0 {
+        next += DEPTH;
+    }
+    let records = node.number("idem_records");
+
+    cgroup.set_limit(512);
+    assert_eq!(begin(&node, next), 0);
+    let refusal = node.ask("CONFIG SET maxmemory 256mb");
+    assert!(refusal.contains("limit of 128mb allows at most"), "{refusal}");
+
+    node.stop();
+    node.start();
+    assert_eq!(node.number("idem_records"), records);
+    assert_eq!(begin(&node, next), DEPTH);
+    node.kill();
 }
 
 #[test]

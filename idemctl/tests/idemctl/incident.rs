@@ -10,6 +10,14 @@ use crate::support::{
     HOUR_MS, abandon, abandon_kept, begin, begin_kept, check, install, run, shell, without_horizon,
 };
 
+/// The runbook's first command that contains `words`, with `$ADDR` in place of its address.
+fn runbook_command(words: &str) -> String {
+    let lines = include_str!("../../../docs/guides/runbook.md").lines();
+    let mut commands = lines.map(|line| line.trim_start_matches("$ "));
+    let found = commands.find(|line| line.starts_with("idemctl ") && line.contains(words));
+    found.expect(words).replace("127.0.0.1:6379", "$ADDR")
+}
+
 /// Fifty workers die after BEGIN, and the primary dies while the operator resolves their operations.
 #[test]
 #[ignore = "slow"]
@@ -31,17 +39,8 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     );
     install(&site.dir.path().join("ask-provider"), &provider);
 
-    let (_, block) = include_str!("../../../docs/guides/runbook.md")
-        .split_once("```sh\n")
-        .unwrap();
-    let lines: Vec<&str> = block
-        .lines()
-        .take_while(|line| *line != "```")
-        .filter(|line| line.starts_with("idemctl "))
-        .collect();
-    let [status, pending, resolve] = lines[..] else {
-        panic!("{lines:?}")
-    };
+    let [status, pending, resolve] =
+        ["idemctl status", "idemctl pending", "--derive bank --yes"].map(runbook_command);
     let operate = |line: &str, node: usize| {
         let target = format!(
             "{} --user operator --timeout 60s {}",
@@ -56,9 +55,9 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     let [other, _] = cluster.others(old);
     // On a busy machine, a node can miss one survey.
     wait_until("status reports the operations", || {
-        let output = operate(status, other);
+        let output = operate(&status, other);
         output.code == Some(2)
-            && ["50 pending, 50 abandoned", "warning: abandoned"]
+            && ["0 running, 50 abandoned", "warning: abandoned"]
                 .iter()
                 .all(|text| output.stdout.contains(text))
     });
@@ -72,13 +71,13 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
         0,
         "postponed",
     );
-    check(&operate(pending, other), 0, "50 abandoned operations");
+    check(&operate(&pending, other), 0, "50 abandoned operations");
     check(
-        &operate(&format!("{resolve} --yes"), old),
+        &operate(&resolve, old),
         0,
         "50 abandoned operations found, 25 aborted, 25 completed",
     );
-    check(&operate(pending, other), 0, "idemctl: 0 abandoned operations");
+    check(&operate(&pending, other), 0, "idemctl: 0 abandoned operations");
 
     let primary = &cluster[cluster.successor_of(old)];
     primary.wait_for("idem_abandoned_records", "0");
@@ -103,11 +102,7 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
 #[ignore = "needs Python"]
 fn the_runbooks_program_and_commands_clean_up_after_a_providers_outage() {
     require::program("python3");
-    let (_, section) = include_str!("../../../docs/guides/runbook.md")
-        .split_once("## A provider was down")
-        .unwrap();
-    let mut blocks = section.split("```").skip(1).step_by(2);
-    let [ask, preview, abort] = std::array::from_fn(|_| blocks.next().unwrap().split_once('\n').unwrap().1);
+    let [ask, preview, abort] = ["--stream", "--abort --dry-run", "> aborted.txt"].map(runbook_command);
     let (_, program) = include_str!("../../../docs/reference/idemctl.md")
         .split_once("```python\n")
         .unwrap();
@@ -131,17 +126,19 @@ fn the_runbooks_program_and_commands_clean_up_after_a_providers_outage() {
     std::fs::write(dir.join("my_provider.py"), provider).unwrap();
 
     let operate = |line: &str| {
-        let line = line.trim().replace("idemctl resolve", "idemctl resolve --yes");
+        let line = line
+            .replace(" --yes", "")
+            .replace("idemctl resolve", "idemctl resolve --yes");
         run(shell(dir).env("ADDR", node.address.to_string()).arg(line))
     };
-    check(&operate(preview), 0, "selected 3 abandoned operations");
+    check(&operate(&preview), 0, "selected 3 abandoned operations");
     check(
-        &operate(preview),
+        &operate(&preview),
         0,
         "exclude 1 abandoned operation with another creation time",
     );
-    check(&operate(ask), 2, "1 aborted, 1 completed, 2 unknown");
-    check(&operate(abort), 0, "1 aborted");
+    check(&operate(&ask), 2, "1 aborted, 1 completed, 2 unknown");
+    check(&operate(&abort), 0, "1 aborted");
     let replies = orders.map(|(key, age_ms)| node.ask(&begin_kept(&key, age_ms)));
     assert_eq!(
         replies[..3],

@@ -198,9 +198,10 @@ fn the_runbooks_user_and_command_reach_the_primary_of_another_shard() {
     shards[1].cluster().freeze_roles();
     complete(shards[1].primary(), &key);
     fs::write(site.dir.path().join("receipt.json"), "42").unwrap();
-    let command = line("idemctl replace")
-        .replace("10.0.0.1:6379", &shards[0].addresses())
-        .replace("order:4711", &format!("'{key}' --yes"));
+    let command = line("$ idemctl replace")
+        .trim_start_matches("$ ")
+        .replace("127.0.0.1:6379", &shards[0].addresses())
+        .replace("payments:charge:1003", &format!("'{key}'"));
     let output = run(shell(site.dir.path())
         .env("REDISCLI_AUTH", "CHANGE-editor")
         .arg(command));

@@ -78,27 +78,27 @@ fn the_runbook_completes_one_key(shop: &mut Shop) {
     shop.abandon();
     std::fs::write(shop.server.dir.path().join("receipt.json"), r#"{"receipt": 43}"#).unwrap();
     // Every retry would fail to read a result without a status.
-    let bare = operate(shop, runbook_command("--completed receipt.json"));
+    let bare = operate(shop, &runbook_command("--completed receipt.json"));
     assert!(
         bare.code == Some(1) && bare.stderr.contains("--http-status"),
         "{bare:?}"
     );
-    succeeds(shop, runbook_command("--completed receipt.json --http-status"));
+    succeeds(shop, &runbook_command("--completed receipt.json --http-status"));
     assert_replays(shop, &json!({"receipt": 43}));
 }
 
 fn the_runbook_aborts_one_key(shop: &mut Shop) {
     shop.abandon();
-    assert!(succeeds(shop, runbook_command("idemctl pending")).contains(&shop.key().unwrap()));
+    assert!(succeeds(shop, &runbook_command("idemctl pending")).contains(&shop.key().unwrap()));
     let (shown, id) = (
-        succeeds(shop, runbook_command("idemctl inspect")),
+        succeeds(shop, &runbook_command("\"$KEY\" --derive")),
         shop.charged_id(),
     );
     assert!(
         shown.contains(&id),
         "the provider knows {id}, and idemctl shows:\n{shown}"
     );
-    succeeds(shop, runbook_command("\"$KEY\" --abort"));
+    succeeds(shop, &runbook_command("\"$KEY\" --abort"));
     assert_runs_again(shop);
 }
 
@@ -106,7 +106,7 @@ fn idemctl_shows_a_stored_response(shop: &mut Shop) {
     for (answer, status) in [("approve", 201), ("decline", 402)] {
         shop.reset_with(answer, status);
         shop.first(&shop.payment(), status);
-        let shown = succeeds(shop, runbook_command("idemctl inspect"));
+        let shown = succeeds(shop, &runbook_command("\"$KEY\" --derive"));
         let has_status = |line: &str| line.split_whitespace().eq(["status", &status.to_string()]);
         assert!(shown.lines().any(has_status), "{shown}");
     }
@@ -161,11 +161,7 @@ fn ask_provider(shop: &Shop, charged_id: &str) {
         format!("#!/bin/sh\nif [ \"$1\" = '{charged_id}' ]; then echo charged; else echo never-seen; fi");
     install(&shop.server.dir.path().join("ask-provider"), program);
     install(&shop.server.dir.path().join("my-provider-lookup"), &lookup);
-    // A person would answer the question after the preview.
-    succeeds(
-        shop,
-        &format!("{} --yes", runbook_command("--ask ./ask-provider")),
-    );
+    succeeds(shop, &runbook_command("--ask ./ask-provider --derive bank --yes"));
 }
 
 /// A child of another thread could inherit a file that this process has open for writing, and make its start fail.
@@ -177,11 +173,22 @@ fn install(path: &Path, program: &str) {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// The runbook's first command that contains `words`, without its comment.
-fn runbook_command(words: &str) -> &'static str {
-    let mut commands = RUNBOOK.lines().filter(|line| line.starts_with("idemctl "));
-    let line = commands.find(|line| line.contains(words)).expect(words);
-    line.split(" # ").next().unwrap()
+/// The runbook's first command that contains `words`, with variables in place of its address and its key.
+fn runbook_command(words: &str) -> String {
+    let with_variables = |line: &str| {
+        let arguments = line.split_whitespace().map(|argument| match argument {
+            "127.0.0.1:6379" => "$ADDR",
+            _ if argument.starts_with("payments:charge:1") || argument.starts_with("'payments:{") => {
+                "\"$KEY\""
+            }
+            _ => argument,
+        });
+        Vec::from_iter(arguments).join(" ")
+    };
+    let page = RUNBOOK.replace("\\\n", "");
+    let commands = page.lines().filter_map(|line| line.strip_prefix("$ "));
+    let found = commands.map(with_variables).find(|line| line.contains(words));
+    found.expect(words)
 }
 
 fn operate(shop: &Shop, command: &str) -> Output {

@@ -1,0 +1,11 @@
+# docs/guides/monitoring.md: waits for the pair, and kills its replica.
+# shellcheck shell=bash
+the_replica_follows() {
+    replica=$!
+    wait_until curl -f 127.0.0.1:9380/readyz
+}
+
+the_replica_dies() {
+    kill -9 "$replica"
+    wait_until prints connected_slaves:0 redis-cli -p 7379 INFO replication
+}
