@@ -26,7 +26,7 @@ def block(name, url):
 
 def load(server, *names, **module):
     for name in names:
-        exec(block(name, server.url).replace("hold=30", "hold=2"), module)
+        exec(block(name, server.url).replace("hold=60", "hold=2"), module)
     return SimpleNamespace(**module)
 
 

@@ -2,4 +2,4 @@
 # shellcheck shell=bash source-path=SCRIPTDIR
 source "${BASH_SOURCE[0]%/*}/worker.sh"
 
-half_a_minute_passes() { end_hold payments:receipt:1002; }
+a_minute_passes() { end_hold payments:receipt:1002; }
