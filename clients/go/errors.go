@@ -49,7 +49,7 @@ var messages = map[Kind]string{
 	ErrKeyDestroyed:   "the encryption key was destroyed",
 }
 
-const forgottenMessage = "the server may have forgotten this operation, because it is older than nine tenths of its retention " +
+const forgottenMessage = "this operation's record may be lost, because the operation is older than nine tenths of its retention " +
 	"or than the server's horizon; decide about it with a resolver, or with idemctl resolve"
 
 // Error describes the kind.

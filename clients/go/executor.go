@@ -14,7 +14,7 @@ const NoFingerprint = "-"
 const (
 	tokenBytesMax  = 128
 	resultBytesMax = 4 << 20
-	keyBytesMax    = 16 << 20
+	keyBytesMax    = 4096
 )
 
 // Executor has the settings for calls, and repeats commands whose reply was lost. Create one for each kind of work.
@@ -63,7 +63,8 @@ func (e *Executor) Close() error { return e.settler.close(e.defaults.settleFor) 
 // Run returns the value of work, which runs in this call or ran in an earlier call with this key.
 // Every other outcome is an [*Error], so a consumer can acknowledge its message if the error is nil.
 //
-// The key must not be empty. The fingerprint has 1 to 128 bytes: pass a [Digest] or [NoFingerprint].
+// The key must not be empty, and has at most 4096 bytes together with the prefix.
+// The fingerprint has 1 to 128 bytes: pass a [Digest] or [NoFingerprint].
 // The value passes through the [Codec], and may have 4 MiB when it is encoded.
 func Run[T any](ctx context.Context, e *Executor, key, fingerprint string, work func(context.Context) (T, error), options ...CallOption) (T, error) {
 	return valueOf(Execute(ctx, e, key, fingerprint, work, options...))

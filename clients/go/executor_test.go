@@ -157,6 +157,7 @@ func TestMisuseIsInvalid(t *testing.T) {
 		"Resolver[int]":         try(e, "k", mustNotRun, ofString),
 		"resolver is nil":       try(e, "k", mustNotRun, WithResolver[int](nil)),
 		"work is nil":           try[int](e, "k", nil),
+		"key has 4096 bytes":    try(e, strings.Repeat("k", 4096), mustNotRun),
 		"WithHold is 60ns":      try(e, "k", mustNotRun, WithHold(60)),
 		"WithWait is 5ns":       try(e, "k", mustNotRun, WithWait(5)),
 		"store is nil":          second(New((*RedisStore)(nil), "p:")),

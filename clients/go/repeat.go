@@ -31,7 +31,7 @@ func WithRepeatFor(d time.Duration) CallOption {
 func (s *settings) checkRepeat() *Error {
 	switch {
 	case s.repeatable && s.abortOnError:
-		return invalid("Repeatable excludes WithAbortOnError, because a freed key could run after the provider has forgotten it")
+		return invalid("Repeatable excludes WithAbortOnError, because a freed key could run after the provider's own key has expired")
 	case s.repeatable && !s.keepUnresolved:
 		return invalid("Repeatable needs WithKeepUnresolved(true), which is the default")
 	case s.hasRepeatFor && !s.repeatable:

@@ -217,7 +217,7 @@ func (s *settler) admit(key string) ([]*job, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.unanswered >= backlogJobsMax || s.bytes >= backlogBytesMax {
-		return nil, errors.New("too many operations wait for the store")
+		return nil, errors.New("too many operations wait for the server")
 	}
 	return slices.Clone(s.jobs[key]), nil
 }

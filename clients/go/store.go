@@ -62,7 +62,7 @@ type storeError struct {
 
 var advice = map[string]string{
 	"NOTLS":    "; use rediss://",
-	"NOPERM":   "; give the user +idem and a key pattern that covers the prefix, which for HTTP is idem:http: by default",
+	"NOPERM":   "; give the user +idem and a key pattern that matches the prefix, which for HTTP is idem:http: by default",
 	"READONLY": "; unless a failover is running, use the primary's address or OpenCluster",
 	"MOVED":    "; unless slots are moving, use OpenShards",
 }

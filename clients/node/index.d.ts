@@ -192,7 +192,10 @@ type Stored<T, C> = C extends Codec ? T : Json<T>;
 export class Executor<C extends Codec | undefined = undefined> {
   /** Opens no connection. Throws an InvalidError for an invalid or unknown option. */
   constructor(store: Store, options: ExecutorOptions<C>);
-  /** Returns the value if the work ran now or before. Otherwise rejects with an IdemError or the error of `work`. */
+  /**
+   * Returns the value if the work ran now or before. Otherwise rejects with an IdemError or the error of `work`.
+   * `key` must not be empty, and has at most 4096 bytes together with the prefix.
+   */
   runOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Stored<T, C>>;
   /** Like `runOnce`, but `pending`, `abandoned` and `conflict` are outcomes. In these cases, the work did not run. */
   executeOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Outcome<Stored<T, C>>>;

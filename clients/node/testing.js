@@ -68,13 +68,13 @@ async function assertIdempotent(send, options) {
     assert.fail(`The retry got no response (${error?.message}). ${OUTER_FILTER}`);
   }
   if ((await countRuns()) !== 1) {
-    assert.fail("The retry ran again. The route is probably not covered: put the effect inside idempotent(…), and send the key in its header.");
+    assert.fail("The retry ran again. The route is probably not protected: put the effect inside idempotent(…), and send the key in its header.");
   }
   if (retry.refusal) assert.fail(`The middleware refused the retry, after the response ${show(first)}: ${retry.status} ${retry.refusal}`);
   if (retry.status !== first.status || !isDeepStrictEqual(retry.body, first.body)) {
     assert.fail(`The retry got ${show(retry)} instead of ${show(first)}. ${OUTER_FILTER} List a field that may differ in \`ignore\`.`);
   }
-  if (!retry.isReplay) assert.fail(`The retry lacks ${settings.replayHeader}. The route is probably not covered by idempotent(…).`);
+  if (!retry.isReplay) assert.fail(`The retry has no ${settings.replayHeader}. The route is probably not protected by idempotent(…).`);
 
   // The records of an executor inside the handler stay, as they do after a crash.
   const records = store[LIST]().filter((record) => !oldKeys.has(record.key) && hasHttpMark(record.owner));

@@ -64,7 +64,7 @@ func SetEffect(ctx context.Context, effect Effect) {
 // The work of a request returns these errors for a response that the client gets, although it is not stored.
 var (
 	errUnknownEffect = errors.New("the handler's effect is unknown")
-	errReleased      = idemd.NoEffect(errors.New("the response releases the key"))
+	errReleased      = idemd.NoEffect(errors.New("the response frees the key"))
 )
 
 // ending describes the handler's response. ctx is the context of the executor's work.

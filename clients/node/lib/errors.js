@@ -35,7 +35,7 @@ function defineError(name, kind, retryable, message) {
 }
 
 const FORGOTTEN_MESSAGE =
-  "the server may have forgotten this operation, because it is older than nine tenths of its retention or than the server's horizon; " +
+  "this operation's record may be lost, because the operation is older than nine tenths of its retention or than the server's horizon; " +
   "check whether its work took effect with a resolver, or use idemctl resolve";
 
 const PendingError = defineError("PendingError", "pending", true, "an earlier attempt may still be running the work; retry later");
@@ -47,13 +47,13 @@ const ConflictError = defineError(
   "ConflictError", "conflict", false,
   "the key was used with another fingerprint or key ring, and that operation may have run; a retry must repeat it exactly",
 );
-const StoreError = defineError("StoreError", "store", true, "the store failed, and the work did not run; retry later");
+const StoreError = defineError("StoreError", "store", true, "the call to the server failed, and the work did not run; retry later");
 const NoEffectError = defineError("NoEffectError", "no_effect", true, "the work failed without an effect; retry later");
 const HoldLostError = defineError(
   "HoldLostError", "hold_lost", true,
   "the work lost its hold and may still take effect; see holdMs and renewForMs",
 );
-const UnsettledError = defineError("UnsettledError", "unsettled", true, "the work ran, but the store has not confirmed its value; retry later");
+const UnsettledError = defineError("UnsettledError", "unsettled", true, "the work ran, but its result is not stored yet; retry later");
 const UnstorableError = defineError(
   "UnstorableError", "unstorable", false,
   "the work ran, but its value cannot be stored; fix the cause, and do not retry",
@@ -68,7 +68,7 @@ const KeyDestroyedError = defineError(
 );
 const KeyUnavailableError = defineError(
   "KeyUnavailableError", "key_unavailable", true,
-  "the key ring failed or lacks the encryption key, and the work did not run; retry later",
+  "the key ring failed or is missing the encryption key, and the work did not run; retry later",
 );
 
 class NoEffect extends Error {

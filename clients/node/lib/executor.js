@@ -17,7 +17,8 @@ const { RESOLUTIONS_MAX, Settler, warnDropped } = require("./settler.js");
 const { traced } = require("./tracing.js");
 const validate = require("./validate.js");
 
-const KEY_BYTES_MAX = 16 * 1024 * 1024;
+/** The server writes no new record under a longer key. */
+const KEY_BYTES_MAX = 4096;
 const HOLD_MS = 60_000;
 
 const DEFAULTS = {

@@ -79,7 +79,7 @@ class Settler {
     const jobs = [...this.#waiting];
     // An ABORT that only waits for a late BEGIN does not count. Otherwise calls would fail for 10 s after an outage.
     if (jobs.filter((job) => !job.answered).length >= WAITING_OPERATIONS_MAX || this.#waitingBytes >= WAITING_BYTES_MAX) {
-      throw new Error("too many operations wait for the store");
+      throw new Error("too many operations wait for the server");
     }
     const own = jobs.filter((job) => job.key.equals(operation.key));
     const reply = await this.#beginWithNewToken(operation, retryEnd);

@@ -72,6 +72,12 @@ scenario("invalid arguments fail before BEGIN", async ({ once, executor, proxy }
   assert.deepEqual(proxy.actions, []);
 });
 
+scenario("the prefix and the key have at most 4096 bytes", async ({ executor }) => {
+  const once = executor({ prefix: "long:" });
+  assert.equal(await once.runOnce("k".repeat(4091), () => 7), 7);
+  await assert.rejects(once.runOnce("k".repeat(4092), mustNotRun), { kind: "invalid" });
+});
+
 scenario("work that outlives its hold is signalled, and settled only when it ends", async ({ once, state }) => {
   const check = async (key, finish, expected) => {
     const resume = gate();

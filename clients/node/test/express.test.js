@@ -296,7 +296,7 @@ both("with createdAt, a request that the server may have forgotten needs the res
   assert.deepEqual(app.proxy.actions, []);
   await shared.send("HORIZON", "CLEAR");
   check(await app.post({ key: '"new"' }), 201);
-  check(await app.post({ key: "old" }), 409, /problem:abandoned.*forgotten/);
+  check(await app.post({ key: "old" }), 409, /problem:abandoned.*may be lost/);
 
   const resolveAbandoned = ({ forgotten }) => ({ action: forgotten ? "runAgain" : "unknown" });
   const resolving = await start(echo, { namespace: app.namespace, createdAt, keepUnresolved: true, resolveAbandoned });

@@ -45,7 +45,7 @@ test("a correct application passes, with supertest and with fetch", async (t) =>
 });
 
 const FAULTS = {
-  "an uncovered route": [(_idempotent, pay) => [authorize, pay], /ran again.*not covered/],
+  "an uncovered route": [(_idempotent, pay) => [authorize, pay], /ran again.*not protected/],
   "an outer filter that needs the handler": [(idempotent, pay) => [redact, authorize, idempotent(pay)], /4242.*outside idempotent/],
   "an outer filter that fails on a replay": [(idempotent, pay) => [filter((body, res) => (res.locals.isPrivate ? body : res.destroy())), idempotent(pay)], /no response.*outside/],
   "authorization inside": [(idempotent, pay) => idempotent(authorize, pay), /After revoke, the caller got 201.*authorization inside/],
@@ -53,7 +53,7 @@ const FAULTS = {
   "a refusal of the middleware": [(idempotent, pay) => idempotent(pay), /refused the first request: 400/, { key: "a b" }],
   "a request without its effect": [(idempotent) => idempotent((_req, res) => res.sendStatus(422)), /0 effects.*422/],
   "a crash after the effect": [(idempotent, pay) => idempotent((req) => pay(req, { locals: {}, status: () => ({ json: assert.fail }) })), /refused the retry/],
-  "a missing marker": [(idempotent, pay) => idempotent(pay), /lacks X-Replay/, { replayHeader: "X-Replay" }],
+  "a missing marker": [(idempotent, pay) => idempotent(pay), /has no X-Replay/, { replayHeader: "X-Replay" }],
   "another store": [(idempotent, pay) => idempotent(pay), /another store/, { store: new MemoryStore() }],
 };
 

@@ -63,7 +63,7 @@ test("a certificate for another name is refused", async () => {
 
 scenario("an error names the next step", async ({ store }) => {
   const run = (target) => new Executor(target, { prefix: "other:" }).runOnce("k", mustNotRun);
-  await assert.rejects(run(store), /NOPERM.*key pattern that covers the prefix/);
+  await assert.rejects(run(store), /NOPERM.*key pattern that matches the prefix/);
   await assert.rejects(run(`redis://${server.host}:${server.port + 1000}`), /use rediss:/);
   const replica = await new Server().start();
   await replica.send("REPLICAOF", server.host, "1");

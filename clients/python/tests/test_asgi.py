@@ -400,7 +400,7 @@ def test_a_response_is_not_sent_unless_it_is_stored(server, proxy, caplog, monke
     shared = policy(proxy)
     check(call(IdempotencyMiddleware(raw(201), shared)), Problem.COMPLETION_UNKNOWN)
     [refused, unknown] = caplog.messages
-    assert ("was not stored" in refused, "is not settled" in unknown, KEY in refused, KEY in unknown) == (True,) * 4
+    assert ("was not stored" in refused, "not confirmed" in unknown, KEY in refused, KEY in unknown) == (True,) * 4
     proxy.faults.clear()
     assert asyncio.run(shared.idle(PATIENCE))
     assert call(layer(server, never)).status == 201

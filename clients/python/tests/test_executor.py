@@ -142,6 +142,13 @@ def test_invalid_arguments_send_nothing(executor, proxy):
     assert proxy.actions == []
 
 
+def test_the_prefix_and_the_key_have_at_most_4096_bytes(server):
+    once = Executor(server.url, prefix="long:")
+    assert once.run_once("k" * 4091, lambda: 7) == 7
+    with pytest.raises(idemd.InvalidError, match="4097 bytes"):
+        once.run_once("k" * 4092, never)
+
+
 def test_the_blocking_executor_rejects_async_work(server):
     once = Executor(server.url, prefix="t:")
     for call in [

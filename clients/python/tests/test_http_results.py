@@ -265,7 +265,7 @@ def test_the_helper_accepts_a_covered_route(shop):
     ("fault", "cause"),
     [
         (None, None),
-        ("uncovered", "not covered"),
+        ("uncovered", "not protected"),
         ("outer filter", "outside the adapter may need a value"),
         ("outer logger raises", "raised AttributeError.*outside the adapter"),
         ("authorization inside", "authorization may be inside"),

@@ -93,7 +93,7 @@ def test_errors_name_the_next_step(server):
     for store, advice in [
         (f"{login}127.0.0.1:{server.tls_port}", "use rediss://"),
         (f"redis://127.0.0.1:{server.tls_port}", "use rediss://"),
-        (server.tls, "key pattern that covers the prefix"),
+        (server.tls, "key pattern that matches the prefix"),
     ]:
         with pytest.raises(StoreError, match=advice):
             Executor(store, prefix="other:").run_once("k", never)

@@ -80,7 +80,7 @@ impl<S> IdempotencyLayer<S> {
     /// # use std::time::Duration;
     /// // The HTTP server has stopped.
     /// if tokio::time::timeout(Duration::from_secs(140), once.idle()).await.is_err() {
-    ///     eprintln!("some operations are not settled; their keys may stay pending");
+    ///     eprintln!("some results are not stored yet; their keys may stay pending");
     /// }
     /// # }
     /// ```

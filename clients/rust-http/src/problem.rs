@@ -235,7 +235,7 @@ impl Problem {
                 "The first request did not finish and may have taken effect. Retry with the same key after the service has resolved it."
             }
             Problem::Forgotten => {
-                "An earlier request with this key may have been forgotten, and may have taken effect. The service must check its effect before it can run the request."
+                "An earlier request with this key may have taken effect, and its record may be lost. The service must check its effect before it can run the request."
             }
             Problem::Reused => {
                 "The method, URI, content type or body differs from the first request with this key, which may have taken effect. A retry must repeat that request exactly."

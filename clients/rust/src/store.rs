@@ -18,7 +18,7 @@ pub trait Store: Clone + Send + Sync + 'static {
     }
 
     /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold [KEEP [AGE age] [REPEAT repeat]]] [RETRYABLE] [FENCE]`. Fingerprint and owner have 1 to 128 bytes.
-    /// `ttl` is 1 ms to the server's `idem-max-ttl-ms` (default: 7 days).
+    /// `ttl` is 1 ms to the server's `idem-max-ttl-ms` (default: 7 days). The key of a new record has at most 4096 bytes.
     fn begin(
         &self,
         key: &[u8],

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use idem_protocol::idem::keep::{AGE_MS_MAX, is_own_forgotten_owner};
-use idem_protocol::idem::{RESULT_BYTES_MAX, TOKEN_BYTES_MAX, TTL_MS_CEILING, TTL_MS_MAX};
+use idem_protocol::idem::{NEW_KEY_BYTES_MAX, RESULT_BYTES_MAX, TOKEN_BYTES_MAX, TTL_MS_CEILING, TTL_MS_MAX};
 use idem_protocol::limit::{BUCKET_MAX, CALLS_MAX};
 
 use crate::error::Error;
 use crate::limit::LimitMode;
 use crate::outcome::BeginOptions;
 
-/// Maximum key length in bytes: 16 MiB, the default `proto-max-bulk-len`. On a longer key, the server would close the
-/// connection and so fail all other calls on it.
+/// The longest key that any command sends: 16 MiB, the default `proto-max-bulk-len`. On a longer key, the server would close the
+/// connection and so fail all other calls on it. The key of a new operation has at most 4096 bytes.
 pub const KEY_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum length of a fingerprint or an owner in bytes. The minimum is 1.
 pub const TOKEN_BYTES: usize = TOKEN_BYTES_MAX;
@@ -34,7 +34,17 @@ pub(crate) fn key(bytes: &[u8]) -> Result<(), Error> {
     key_length(bytes.len())
 }
 
-pub(crate) fn key_length(length: usize) -> Result<(), Error> {
+/// An executor's call may have to write a new record, which the server refuses for a longer key.
+pub(crate) fn new_key_length(length: usize) -> Result<(), Error> {
+    if length <= NEW_KEY_BYTES_MAX {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "the prefix and the key have {length} bytes, more than {NEW_KEY_BYTES_MAX}"
+    )))
+}
+
+fn key_length(length: usize) -> Result<(), Error> {
     if length <= KEY_BYTES {
         Ok(())
     } else {
@@ -195,7 +205,7 @@ pub(crate) fn limit(max: u32, window: Duration, mode: LimitMode) -> Result<u64, 
 mod tests {
     use std::time::Duration;
 
-    use super::{KEY_BYTES, RETENTION_MAX, key, limit, result, token, ttl_ms};
+    use super::{KEY_BYTES, RETENTION_MAX, key, limit, new_key_length, result, token, ttl_ms};
     use crate::limit::LimitMode;
 
     #[test]
@@ -209,6 +219,7 @@ mod tests {
         for (length, expected) in [(0, true), (KEY_BYTES, true), (KEY_BYTES + 1, false)] {
             assert_eq!(key(&vec![0; length]).is_ok(), expected, "{length}");
         }
+        assert!(new_key_length(4096).is_ok() && new_key_length(4097).is_err());
         let error = token("fingerprint", &[0; 129]).unwrap_err();
         assert!(error.to_string().contains("digest") && !error.may_have_run());
     }

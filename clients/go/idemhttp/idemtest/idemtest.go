@@ -40,7 +40,7 @@ type Options struct {
 }
 
 const (
-	uncovered   = "the route is probably not covered by the middleware"
+	uncovered   = "the route is probably not protected by the middleware"
 	outerFilter = "middleware outside probably depends on the handler, which a replay skips; move that middleware inside"
 	seeRecipe   = `See "Make the work safe to repeat" in docs/guides/ask-or-repeat.md`
 )
@@ -100,7 +100,7 @@ func (c *check) run(effects func() int) (err error) {
 	second := c.send()
 	switch {
 	case effects() != before+1:
-		return fmt.Errorf("the retry had an effect too: %s, or the response releases the key", uncovered)
+		return fmt.Errorf("the retry had an effect too: %s, or the response frees the key", uncovered)
 	case second.isProblemOfMiddleware():
 		return fmt.Errorf("the first response was not stored, probably because the handler failed; the first request got %v, and the retry %v", first, second)
 	case second.panicValue != nil || second.status != first.status || !c.equalBodies(first.body, second.body):

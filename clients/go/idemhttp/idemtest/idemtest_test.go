@@ -63,7 +63,7 @@ func TestFaultsAreNamed(t *testing.T) {
 	}{
 		{authorize(once.Wrap(pay)), "ada", ""},
 		{authorize(enveloping("request_id", count, once.Wrap(pay))), "ada", ""},
-		{authorize(pay), "ada", "not covered"},
+		{authorize(pay), "ada", "not protected"},
 		{authorize(enveloping("order", func(w http.ResponseWriter) any { return w.Header().Get("Order") }, once.Wrap(pay))), "ada", "depends on the handler"},
 		{authorize(enveloping("order", func(w http.ResponseWriter) any { return w.Header()["Order"][0] }, once.Wrap(pay))), "ada", "depends on the handler"},
 		{once.Wrap(authorize(pay)), "ada", "authorization is probably inside"},

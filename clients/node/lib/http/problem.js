@@ -56,7 +56,7 @@ const PROBLEMS = {
   forgotten: taken(
     "abandoned",
     "abandoned",
-    "An earlier request with this key may have been forgotten, and may have taken effect. The service must check its effect before it can run the request.",
+    "An earlier request with this key may have taken effect, and its record may be lost. The service must check its effect before it can run the request.",
   ),
   conflict: taken(
     "conflict",

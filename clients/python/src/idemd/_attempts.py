@@ -196,7 +196,8 @@ class Attempts:
             await self.runtime.wait(settlement.reply, until - monotonic())
         if not settlement.reply.done():
             reason = settlement.error or "no reply"
-            raise StoreError(f"the operation is not settled yet ({reason}); retry with the same key", reply_lost=True)
+            message = f"the server has not confirmed the outcome ({reason}); retry with the same key"
+            raise StoreError(message, reply_lost=True)
         return settlement.reply.result()
 
     async def _abort(self, attempt: Attempt) -> bool:

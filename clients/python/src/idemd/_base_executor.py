@@ -161,7 +161,7 @@ class BaseExecutor:
         return outcome
 
     def _new_attempt(self, key: str, fingerprint: str | bytes | None, options: CallOptions) -> Attempt:
-        storage_key = self._prefix + validate.text("key", key)
+        storage_key = validate.storage_key(self._prefix, key)
         durations_ms = self._durations_ms(options)
         attempt = Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms)
         attempt.keep, attempt.fenced = self._keep_unresolved, options.takes_operation

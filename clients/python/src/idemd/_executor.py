@@ -70,6 +70,7 @@ class Executor(BaseExecutor):
         """Returns the value of `work`, from now or from an earlier call.
 
         Raises an `IdemError` or the work's exception.
+        `key` must not be empty, and has at most 4096 bytes together with the prefix.
         `fingerprint` has 1 to 128 bytes and identifies the request; see `digest`.
         The executor cannot stop blocking work when the hold ends, so the work needs its own timeouts.
 

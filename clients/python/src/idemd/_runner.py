@@ -130,7 +130,7 @@ def value_of(outcome: Outcome[T]) -> T:
             raise PendingError("an earlier attempt may still be running the work; retry later", outcome.retry_after)
         case Abandoned(forgotten=True):
             raise AbandonedError(
-                "the server may have forgotten this operation, because it is older than nine tenths of its retention "
+                "this operation's record may be lost, because the operation is older than nine tenths of its retention "
                 "or than the server's horizon; a resolver (resolve_abandoned) or idemctl resolve must decide",
                 outcome,
             )

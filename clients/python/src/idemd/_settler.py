@@ -191,7 +191,7 @@ def _wait_at_exit() -> None:
     started = monotonic()
     for settler in list(_settlers):
         if not settler.idle(started + settler.exit_timeout - monotonic()):
-            log.warning("Exiting with %d unsettled operations, which may become abandoned.", len(settler.waiting()))
+            log.warning("Exiting with %d unconfirmed operations, which may become abandoned.", len(settler.waiting()))
 
 
 def _reset_after_fork() -> None:

@@ -228,7 +228,7 @@ class Store:
         if isinstance(error, ReadOnlyError) and not self.is_cluster:
             return "; use the primary's address, or for a cluster, a list of its nodes"
         if isinstance(error, NoPermissionError):
-            return "; give the user +idem and a key pattern that covers the prefix (for HTTP, idem:http: by default)"
+            return "; give the user +idem and a key pattern that matches the prefix (for HTTP, idem:http: by default)"
         return ""
 
     def _take_idle(self, address: Address | None) -> Iterator[Any]:

@@ -20,6 +20,7 @@ RETENTION_MS_CEILING = 90 * DAY_MS
 # Providers forget their idempotency keys too, Stripe after 24 hours.
 REPEAT_FOR_MS_UNLIMITED = 2**48 - 1
 REPEAT_FOR_MS_DEFAULT = 23 * 3_600_000
+KEY_BYTES_MAX = 4096
 TOKEN_BYTES_MAX = 128
 RESULT_BYTES_MAX = 4 * 1024 * 1024
 
@@ -112,6 +113,13 @@ def text(name: str, value: str) -> bytes:
     if not value:
         raise InvalidError(f"{name} is empty")
     return value.encode()
+
+
+def storage_key(prefix: bytes, key: str) -> bytes:
+    joined = prefix + text("key", key)
+    if len(joined) > KEY_BYTES_MAX:
+        raise InvalidError(f"the prefix and the key have {len(joined)} bytes, expected at most {KEY_BYTES_MAX}")
+    return joined
 
 
 def name(value: str) -> bytes:

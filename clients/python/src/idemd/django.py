@@ -63,7 +63,7 @@ def idempotent(policy: Policy) -> Callable[[View], View]:
 
     def decorate(view: View) -> View:
         if iscoroutinefunction(view) or getattr(view, "view_is_async", False):
-            raise InvalidError("idempotent cannot cover an async view; define the view with def")
+            raise InvalidError("idempotent cannot protect an async view; define the view with def")
         # REST framework's `as_view` and `api_view` set `cls`.
         if hasattr(getattr(view, "cls", None), "permission_classes"):
             raise InvalidError(

@@ -121,7 +121,7 @@ def _cover(endpoint: Callable[..., Any]) -> Callable[..., Any]:
     """Some versions of `include_router` build the route again. The inner wrapper then finds the record acquired."""
     functions = (endpoint, inspect.unwrap(endpoint))
     if any(inspect.isgeneratorfunction(each) or inspect.isasyncgenfunction(each) for each in functions):
-        raise InvalidError("a covered endpoint cannot be a generator; return a StreamingResponse")
+        raise InvalidError("a protected endpoint cannot be a generator; return a StreamingResponse")
 
     # A `def` wrapper would hold a thread of the pool during BEGIN. Callbacks that need that pool would then deadlock.
     @wraps(endpoint)

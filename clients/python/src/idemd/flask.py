@@ -43,7 +43,7 @@ def idempotent(policy: Policy) -> Callable[[Callable[..., Any]], Callable[..., A
 
     def decorate(view: Callable[..., Any]) -> Callable[..., Any]:
         if isinstance(view, type):
-            raise InvalidError("idempotent cannot cover a whole class; decorate its methods, such as post")
+            raise InvalidError("idempotent cannot protect a whole class; decorate its methods, such as post")
 
         @wraps(view)
         def covered(*args: Any, **kwargs: Any) -> Any:

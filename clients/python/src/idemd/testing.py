@@ -112,13 +112,13 @@ async def _check(
         second = await request()
     except Exception as error:
         raise AssertionError(f"the second request raised {error!r}; {_OUTER_FILTER}") from error
-    _require(await runs() == 1, "the handler ran twice; the route is not covered, or the policy freed the key")
+    _require(await runs() == 1, "the handler ran twice; the route is not protected, or the policy freed the key")
     _require(not _is_refusal(second, key_header), f"the first response was {first}, but the adapter refused {second}")
     _require(
         (second.status, second.body) == (first.status, first.body),
         f"the first response was {first}, but the second one is {second}; {_OUTER_FILTER}",
     )
-    _require(second.is_replay, f"the second response lacks {replay_header}; the route is not covered, or it is removed")
+    _require(second.is_replay, f"the retry has no {replay_header}; the route is not protected, or removes it")
 
     # An executor inside the handler may share the store. Its records are part of what makes a second run safe.
     records = {

@@ -179,6 +179,6 @@ async fn serve(flags: Flags) -> Result<(), Box<dyn Error>> {
         (Err(_), Ok(())) => {
             Err("all attempts finished, but some connections were still open at shutdown".into())
         }
-        (_, Err(_)) => Err("some operations are not settled; their keys may stay pending".into()),
+        (_, Err(_)) => Err("some results are not stored yet; their keys may stay pending".into()),
     }
 }

@@ -45,7 +45,7 @@ async fn an_old_request_without_a_record_needs_the_resolver() {
     let response = send(&service, post("/", "\"old\"", "")).await;
     assert_eq!((response.status, runs.count()), (409, 1));
     assert_eq!(response.problem_type(), "urn:idem:http:problem:abandoned");
-    assert!(response.detail().contains("forgotten"), "{response:?}");
+    assert!(response.detail().contains("may be lost"), "{response:?}");
 
     let (service, _) = numbered_service(layer().resolve_abandoned(|found| {
         assert!(found.forgotten);

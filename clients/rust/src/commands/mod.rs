@@ -53,6 +53,7 @@ pub trait AsyncIdempotencyCommands: Send {
 
     /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold [KEEP [AGE age] [REPEAT repeat]]] [RETRYABLE] [FENCE]`: tries to acquire an operation.
     ///
+    /// The key of a new record has at most 4096 bytes.
     /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 90 days in whole milliseconds.
     /// The server rejects a `ttl` above its `idem-max-ttl-ms` (default: 7 days).
     /// `options` are [`BeginOptions`], or only the optional hold.

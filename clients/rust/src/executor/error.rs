@@ -146,7 +146,7 @@ impl<T, E: fmt::Debug> fmt::Debug for ExecuteError<T, E> {
 }
 
 const ABANDONED: &str = "the operation was abandoned; find out whether it took effect, and resolve it";
-const FORGOTTEN: &str = "the server may have forgotten this operation, because it is older than nine tenths of its \
+const FORGOTTEN: &str = "this operation's record may be lost, because the operation is older than nine tenths of its \
     retention or than the server's horizon; a resolver or idemctl resolve must decide";
 
 /// The reason why [`run_once`](super::IdempotentExecutor::run_once) has no value. Do not acknowledge the message.

@@ -65,7 +65,7 @@ pub struct IdempotentExecutor<S, C = Json> {
 impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
     /// Returns the value of `work`, which ran in this call or in an earlier one. A consumer can acknowledge every `Ok`.
     ///
-    /// * `key` identifies the operation and must not be empty. With the prefix, it has at most 16 MiB.
+    /// * `key` identifies the operation and must not be empty. With the prefix, it has at most 4096 bytes.
     /// * `fingerprint` identifies the request's contents in 1 to 128 bytes. Pass `None` if the key alone is enough.
     /// * `options` are the `SystemTime` at which the operation was created, `None`, or [`CallOptions`].
     ///
@@ -226,5 +226,5 @@ fn validate_key(prefix: &[u8], key: &[u8]) -> Result<(), Error> {
     if key.is_empty() {
         return Err(Error::invalid("the key is empty; pass the id of the operation"));
     }
-    validate::key_length(prefix.len().saturating_add(key.len()))
+    validate::new_key_length(prefix.len().saturating_add(key.len()))
 }

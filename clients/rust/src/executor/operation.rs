@@ -29,7 +29,7 @@ impl Operation {
         prefix_bytes: usize,
         fence: Option<u64>,
     ) -> Result<Operation, Error> {
-        let missing = || Error::new(ErrorKind::Protocol, "the store has sent no fencing token", true);
+        let missing = || Error::new(ErrorKind::Protocol, "the server has sent no fencing token", true);
         Ok(Operation {
             full_key,
             prefix_bytes,

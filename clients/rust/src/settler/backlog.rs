@@ -55,7 +55,7 @@ impl Backlog {
         let state = self.state.borrow();
         if state.operations - state.answered >= OPERATIONS_MAX || state.bytes >= BYTES_MAX {
             let message = format!(
-                "{} operations with {} bytes wait for the store; retry when the store replies again",
+                "{} operations with {} bytes wait for the server; retry when it replies again",
                 state.operations, state.bytes
             );
             return Err(Error::new(ErrorKind::Overloaded, message, false));

@@ -173,7 +173,7 @@ impl<S: Store> Settler<S> {
 
     /// Prepares a call, and gets its encryption key. Sends nothing.
     ///
-    /// * `key` is the full key: at most 16 MiB. `fingerprint` has 1 to 128 bytes.
+    /// * `key` is the full key: at most 4096 bytes. `fingerprint` has 1 to 128 bytes.
     /// * `retention` is 1 ms to 90 days in whole milliseconds. The server rejects more than its `idem-max-ttl-ms`.
     /// * `hold` is the time for the work, in whole milliseconds. A hold above the retention is reduced to the retention.
     ///

@@ -64,7 +64,7 @@ async fn invalid_arguments_are_refused_before_begin() {
             (ErrorKind::InvalidArgument, false)
         );
     }
-    for key in [String::new(), "k".repeat(idem_client::KEY_BYTES)] {
+    for key in [String::new(), "k".repeat(4096)] {
         let refused: Call<u32> = once.execute_once(&key, None, None, never_run).await;
         assert!(matches!(refused, Err(ExecuteError::Invalid(_))), "{}", key.len());
     }

@@ -31,7 +31,7 @@ fn assert_forgotten(event: &Value, is_forgotten: bool) {
     assert_eq!(event["forgotten"], is_forgotten, "{event}");
     if event["event"] == "error" && is_forgotten {
         let message = event["message"].as_str().unwrap();
-        let is_helpful = ["forgotten", "resolver", "horizon"].map(|word| message.contains(word));
+        let is_helpful = ["may be lost", "resolver", "horizon"].map(|word| message.contains(word));
         assert_eq!(is_helpful, [true; 3], "{event}");
     }
 }

@@ -17,7 +17,7 @@ from ._problems import Problem, ProblemError
 from ._request import Head, encode_path
 from ._response import NO_BODY, Response
 
-SECOND_CALL = "a request can call only one covered view, once; remove one idempotent, or move a retry below idempotent"
+SECOND_CALL = "a request can call only one protected view, once; remove one idempotent, or move a retry below it"
 
 
 class Policy(BasePolicy):

@@ -132,7 +132,7 @@ class Exchange:
         """
         if self._fate(status) is Fate.ABORT:
             if not await self._attempts.abort(self._attempt):
-                self._warn("The handler had no effect, but the store has not confirmed ABORT.")
+                self._warn("The handler had no effect, but the server has not confirmed ABORT.")
             self._end("not_stored")
         else:
             ending = "raised an error" if self.failed or status is None else "responded"

@@ -68,7 +68,7 @@ class AbandonedRequest(Abandoned):
 
 def operation_in(state: Mapping[str, Any]) -> OperationKey:
     if OPERATION not in state:
-        raise LookupError("this request has no operation: its route is not covered, or its handler has not begun")
+        raise LookupError("this request has no operation: its route is not protected, or its handler has not begun")
     return cast(OperationKey, state[OPERATION])
 
 

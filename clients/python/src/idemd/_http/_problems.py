@@ -75,7 +75,7 @@ class Problem(Enum):
     )
     FORGOTTEN = (
         409,
-        "An earlier request with this key may have been forgotten, and may have taken effect. "
+        "An earlier request with this key may have taken effect, and its record may be lost. "
         "The service must check its effect before it can run the request.",
         "abandoned",
     )

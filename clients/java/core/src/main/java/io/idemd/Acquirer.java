@@ -92,7 +92,7 @@ final class Acquirer {
 
     private Reply ask(Claim claim) {
         if (settler.isFull()) {
-            throw new IdemException(Kind.STORE, "too many operations wait for the store");
+            throw new IdemException(Kind.STORE, "too many operations wait for the server");
         }
         long retryEnd = Time.nowMs() + retryForMs;
         List<Settler.Job> earlier = settler.jobsOf(claim.key());

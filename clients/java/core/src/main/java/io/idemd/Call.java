@@ -59,7 +59,8 @@ public final class Call<T> {
      * {@return a call with the executor's options and without a fingerprint}
      *
      * @param <T> the type of the value
-     * @param key the id of the operation, which is not empty and is the same in each retry
+     * @param key the id of the operation, which is the same in each retry. It is not empty, and has at most 4096
+     *     bytes of UTF-8 together with the prefix.
      * @param codec the codec of the value
      */
     public static <T> Call<T> of(String key, Codec<T> codec) {

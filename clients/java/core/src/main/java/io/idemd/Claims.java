@@ -9,8 +9,8 @@ import java.util.List;
 
 /** Checks a call against the executor's options, and creates its claim. */
 final class Claims {
-    /** The server's limit for one argument. */
-    private static final int KEY_BYTES_MAX = 16 << 20;
+    /** The server writes no new record under a longer key. */
+    private static final int KEY_BYTES_MAX = 4096;
 
     private static final Duration DEFAULT_HOLD = Duration.ofSeconds(60);
     private static final Duration DEFAULT_HTTP_HOLD = Duration.ofSeconds(120);
@@ -62,7 +62,7 @@ final class Claims {
     private Claim of(Call<?> call, boolean wantsFence, boolean isHttp, Encryption encryption) {
         Call.Options<?> own = call.options;
         String key = fullKey(call);
-        Check.that(key.getBytes(UTF_8).length <= KEY_BYTES_MAX, "the prefix and the key must have at most 16 MiB");
+        Check.that(key.getBytes(UTF_8).length <= KEY_BYTES_MAX, "the prefix and the key must have at most 4096 bytes");
         checkCombination(own);
         return new Claim(
                 key,

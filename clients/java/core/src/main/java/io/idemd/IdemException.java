@@ -7,7 +7,7 @@ import java.util.Optional;
 public final class IdemException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
-    private static final String FORGOTTEN = "the server may have forgotten this operation, because it is older than"
+    private static final String FORGOTTEN = "this operation's record may be lost, because the operation is older than"
             + " nine tenths of its retention or than the server's horizon; a resolver or idemctl resolve must decide";
 
     /** The reasons for a failure. All idemd libraries have the same ones. */
@@ -22,13 +22,13 @@ public final class IdemException extends RuntimeException {
         CONFLICT("the key was used with another fingerprint or key ring, and that operation may have run;"
                 + " a retry must repeat it exactly"),
         /** The work did not run: BEGIN failed, the thread was interrupted, or the executor is closed. Retry later. */
-        STORE("the call got no grant from the store, and the work did not run; retry later"),
+        STORE("the call could not begin the operation, and the work did not run; retry later"),
         /** The work threw {@link NoEffectException}, which frees the key unless the attempt was a repeat. Retry later. */
         NO_EFFECT("the work failed without an effect; retry later"),
         /** The work lost its hold and then failed. It may have taken effect. Retry later. */
         HOLD_LOST("the work lost its hold and may have taken effect; see the options hold and renewFor"),
         /** The work ran, and the library repeats COMPLETE until the executor closes. Retry later. */
-        UNSETTLED("the work ran, but the store has not confirmed its value; retry later"),
+        UNSETTLED("the work ran, but its result is not stored yet; retry later"),
         /** The work ran, but the codec or the server rejects its value. Do not retry. */
         UNSTORABLE("the work ran, but its value cannot be stored; fix the cause, and do not retry"),
         /** The work ran before, but its result cannot be decrypted or decoded. Do not retry. */
@@ -36,7 +36,7 @@ public final class IdemException extends RuntimeException {
         /** The encryption key no longer exists. The work did not run. Do not retry. */
         KEY_DESTROYED("the encryption key no longer exists, and the work did not run; do not retry"),
         /** The key ring failed, or does not know the key yet. The work did not run. Retry later. */
-        KEY_UNAVAILABLE("the key ring failed or lacks the encryption key, and the work did not run; retry later");
+        KEY_UNAVAILABLE("the key ring failed or is missing the encryption key, and the work did not run; retry later");
 
         private final String text;
 

@@ -143,7 +143,7 @@ final class Link {
             reply = "ERR unknown command " + verb + "; check that the server is idemd";
         }
         String advice = switch (StoreFailure.refused(reply).code) {
-            case "NOPERM" -> "; give the user +idem and a key pattern that covers the prefix";
+            case "NOPERM" -> "; give the user +idem and a key pattern that matches the prefix";
             case "NOTLS" -> "; use rediss://";
             case "READONLY" -> settings.hasFailover() ? "" : "; use the primary's address, or set clusterName";
             case "MOVED" -> settings.shards ? "" : "; set shards";

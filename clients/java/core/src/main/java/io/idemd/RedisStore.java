@@ -37,7 +37,7 @@ public final class RedisStore extends Store {
         } catch (CompletionException | StoreFailure e) {
             throw IdemException.plain(
                     Kind.STORE,
-                    "the store is unavailable: " + StoreFailure.of(e).getMessage());
+                    "the server is unavailable: " + StoreFailure.of(e).getMessage());
         }
     }
 

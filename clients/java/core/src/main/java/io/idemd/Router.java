@@ -83,7 +83,7 @@ final class Router {
         Runnable failRequests = () -> {
             isClosed = true;
             List.copyOf(requests)
-                    .forEach(each -> each.completeExceptionally(StoreFailure.unanswered("the store is closed")));
+                    .forEach(each -> each.completeExceptionally(StoreFailure.unanswered("the RedisStore is closed")));
             links.values().forEach(Link::retire);
         };
         transport.loop.submit(failRequests).awaitUninterruptibly();

@@ -169,7 +169,7 @@ final class Settler {
             }
             if (failure != null) {
                 lastError = failure.getMessage();
-                warnOnce((isAbort ? "ABORT" : "COMPLETE") + " failed, and the settler repeats it: " + lastError);
+                warnOnce((isAbort ? "ABORT" : "COMPLETE") + " failed, and is repeated in the background: " + lastError);
             }
             long pauseMs = isAnswered ? pausesAfterReply.next() : 2 * Time.pauseMs(failures++);
             scheduler.at(Math.min(Time.nowMs() + pauseMs, deadlineMs), this::run);
@@ -190,7 +190,7 @@ final class Settler {
             if (!isAbort && !reply) {
                 String reason =
                         failure == null ? "its record has expired, or was deleted or resolved" : failure.getMessage();
-                LOG.log(Level.WARNING, "The settler dropped a result: " + reason);
+                LOG.log(Level.WARNING, "The work ran, but its result was dropped: " + reason);
             } else if (failure != null) {
                 warnOnce("ABORT failed, so its record stays pending: " + failure.getMessage());
             }

@@ -33,7 +33,7 @@ final class StoreFailure extends RuntimeException {
     }
 
     static StoreFailure closed() {
-        return new StoreFailure("the store is closed", "CLOSED", false);
+        return new StoreFailure("the RedisStore is closed", "CLOSED", false);
     }
 
     static StoreFailure unexpectedReply() {

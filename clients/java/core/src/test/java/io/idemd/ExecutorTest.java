@@ -153,6 +153,14 @@ class ExecutorTest extends Fixture {
     }
 
     @Test
+    void thePrefixAndTheKeyHaveAtMost4096Bytes() {
+        try (var executor = IdemExecutor.builder(new MemoryStore(), "long:").build()) {
+            assertThat(executor.run(call("k".repeat(4091)), () -> "done")).isEqualTo("done");
+            fails(Kind.INVALID, () -> executor.run(call("k".repeat(4092)), Fixture::mustNotRun));
+        }
+    }
+
+    @Test
     void ambiguousKeysAndFingerprintsAreRefused() {
         fails(Kind.INVALID, () -> call("order-\ud800"));
         for (Object value : List.of("\ud800", Set.of(1), 0.1, new Object(), Map.of(1, 1), new BigDecimal("1e9999"))) {

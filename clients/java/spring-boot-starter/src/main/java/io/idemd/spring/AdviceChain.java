@@ -47,7 +47,7 @@ final class AdviceChain {
         Placeholder() {
             super((MethodInterceptor) invocation -> {
                 throw new IllegalStateException(
-                        "@Idempotent cannot cover " + invocation.getMethod() + ". " + TOO_EARLY);
+                        "@Idempotent cannot protect " + invocation.getMethod() + ". " + TOO_EARLY);
             });
         }
 
@@ -79,7 +79,7 @@ final class AdviceChain {
         }
         Assert.state(
                 !methods.isEmpty(),
-                "@Idempotent cannot cover a generated bean such as a repository. Cover the method that calls it.");
+                "@Idempotent cannot protect a generated bean such as a repository. Annotate the method that calls it.");
         for (CoveredMethod method : methods) {
             List<Advisor> inside = advisors(proxy, method)
                     .dropWhile(advisor -> !isTransaction(advisor.getAdvice()))

@@ -54,7 +54,7 @@ final class CapturedResponse extends HttpServletResponseWrapper {
 
     void start() {
         if (!isStarted()) {
-            Assert.state(!isCommitted(), "@Idempotent cannot cover a request whose response is already committed.");
+            Assert.state(!isCommitted(), "@Idempotent cannot protect a request whose response is already committed.");
             bytes = new ByteArrayOutputStream();
             characters = new StringBuilder();
             keepHeaders();

@@ -118,8 +118,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         boolean isController = AnnotatedElementUtils.hasAnnotation(type, Controller.class);
         keepUnresolved = keepUnresolved(annotation.keepUnresolved(), isController);
         if (isController) {
-            Assert.isTrue(
-                    HAS_MVC, "The starter covers only the controllers of Spring MVC. Move the method to a service.");
+            Assert.isTrue(HAS_MVC, "The starter protects only Spring MVC's controllers. Move the method to a service.");
             Controllers.checkResult(result);
             KeyExpression scope = annotation.scope().isEmpty()
                     ? null

@@ -183,7 +183,7 @@ final class Exchange {
     /** The core has already ended the attempt. */
     void noteNoEffect() {
         if (attempt.isTakeover()) {
-            pendingReason = "the takeover had no effect, but the attempt before it may have had one";
+            pendingReason = "the repeat had no effect, but the attempt before it may have had one";
         } else {
             outcome = "not_stored";
         }

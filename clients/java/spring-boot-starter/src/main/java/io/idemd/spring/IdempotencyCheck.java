@@ -153,12 +153,12 @@ public final class IdempotencyCheck<R> {
         }
         require(
                 effects.getAsLong() == before + 1,
-                "The retry ran the handler again. The route is probably not covered: check @Idempotent and its key.");
+                "The retry ran the handler again. The route is probably not protected: check @Idempotent and its key.");
         require(!isProblem(second), "idemd refused the retry: " + second + ". The first response: " + first);
         require(
                 first.status == second.status && content(first).equals(content(second)),
                 "The retry got " + second + " instead of " + first + "." + OUTER_FILTER);
-        require(second.isReplay, "The retry lacks the header " + MARKER + ". The route is probably not covered.");
+        require(second.isReplay, "The retry has no header " + MARKER + ". The route is probably not protected.");
         require(
                 !records.isEmpty(),
                 "The retry was a replay, but the given MemoryStore has no record of the request. The route uses another"

@@ -44,6 +44,7 @@ public @interface Idempotent {
      * Identifies one operation. The expression can use parameters ({@code #order}, {@code #p0}) and
      * beans. It can join values with separators, as in {@code #tenant + ':' + #id}. A null or empty
      * value fails the call. Only a controller has a default: the header {@code Idempotency-Key}.
+     * In other methods, the prefix, the name and the key have at most 4096 bytes together.
      *
      * @return a SpEL expression that yields a string, a number, a UUID or an enum
      */

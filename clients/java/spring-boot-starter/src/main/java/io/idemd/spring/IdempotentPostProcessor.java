@@ -147,7 +147,8 @@ final class IdempotentPostProcessor implements SmartInstantiationAwareBeanPostPr
             check.run();
         } catch (RuntimeException e) {
             throw new IllegalStateException(
-                    "@Idempotent cannot cover " + ClassUtils.getQualifiedMethodName(method) + ". " + e.getMessage(), e);
+                    "@Idempotent cannot protect " + ClassUtils.getQualifiedMethodName(method) + ". " + e.getMessage(),
+                    e);
         }
     }
 }

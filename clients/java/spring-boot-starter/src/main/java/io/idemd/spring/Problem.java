@@ -41,7 +41,7 @@ enum Problem {
     FORGOTTEN(
             409,
             Kind.ABANDONED,
-            "An earlier request with this key may have been forgotten, and may have taken effect."
+            "An earlier request with this key may have taken effect, and its record may be lost."
                     + " The service must check its effect before it can run the request."),
     CONFLICT(
             409,

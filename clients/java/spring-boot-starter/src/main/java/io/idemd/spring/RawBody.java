@@ -221,7 +221,7 @@ record RawBody(HttpServletRequest request, String digest, Problem problem) {
 
         @Override
         public void setReadListener(ReadListener listener) {
-            throw new IllegalStateException("@Idempotent cannot cover an asynchronous request.");
+            throw new IllegalStateException("@Idempotent cannot protect an asynchronous request.");
         }
     }
 }

@@ -39,7 +39,7 @@ final class Signatures {
                         + " Call the method from an @Async listener in another bean.");
         Assert.isTrue(
                 !KotlinDetector.isSuspendingFunction(method),
-                "A suspending function returns before its work ends. Cover a blocking function.");
+                "A suspending function returns before its work ends. Annotate a blocking function.");
     }
 
     /** Rejects a type whose work continues after the method has returned. */

@@ -218,7 +218,7 @@ class ControllersTest {
             assertThat(send("/fail", "k").getStatus()).isEqualTo(599);
             assertProblem(send("/keep?created=" + nowMs, "k"), 409, "did not finish", null);
 
-            assertProblem(send("/keep?created=1000000000000", "old"), 409, "forgotten", null);
+            assertProblem(send("/keep?created=1000000000000", "old"), 409, "may be lost", null);
             for (String path : List.of("/keep", "/keep?created=" + nowMs / 1000, "/keep?created=" + 2 * nowMs)) {
                 assertProblem(send(path, "new"), 400, "problem:missing-or-invalid", null);
             }

@@ -235,7 +235,7 @@ class IdempotencyCheckTest {
             check.revoking(() -> isRevoked = true).assertIdempotent(IdempotencyCheckTest::payment, RUNS::get);
             isRevoked = false;
             assertThatThrownBy(() -> check.assertIdempotent(key -> request("/uncovered", key), RUNS::get))
-                    .hasMessageContaining("not covered");
+                    .hasMessageContaining("not protected");
             assertThatThrownBy(() -> check.assertIdempotent(key -> payment("two words"), RUNS::get))
                     .hasMessageContaining("idemd refused the first");
             assertThatThrownBy(() -> check.assertIdempotent(IdempotencyCheckTest::payment, () -> 0))
