@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::wait::wait_until;
 
-use super::machines::{Machines, block};
+use super::machines::{Machines, assert_prints, block};
 use crate::results::support::result_files;
 
 /// This machine has the CA, the backups and the gateway.
@@ -154,13 +154,19 @@ fn backend(address: &str) -> Receiver<()> {
 fn a_cluster_is_deployed_backed_up_and_restored() {
     require_tools();
     let mut machines = deploy(&CLUSTER, |_| String::new());
-    machines.on(1, &(block("addresses") + &block("connect")));
+    assert_prints(
+        "connect",
+        &machines.on(1, &(block("addresses") + &block("connect"))),
+    );
+    assert_prints("horizon", &operate(&mut machines, &block("horizon")));
     let variables = block("backup-variables");
     machines.on(
         OUTSIDE,
         &(variables.clone() + &block("backup-login") + &block("backup-start")),
     );
     wait_for_backup(&mut machines, &variables);
+    let report = machines.on(OUTSIDE, &(variables.clone() + &block("backup-check")));
+    assert_prints("backup-check", &report);
 
     machines.copy(OUTSIDE, "payments/payments.*", 1);
     let application = "REDISCLI_AUTH=$(cat payments.password) redis-cli -e -h $A -p 6380 --user payments \
@@ -174,8 +180,13 @@ fn a_cluster_is_deployed_backed_up_and_restored() {
             .matches("idempotent-replayed")
             .count()
     };
-    assert_eq!(replays(&mut machines), 1);
-    assert!(operate(&mut machines, &block("drill")).contains("receipt"));
+    let responses = machines.on(OUTSIDE, &block("pay"));
+    assert_eq!(responses.matches("idempotent-replayed").count(), 1);
+    // curl also prints the responses that it has retried.
+    assert_prints("pay", &responses[responses.find("HTTP/1.1 201").unwrap()..]);
+    // On a terminal, redis-cli formats its replies in this way.
+    let drill = block("drill").replace("redis-cli", "redis-cli --no-raw");
+    assert_prints("drill", &operate(&mut machines, &drill));
     assert_eq!(replays(&mut machines), 2);
 
     let old = deployment(&mut machines);

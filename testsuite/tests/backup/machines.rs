@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use idem_testsuite::docs::matches;
 use idem_testsuite::process::binaries;
 use idem_testsuite::process::kill::Process;
 use idem_testsuite::testdir::TestDir;
@@ -43,6 +44,38 @@ pub(super) fn block(name: &str) -> String {
         "{name}: {blocks:?}"
     );
     blocks[0].clone()
+}
+
+/// Asserts that `output` is what the deployment tutorial shows after `<!-- prints: NAME -->`.
+#[track_caller]
+pub(super) fn assert_prints(name: &str, output: &str) {
+    let page = fs::read_to_string(format!("{REPOSITORY}/docs/tutorials/deployment.md")).unwrap();
+    let marker = format!("<!-- prints: {name} -->\n```text\n");
+    let (_, rest) = page.split_once(&marker).expect("the page shows this output");
+    let (shown, _) = rest.split_once("```").unwrap();
+    assert!(
+        matches(&stable_lines(shown), &stable_lines(output)),
+        "the page does not show this output of `{name}`:\n{output}"
+    );
+}
+
+/// The lines that are not empty, with one `#` for each run of words that differ between deployments.
+///
+/// Those are the words with a digit, paths, the units of sizes, and a node's role and lag, which a busy machine can change.
+fn stable_lines(text: &str) -> Vec<String> {
+    let has_digit = |word: &str| word.contains(|letter: char| letter.is_ascii_digit());
+    let stable = |line: &str| {
+        let is_node = line.contains(":6380  ");
+        let mut words = Vec::from_iter(line.split_whitespace().map(|word| match word {
+            "B" | "KiB" | "MiB" | "GiB" | "TiB" => "#",
+            "primary" | "replica" | "-" if is_node => "#",
+            _ if has_digit(word) || word.starts_with('/') => "#",
+            _ => word,
+        }));
+        words.dedup_by(|next, last| *next == "#" && *last == "#");
+        words.join(" ")
+    };
+    text.lines().map(stable).filter(|line| !line.is_empty()).collect()
 }
 
 /// Machine N has the address that the manuals write as 10.0.0.N.

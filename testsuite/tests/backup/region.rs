@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::wait::wait_until;
 
-use super::machines::{Machines, block};
+use super::machines::{Machines, assert_prints, block};
 use super::s3::S3;
 use crate::results::support::{HOUR_MS, assert_replays, complete, fill_file};
 
@@ -100,8 +100,10 @@ fn object_storage_is_restored() {
     region.machines.on(BACKUP, &(login + &block("upload-start")));
     let journal = region.machines.path(BACKUP, "journal");
     wait_until("a copy is complete", || {
-        fs::read_to_string(&journal).unwrap().contains("uploaded")
+        let text = fs::read_to_string(&journal).unwrap();
+        text.contains("uploaded") && text.ends_with('\n')
     });
+    assert_prints("upload-start", &fs::read_to_string(&journal).unwrap());
     let created = Instant::now();
     complete(&mut region.primary.client(), 100..200, HOUR_MS);
     region.fail();
