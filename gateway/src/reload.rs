@@ -34,7 +34,7 @@ impl Watches {
             ),
             (
                 Part::Store,
-                Watch::new("the store's login and certificates", store_paths),
+                Watch::new("the login and certificates for idemd", store_paths),
             ),
         ];
         if options.tls_cert_file.is_some() {

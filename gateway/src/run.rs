@@ -96,7 +96,7 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
 
     let probe = async {
         store::wait_until_usable(&store, options).await;
-        tracing::info!("the store accepts commands");
+        tracing::info!("idemd accepts commands");
         status.is_ready.set(true);
         store::watch(&store, options).await
     };
@@ -121,7 +121,7 @@ async fn stop(listener: &Listener, gateway: &Gateway, limit: Duration) -> Result
     // An endless stream always outlasts the limit. Only an unfinished covered request is a failure.
     if finished.await.is_err() && timeout(Duration::ZERO, gateway.covered.idle()).await.is_err() {
         let message =
-            "covered requests did not finish within shutdown-timeout-ms; their keys may stay pending";
+            "protected requests did not finish within shutdown-timeout-ms; their keys may stay pending";
         return Err(Failure::Runtime(message.to_owned()));
     }
     tracing::info!("stopped");

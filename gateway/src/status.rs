@@ -62,7 +62,7 @@ impl Status {
         } else if self.store.has_expired_certificate() {
             Some("certificate: the certificate in store-cert-file has expired; renew it")
         } else if !self.is_ready.get() {
-            Some("the store has not answered yet, or the gateway is stopping")
+            Some("idemd has not answered yet, or the gateway is stopping")
         } else {
             None
         }

@@ -183,7 +183,7 @@ pub(crate) async fn watch(store: &ReloadableStore, options: &Options) -> ! {
     loop {
         store.failed.notified().await;
         if wait_until_usable(store, options).await {
-            tracing::info!("the store accepts commands again");
+            tracing::info!("idemd accepts commands again");
         }
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
@@ -214,7 +214,7 @@ pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options
         };
         let reason = format!("{error}{advice}");
         if logged.insert(reason.clone()) {
-            tracing::error!("the store is unusable, so covered requests get 503: {reason}");
+            tracing::error!("idemd is unusable, so protected requests get 503: {reason}");
         }
         tokio::time::sleep(PROBE_INTERVAL).await;
     }

@@ -25,7 +25,7 @@ pub(crate) struct Cli {
     /// Print completions or a man page: completions-SHELL (bash, elvish, fish, powershell, zsh), man, or man-COMMAND.
     #[arg(long, value_name = "WHAT")]
     pub(crate) generate: Option<String>,
-    /// Print JSON Lines.
+    /// Print one JSON object per line, instead of text.
     #[arg(long, global = true, display_order = 100)]
     pub(crate) json: bool,
     #[command(subcommand)]
@@ -36,9 +36,9 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Print the nodes, and each problem with its next step.
     Status(cmd::status::Args),
-    /// Print one operation.
+    /// Print the state and the result of one operation.
     Inspect(cmd::inspect::Args),
-    /// Compute the stored key of an HTTP request.
+    /// Compute the key under which an HTTP adapter or the gateway stores a request.
     Key(cmd::key::Args),
     /// List unfinished operations, the most urgent first.
     Pending(cmd::pending::Args),
@@ -46,7 +46,7 @@ pub(crate) enum Command {
     Resolve(cmd::resolve::Args),
     /// Change the stored result of one operation.
     Replace(cmd::replace::Args),
-    /// Print or change the time before which the log may be incomplete.
+    /// Print or change the horizon, the time before which the log may be incomplete.
     Horizon(cmd::horizon::Args),
     /// Make a replica, or another member of a cluster, the primary.
     Failover(cmd::failover::Args),
@@ -56,44 +56,29 @@ pub(crate) enum Command {
     /// Create shards, and move slots between them.
     #[command(subcommand)]
     Shards(cmd::shards::Command),
-    /// Serve a read-only web page on loopback, and print its address.
+    /// Serve a read-only web page on 127.0.0.1, and print its address.
     Console(console::Args),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodesCommand {
-    /// Make a running, empty node a voter, and wait until it has caught up.
+    /// Add a running, empty node to a cluster, and wait until it has caught up.
     Add(cmd::nodes::AddArgs),
-    /// Remove a voter. It can return only with an empty directory.
+    /// Remove a node from a cluster. It can return only with an empty directory.
     Remove(cmd::nodes::RemoveArgs),
 }
 
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
+    use idem_cli::manual;
+    use idem_harness::docs::check_section;
 
     #[test]
-    fn the_manual_lists_the_commands() {
-        let cli = super::Cli::command();
-        let leaves = cli
-            .get_subcommands()
-            .flat_map(|command| match command.has_subcommands() {
-                true => command
-                    .get_subcommands()
-                    .map(|leaf| (format!("{command} {leaf}"), leaf))
-                    .collect(),
-                false => vec![(command.to_string(), command)],
-            });
-        let rows = leaves.map(|(name, command)| {
-            let arguments: String = command
-                .get_positionals()
-                .map(|arg| format!(" {}", arg.get_value_names().unwrap()[0]))
-                .collect();
-            [
-                format!("`idemctl {name}{arguments}`"),
-                command.get_about().unwrap().to_string(),
-            ]
-        });
-        idem_harness::docs::check_table("reference/idemctl.md", "commands", ["command", "purpose"], rows);
+    fn the_manual_equals_the_help() {
+        let (page, program) = ("reference/idemctl.md", super::Cli::command());
+        check_section(page, "overview", &manual::overview(&program));
+        check_section(page, "shared flags", &manual::shared_flags(&program));
+        check_section(page, "commands", &manual::sections(&program));
     }
 }

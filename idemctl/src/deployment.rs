@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use idem_cli::manual::CONNECTION;
 use idem_cli::{ConnectArgs, parse};
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{self, RedisResult};
@@ -22,7 +23,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, clap::Args)]
 #[command(about = None, long_about = None)]
 pub(crate) struct Target {
-    /// Any node as HOST:PORT, or several with commas.
+    /// Any node as HOST:PORT, or several nodes separated by commas.
     addr: String,
     #[command(flatten)]
     connection: Connection,
@@ -33,15 +34,15 @@ pub(crate) struct Target {
 #[command(about = None, long_about = None)]
 pub(crate) struct Connection {
     /// Give up after this long, such as 90s or 5m. The default is 15s, but no limit for `status --wait` and `nodes add`.
-    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, help_heading = "Connection")]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, help_heading = CONNECTION)]
     timeout: Option<u64>,
     /// Refuse the nodes of any other deployment. `idemctl status` prints the id. The default is the first id that idemctl sees.
-    #[arg(long, value_name = "ID", value_parser = deployment_id, help_heading = "Connection")]
+    #[arg(long, value_name = "ID", value_parser = deployment_id, help_heading = CONNECTION)]
     deployment: Option<ClusterId>,
     /// Reach each address of the form POD.SERVICE.NAMESPACE.svc:PORT through `kubectl port-forward`, with kubectl's current context.
-    #[arg(long, help_heading = "Connection")]
+    #[arg(long, help_heading = CONNECTION)]
     port_forward: bool,
-    #[command(flatten, next_help_heading = "Connection")]
+    #[command(flatten, next_help_heading = CONNECTION)]
     connect: ConnectArgs,
 }
 
@@ -230,6 +231,11 @@ impl Deployment {
             _ => self.seeds.join(","),
         };
         shell_word(&address) + &self.flags
+    }
+
+    /// ADDR and the connection flags as the operator has given them.
+    pub(crate) fn given_arguments(&self) -> String {
+        shell_word(&self.seeds.join(",")) + &self.flags
     }
 }
 

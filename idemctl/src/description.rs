@@ -145,7 +145,7 @@ impl Description {
     fn state_in_words(&self) -> String {
         let (remark, meaning) = match (&self.operation, self.release) {
             (Some(operation), _) if operation.is_forgotten() => {
-                (", forgotten", meaning_of_forgotten(operation))
+                (", record may be lost", meaning_of_forgotten(operation))
             }
             (Some(operation), _) => ("", meaning_of(operation)),
             (
@@ -155,7 +155,7 @@ impl Description {
                     ..
                 }),
             ) => (
-                ", released",
+                ", aborted",
                 "an abort has freed the key, so a retry of the same request runs it, whatever its age",
             ),
             (
@@ -165,12 +165,12 @@ impl Description {
                     ..
                 }),
             ) => (
-                ", released",
-                "an abort has freed the key, but that attempt began before the horizon, so a retry with a creation time is abandoned once more, as forgotten",
+                ", aborted",
+                "an abort has freed the key, but that attempt began before the horizon, so a retry with a creation time is abandoned once more",
             ),
             (None, None) => (
                 "",
-                "the operation was never begun, was aborted or has expired, so a retry runs it unless its creation time puts it in doubt; check the key's prefix and database, or the arguments of `idemctl key`",
+                "the operation was never begun, was aborted or has expired, so a retry runs it, unless its creation time is so old that a record may be lost; check the key's prefix and database, or the arguments of `idemctl key`",
             ),
         };
         format!("{}{remark}: {meaning}", word(self.state()))
@@ -296,10 +296,10 @@ fn meaning_of_forgotten(operation: &Operation) -> &'static str {
 
 fn deadline_in_words(operation: &Operation) -> String {
     if operation.is_kept() {
-        return "kept: the record stays until the operation is resolved".to_owned();
+        return "none: the record does not expire until the operation is resolved".to_owned();
     }
     let consequence = match operation.state() {
-        _ if operation.is_forgotten() => "a later retry is forgotten again",
+        _ if operation.is_forgotten() => "a later retry is then abandoned again",
         State::Completed => "only a retry without a creation time can then run it again",
         _ => "the operation can then run again",
     };

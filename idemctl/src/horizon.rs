@@ -4,6 +4,7 @@ use idem_protocol::UnixMs;
 use idem_protocol::horizon::{self, HorizonCause, NotLowered};
 use serde::Serialize;
 
+use crate::output::{Remark, duration, time};
 use crate::survey::Info;
 
 /// An older horizon is not shown. It matters only for operations with a longer retention than the default limit.
@@ -19,6 +20,8 @@ pub(crate) struct Horizon {
     /// The time of the last record before the outage that the horizon marks, by the server's clock.
     #[serde(skip)]
     pub(crate) survived_ms: Option<u64>,
+    #[serde(skip)]
+    is_of_cluster: bool,
 }
 
 impl Horizon {
@@ -33,7 +36,71 @@ impl Horizon {
             survived_ms: info
                 .get("idem_horizon_survived_ms")
                 .and_then(|ms| ms.parse().ok()),
+            is_of_cluster: info.is_cluster_node(),
         })
+    }
+
+    /// What the horizon means for older operations, and what the operator can do. `arguments` are ADDR and the connection flags.
+    pub(crate) fn remark(&self, arguments: &str) -> Remark {
+        let subject = if self.is_of_cluster { "cluster" } else { "server" };
+        let cause = HorizonCause::ALL
+            .into_iter()
+            .find(|cause| cause.word() == self.cause);
+        let event = match cause {
+            Some(HorizonCause::NewDeployment) => "is new",
+            Some(HorizonCause::Restore) => "was restored or repaired",
+            Some(HorizonCause::Adoption) => "has adopted the slots of a lost shard",
+            Some(HorizonCause::ForcedFailover) => "got its primary by a forced failover",
+            Some(HorizonCause::Promotion) => "was promoted from a replica",
+            Some(HorizonCause::Flush) => "has lost records to FLUSHALL or FLUSHDB",
+            Some(HorizonCause::Operator) => "was told by an operator that records may be missing",
+            Some(HorizonCause::Merge) => "was missing records that walctl merge has found",
+            Some(HorizonCause::LongStop) => {
+                "was stopped for over max-downtime-seconds, or its clocks have jumped"
+            }
+            None => "may have lost records",
+        };
+        let (advice, flag): (&[&str], _) = match cause {
+            Some(HorizonCause::NewDeployment) => (
+                &[
+                    "If none of them has run anywhere, not even on an earlier server or without idemd, clear the horizon:",
+                ],
+                Some("--clear"),
+            ),
+            Some(HorizonCause::LongStop) if self.survived_ms.is_some() => (
+                &[
+                    "Once the clocks are right, let the operations from during the stop run. TIME is when the last node stopped:",
+                ],
+                Some("--down-since TIME"),
+            ),
+            _ if self.survived_ms.is_some() => (
+                &[
+                    "Operations that were created during an outage cannot have run, and this command lets them run.",
+                    "TIME is the moment since which no server has served, not even an empty one. It is never the end of a backup:",
+                ],
+                Some("--down-since TIME"),
+            ),
+            _ => (
+                &[
+                    "Leave the horizon as it is, and let your resolver or idemctl resolve decide about each of them.",
+                ],
+                None,
+            ),
+        };
+        let mut lines = vec![
+            format!(
+                "This {subject} {event}, so it cannot tell whether operations created before {} have already run.",
+                time(self.horizon_ms)
+            ),
+            "If such an operation has no record, and the caller passes its creation time, it is reported as abandoned."
+                .to_owned(),
+        ];
+        lines.extend(advice.iter().map(|line| (*line).to_owned()));
+        Remark {
+            title: format!("Horizon: {} ago ({})", duration(self.age_ms), self.cause),
+            lines,
+            command: flag.map(|flag| format!("idemctl horizon {arguments} {flag}")),
+        }
     }
 
     /// Whether `HORIZON DOWNSINCE down_ms` would have lowered the horizon when the server reported it.

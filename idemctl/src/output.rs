@@ -49,6 +49,25 @@ pub(crate) fn note(message: impl Display) {
     let _ = BARS.suspend(|| io::stderr().write_all(format!("idemctl: {message}\n").as_bytes()));
 }
 
+/// Something that the operator should know, although it is not a problem.
+#[derive(Debug, Serialize)]
+pub(crate) struct Remark {
+    pub(crate) title: String,
+    pub(crate) lines: Vec<String>,
+    /// A command to copy. The last line says when to use it.
+    pub(crate) command: Option<String>,
+}
+
+impl Display for Remark {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.title)?;
+        self.lines.iter().try_for_each(|line| write!(f, "\n  {line}"))?;
+        self.command
+            .iter()
+            .try_for_each(|command| write!(f, "\n  $ {command}"))
+    }
+}
+
 /// The progress bars that [`note`] hides while it writes.
 pub(crate) static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 

@@ -196,9 +196,9 @@ pub fn choose_start<S: Storage>(
     let reason = match compare(replica, primary) {
         Relation::Empty => "the replica has no log".to_owned(),
         Relation::OtherCluster => "the replica's log belongs to another cluster".to_owned(),
-        Relation::UnknownEpoch => format!("the primary's history lacks epoch {}", newest_epoch(replica)),
+        Relation::UnknownEpoch => format!("the primary's history is missing epoch {}", newest_epoch(replica)),
         Relation::Ahead(shared) => {
-            format!("the primary lacks the replica's records from lsn {shared} to {end}")
+            format!("the primary is missing the replica's records from lsn {shared} to {end}")
         }
         Relation::Prefix => match LogTail::open(storage, end) {
             Ok((tail, crc)) if crc.is_none_or(|crc| crc == replica.durable_crc) => return Ok((tail, None)),

@@ -286,7 +286,7 @@ fn cluster_options() {
         ("a:1,b:1,c:1", "cluster-name is required"),
         ("a:1,b:1,c:1 --cluster-name é", "ASCII characters"),
         ("a:1,b:1,c:1 --requirepass p", "needs cluster-secret-file"),
-        ("b:1,c:1,d:1", "lacks this node's address a:1"),
+        ("b:1,c:1,d:1", "is missing this node's address a:1"),
         ("a:1,b:1,c:1 --replicaof b:1", "replicaof is not allowed"),
         (
             "a:1,b:1,c:1 --member-timeout-ms 2000",

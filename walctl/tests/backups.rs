@@ -43,7 +43,7 @@ fn the_check_passes_only_for_a_complete_and_current_backup() {
     sandbox.run(CHECK, 0);
     sandbox.remove(&sandbox.list("backup/wal")[1]);
     sandbox.run("verify backup", 0);
-    sandbox.expect(CHECK, 10, "lacks a part of its log");
+    sandbox.expect(CHECK, 10, "is missing a part of its log");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 mod confirm;
 mod connect;
+pub mod manual;
 pub mod parse;
 mod signals;
 pub mod text;

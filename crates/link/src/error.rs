@@ -45,7 +45,7 @@ pub enum LinkError {
     },
     /// The replica has records that the primary lacks. A primary sends only synced records, so it has lost them.
     #[error(
-        "this replica is ahead: its log ends at lsn {end}, and the primary lacks the records from lsn {shared} on"
+        "this replica is ahead: its log ends at lsn {end}, and the primary is missing the records from lsn {shared} on"
     )]
     Ahead {
         /// The end of the records that both logs are known to have.
@@ -73,12 +73,12 @@ pub enum LinkError {
     DamagedResults(FileId),
     /// Neither node has a result file that is live at the end of the copy.
     #[error(
-        "the primary lacks results/{0}, so a copy would lose its keys; see \"A file is damaged\" in runbook.md"
+        "the primary is missing results/{0}, so a copy would lose its keys; see \"A file is damaged\" in runbook.md"
     )]
     MissingResults(FileId),
     /// The primary has started from an old copy of a directory.
     #[error(
-        "the primary lacks the committed records from lsn {shared} to {committed}, so it has started from an old copy of \
+        "the primary is missing the committed records from lsn {shared} to {committed}, so it has started from an old copy of \
          a directory. The replica keeps its data and stops serving. `walctl merge` copies those records back; see restore.md"
     )]
     Conflict {

@@ -15,7 +15,7 @@ use ipnet::IpNet;
 use super::values::{self, CreatedAt, PrincipalSource, Scope};
 
 const CONNECTIONS: &str = "Clients and backend";
-const STORE: &str = "Store";
+const STORE: &str = "idemd";
 const KEYS: &str = "Keys and callers";
 const RESPONSES: &str = "Stored responses";
 const FAILURES: &str = "Failed requests";
@@ -65,17 +65,17 @@ pub(crate) struct Options {
     /// The first line of this file is the password for each --store
     #[arg(long, help_heading = STORE, value_name = "FILE")]
     pub(crate) store_password_file: Option<PathBuf>,
-    /// The store is the cluster with this name
+    /// idemd is the cluster with this name
     #[arg(long, help_heading = STORE, value_name = "NAME")]
     pub(crate) cluster_name: Option<String>,
-    /// The store has shards. Each --store is a node of any shard
+    /// idemd has shards. Each --store is a node of any shard
     #[arg(long, help_heading = STORE, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
           default_missing_value = "yes", value_parser = values::switch)]
     pub(crate) store_shards: bool,
-    /// Use only the store with this deployment id, which idemctl status prints [default: the first id that the gateway sees]
+    /// Use only the deployment with this id, which idemctl status prints [default: the first id that the gateway sees]
     #[arg(long, help_heading = STORE, value_name = "ID", value_parser = values::deployment)]
     pub(crate) deployment: Option<DeploymentId>,
-    /// A request waits this long for the store before it gets 503 [default: 15000 for a cluster or shards, otherwise 0]
+    /// A request waits this long for idemd before it gets 503 [default: 15000 for a cluster or shards, otherwise 0]
     #[arg(long = "retry-for-ms", help_heading = STORE, value_name = "MS", value_parser = milliseconds(0))]
     pub(crate) retry_for: Option<Duration>,
 
@@ -104,7 +104,7 @@ pub(crate) struct Options {
     /// The request header that has the key
     #[arg(long, help_heading = KEYS, value_name = "NAME", default_value = "Idempotency-Key")]
     pub(crate) key_header: HeaderName,
-    /// The start of each key in the store. After a change, every request can run again
+    /// The start of each key in idemd. After a change, every request can run again
     #[arg(long, help_heading = KEYS, value_name = "PREFIX", default_value = idem_http::STORAGE_PREFIX)]
     pub(crate) key_prefix: String,
     /// Also send Idempotency-Key and X-Idempotency-Key to the backend. A proxy in Go behind the gateway, such as Caddy, can then run a request twice
@@ -138,7 +138,7 @@ pub(crate) struct Options {
     /// An unfinished operation is abandoned after this time [default: twice response-timeout-ms plus 60000]
     #[arg(long = "hold-ms", help_heading = FAILURES, value_name = "MS", value_parser = milliseconds(1))]
     pub(crate) hold: Option<Duration>,
-    /// After a failure and its hold, send a retry to the backend again. Each covered route must deduplicate by Idempotency-Operation
+    /// After a failure and its hold, send a retry to the backend again. Each protected route must deduplicate by Idempotency-Operation
     #[arg(long, help_heading = FAILURES, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
           default_missing_value = "yes", value_parser = values::switch)]
     pub(crate) repeatable: bool,
@@ -148,15 +148,15 @@ pub(crate) struct Options {
     /// Ask this URL about the outcome of an abandoned operation
     #[arg(long, help_heading = FAILURES, value_name = "URL", value_parser = values::url)]
     pub(crate) resolve_url: Option<Uri>,
-    /// Keep an abandoned operation until it is resolved. Otherwise a retry runs again after retention-ms. Any caller who can make the backend fail can then fill the store [default: as repeatable]
+    /// Keep an abandoned operation until it is resolved. Otherwise a retry runs again after retention-ms. Any caller who can make the backend fail can then fill idemd [default: as repeatable]
     #[arg(long, help_heading = FAILURES, value_name = "yes|no", action = ArgAction::Set, num_args = 0..=1,
           default_missing_value = "yes", value_parser = values::switch)]
     pub(crate) keep_unresolved: Option<bool>,
-    /// With uuidv7, read each operation's creation time from its key, and reply 400 to any other key. A retry that the store may have forgotten is then abandoned, and does not run again. Needs --keep-unresolved
+    /// With uuidv7, read each operation's creation time from its key, and reply 400 to any other key. A retry whose record may be lost is then abandoned, and does not run again. Needs --keep-unresolved
     #[arg(long, help_heading = FAILURES, value_name = "SOURCE", value_parser = values::created_at)]
     pub(crate) created_at: Option<CreatedAt>,
 
-    /// The backend has this long for a whole covered response, and for the headers of any other. An upload may stall this long, at most client-timeout-ms
+    /// The backend has this long for a whole protected response, and for the headers of any other. An upload may stall this long, at most client-timeout-ms
     #[arg(long = "response-timeout-ms", help_heading = LIMITS, value_name = "MS", default_value = "30000", value_parser = milliseconds(1))]
     pub(crate) response_timeout: Duration,
     /// Connecting may take this long, and at most half of response-timeout-ms and of hold-ms
@@ -165,19 +165,19 @@ pub(crate) struct Options {
     /// Close idle connections to the backend after this time. It must be shorter than the backend's own; 0 opens one for each request
     #[arg(long = "upstream-idle-ms", help_heading = LIMITS, value_name = "MS", default_value = "1000", value_parser = milliseconds(0))]
     pub(crate) upstream_idle: Duration,
-    /// A client has this long to send headers or a covered body, and may be idle this long. Keep it above the idle timeout of a load balancer in front
+    /// A client has this long to send headers or a protected body, and may be idle this long. Keep it above the idle timeout of a load balancer in front
     #[arg(long = "client-timeout-ms", help_heading = LIMITS, value_name = "MS", default_value = "75000", value_parser = milliseconds(1))]
     pub(crate) client_timeout: Duration,
     /// After SIGTERM, wait this long for running requests
     #[arg(long = "shutdown-timeout-ms", help_heading = LIMITS, value_name = "MS", default_value = "60000", value_parser = milliseconds(0))]
     pub(crate) shutdown_timeout: Duration,
-    /// The largest covered request body: 1 to 1048576
+    /// The largest protected request body: 1 to 1048576
     #[arg(long, help_heading = LIMITS, value_name = "BYTES", default_value = "65536")]
     pub(crate) max_request_bytes: usize,
-    /// The largest covered response body: 1 to 1048576
+    /// The largest protected response body: 1 to 1048576
     #[arg(long, help_heading = LIMITS, value_name = "BYTES", default_value = "65536")]
     pub(crate) max_response_bytes: usize,
-    /// The most covered requests in flight; further ones get 503. Lowered to fit ulimit -n
+    /// The most protected requests in flight; further ones get 503. Lowered to fit ulimit -n
     #[arg(long, help_heading = LIMITS, value_name = "N", default_value = "1024")]
     pub(crate) max_detached: usize,
     /// The most client connections; further ones wait. Requests that pass through get up to three quarters, then 503. Lowered to fit ulimit -n
@@ -199,7 +199,7 @@ pub(crate) struct Options {
     /// Trust these CAs (PEM) for rediss:// URLs [default: those of the system]
     #[arg(long, help_heading = TLS, value_name = "FILE")]
     pub(crate) store_ca_cert_file: Option<PathBuf>,
-    /// Present this certificate chain (PEM) to the store
+    /// Present this certificate chain (PEM) to idemd
     #[arg(long, help_heading = TLS, value_name = "FILE", requires = "store_key_file")]
     pub(crate) store_cert_file: Option<PathBuf>,
     /// The private key of --store-cert-file (PEM)

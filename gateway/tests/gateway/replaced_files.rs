@@ -79,7 +79,7 @@ fn rotate(site: &Site, flags: &str, early: &[&Node], late: &Node) {
     }
     pay();
     let count = |words| gateway.log().matches(words).count();
-    assert_eq!(["cannot reload", "reloaded the store's login"].map(count), [1, 1]);
+    assert_eq!(["cannot reload", "reloaded the login"].map(count), [1, 1]);
 }
 
 #[test]

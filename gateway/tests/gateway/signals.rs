@@ -163,7 +163,7 @@ fn sighup_reloads_the_stores_password_and_certificate() {
     let mut running = backend.accept();
     for (password, database) in [("Zq9x", 0), ("CHANGE-gateway", 1), ("Zq9x'", 0)] {
         configure(password, database);
-        assert!(gateway.reload().contains("cannot reload the store's login"));
+        assert!(gateway.reload().contains("cannot reload the login"));
         gateway.call(&request).assert_problem(409, "in-progress");
     }
     // The request outlasts the old password, so its COMPLETE needs the new one.
@@ -194,7 +194,7 @@ fn the_log_follows_an_outage_and_a_login_that_the_store_has_revoked() {
         file.display()
     ));
     let logs = |words: &str, times| wait_until(words, || gateway.log().matches(words).count() == times);
-    logs("the store accepts commands", 1);
+    logs("idemd accepts commands", 1);
     store.ask("ACL SETUSER gateway resetpass >new; ACL SAVE");
     store.kill_and_start();
     gateway
@@ -202,5 +202,5 @@ fn the_log_follows_an_outage_and_a_login_that_the_store_has_revoked() {
         .assert_problem(503, "did not run");
     logs(&format!("the password in {}", file.display()), 1);
     std::fs::write(&file, "new").unwrap();
-    logs("the store accepts commands", 2);
+    logs("idemd accepts commands", 2);
 }

@@ -9,22 +9,23 @@ use serde::Serialize;
 use crate::confirm::confirm;
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Exit, Result};
-use crate::horizon::Horizon;
+use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};
 use crate::output::{Output, duration, note, table, time, to_json};
 use crate::primary::{Primary, Session};
 use crate::shards::Roster;
 use crate::survey::Info;
 
 const HELP: &str = "\
-The horizon is the time before which the log may be incomplete. The server sets it after a restore, a flush or a failover \
-that can lose writes. If an operation has no record, and its BEGIN says that it was created before the horizon, the server \
-reports it as forgotten instead of granting it.
+The horizon is the time before which the log may be incomplete. The server sets it at its first start, and after a restore, a \
+flush or a failover that can lose writes. If an operation has no record, and its caller says that it was created before the \
+horizon, the server reports it as abandoned, because its record may be lost.
 
-After an outage, --down-since frees the operations that were created during it. Give the time since which no server has \
-served, not even an empty one. Never give the end of a backup.
+On a new deployment, --clear lets older operations run. That is safe only if none of them has run anywhere.
 
-A later horizon is always safe. An earlier one lets lost operations run again, so idemctl asks first. idemctl converts \
-TIME to an age with the clock of this machine. JSON fields: primary, horizon_ms, age_ms, cause, and shard with shards.
+After an outage, --down-since lets the operations run that were created during it. Give the time since which no server has \
+served, not even an empty one. Never give the end of a backup, because the lost operations ran after that.
+
+A later horizon is always safe. An earlier one lets lost operations run again, so idemctl asks first.
 
 Examples:
   idemctl horizon 10.0.0.1:6379
@@ -118,10 +119,17 @@ fn past_time(text: &str) -> std::result::Result<u64, String> {
 }
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
-    let (mut shards, completeness) = find_shards(Deployment::new(&args.target)?).await?;
+    let deployment = Deployment::new(&args.target)?;
+    let arguments = deployment.given_arguments();
+    let (mut shards, completeness) = find_shards(deployment).await?;
     let change = args.set.or(args.down_since.map(Change::DownSince));
     let Some(change) = change.or(args.clear.then_some(Change::Clear)) else {
         print(&shards, out)?;
+        let horizons = shards.iter().filter_map(|shard| shard.reading.horizon.as_ref());
+        let latest = horizons.min_by_key(|horizon| horizon.age_ms);
+        if let Some(latest) = latest.filter(|latest| !out.is_json && latest.age_ms < HORIZON_AGE_MS_MAX) {
+            out.lines([format!("\n{}", latest.remark(&arguments))])?;
+        }
         completeness.map_err(|error| error.and("The list is incomplete"))?;
         return Ok(Exit::Fine);
     };

@@ -11,9 +11,15 @@ use crate::output::Output;
 use crate::primary::Primary;
 
 const HELP: &str = "\
-The text shows the first 2,000 bytes of the result, and --json shows all of it. The result needs the permission +get. \
-The state is completed, pending, abandoned or missing. A missing key is also released if an abort has left its creation \
-time behind; only a user with +get sees that. The exit code is 2 if the key file does not decrypt the result.";
+The state is completed, pending (the hold has not ended), abandoned (the hold has ended without a result) or missing. A missing \
+key is marked as aborted if an abort has left its creation time behind.
+
+The text shows the first 2,000 bytes of the result, and --json shows all of it. The user needs the permission +get to see a \
+result or the mark of an abort. The exit code is 2 if the key file does not decrypt the result.
+
+Examples:
+  idemctl inspect 10.0.0.1:6379 payments:charge:1001
+  idemctl inspect 10.0.0.1:6379 payments:charge:1001 --derive bank";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -22,7 +28,7 @@ pub(crate) struct Args {
     key_file: KeyFileFlag,
     #[command(flatten)]
     target: Target,
-    /// The whole key, including the executor's prefix.
+    /// The whole key, including the prefix that the library adds.
     #[arg(value_name = "KEY", value_parser = parse::bytes(), help_heading = None::<&str>)]
     operation: Bytes,
     /// The key's database.

@@ -7,7 +7,9 @@ use crate::exit::{Error, Exit, Result};
 use crate::output::{Output, escaped};
 
 const HELP: &str = "\
-Each value must equal the adapter's, or the result is a key without a record. Behind the gateway, the type is `gateway`.
+An HTTP adapter does not store a request under its Idempotency-Key, but under a hash that also includes the caller (the \
+principal). This command computes that key without a server, so that you can pass it to inspect or resolve. Each value must \
+equal the adapter's, or the result is a key without a record. Behind the gateway, --auth-type is `gateway`.
 
 Example:
   idemctl inspect 10.0.0.1:6379 \"$(idemctl key 1001 --principal ada --auth-type Bearer --namespace shop --scope default)\"";
@@ -15,10 +17,10 @@ Example:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// The request's header, without quotes.
+    /// The value of the request's header Idempotency-Key, without quotes.
     #[arg(value_name = "IDEMPOTENCY-KEY")]
     key: String,
-    /// The subject of the principal, such as a user's id.
+    /// The caller as the adapter knows it, such as a user's id.
     #[arg(long, value_name = "SUBJECT")]
     principal: String,
     /// The authentication type of the principal. Omit it if the application sets none, as in Spring, or with a plain id.
@@ -30,13 +32,13 @@ pub(crate) struct Args {
     /// The adapter's namespace, or the `name` of Spring's annotation.
     #[arg(long)]
     namespace: String,
-    /// The tenant.
+    /// The adapter's scope, such as a tenant.
     #[arg(long, required_unless_present = "no_scope")]
     scope: Option<String>,
     /// The request went to a Spring controller without a scope.
     #[arg(long, conflicts_with_all = ["scope", "auth_type"], requires = "prefix")]
     no_scope: bool,
-    /// The adapter's key prefix, or Spring's idemd.prefix. The default is idem:http:v1:
+    /// The adapter's key prefix, or Spring's idemd.prefix. The default is `idem:http:v1:`.
     #[arg(long)]
     prefix: Option<String>,
 }

@@ -10,7 +10,15 @@ use crate::exit::{Error, Exit, Result};
 use crate::output::Output;
 use crate::survey::Survey;
 
+const ADD_HELP: &str = "\
+The new node becomes a voter, which means that it takes part in the election of the primary. If the command is interrupted, run \
+it again.
+
+Example:
+  idemctl nodes add 10.0.0.1:6379 10.0.0.4:6379";
+
 #[derive(Debug, clap::Args)]
+#[command(after_help = ADD_HELP)]
 pub(crate) struct AddArgs {
     #[command(flatten)]
     target: Target,
@@ -19,11 +27,19 @@ pub(crate) struct AddArgs {
     node: String,
 }
 
+const REMOVE_HELP: &str = "\
+idemctl refuses to remove the primary, so run `idemctl failover` first if NODE is the primary. Stop the node's process \
+afterwards.
+
+Example:
+  idemctl nodes remove 10.0.0.1:6379 10.0.0.3:6379";
+
 #[derive(Debug, clap::Args)]
+#[command(after_help = REMOVE_HELP)]
 pub(crate) struct RemoveArgs {
     #[command(flatten)]
     target: Target,
-    /// The voter's address, or at least 8 digits of its id.
+    /// The node's address, or at least 8 digits of its id.
     #[arg(help_heading = None::<&str>)]
     node: String,
 }

@@ -10,10 +10,18 @@ use crate::primary::Primary;
 use crate::scan::{Query, scan};
 
 const HELP: &str = "\
-The list has only the keys that the user may read. Keys are quoted where needed, so that you can paste them into \
-`idemctl resolve`. Operations without KEEP come first, because they can run again at their \
-deadline. The others follow, oldest first. JSON fields: key, owner, fingerprint, hold_until_ms, deadline_ms, created_ms, \
-kept, forgotten, and db unless it is 0.";
+Operations that can expire come first, because they can run again at their deadline. The others follow, oldest first. An \
+operation that was begun with the option KEEP does not expire until it is resolved.
+
+The remark \"record may be lost\" means that the server has no record of an earlier attempt, but cannot rule one out, because \
+the operation is older than the horizon or than nine tenths of its retention.
+
+The list has only the keys that the user may read. Keys are quoted where needed, so that you can paste them into `idemctl \
+resolve`.
+
+Examples:
+  idemctl pending 10.0.0.1:6379 --abandoned
+  idemctl pending 10.0.0.1:6379 --prefix payments: --json";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -60,7 +68,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
                     .age_ms()
                     .map_or("-".to_owned(), |ms| format!("{} ago", duration(ms))),
                 match operation.is_kept() {
-                    true => "kept".to_owned(),
+                    true => "never".to_owned(),
                     false => duration(operation.ttl_ms()),
                 },
                 key_word(&operation.record.owner),
@@ -76,7 +84,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         if args.abandoned {
             "abandoned operation"
         } else {
-            "pending operation"
+            "unfinished operation"
         },
     );
     if !found.is_complete() {
@@ -92,7 +100,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
 fn state_in_words(operation: &Operation) -> String {
     let kind = if operation.is_http() { " request" } else { "" };
     let doubt = if operation.is_forgotten() {
-        ", forgotten"
+        ", record may be lost"
     } else {
         ""
     };

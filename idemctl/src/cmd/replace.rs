@@ -28,7 +28,7 @@ use crate::result;
 
 const HELP: &str = "\
 Every later retry gets the new result. The record keeps its fingerprint and its deadline. idemctl shows both results, and \
-asks before it writes. The user needs +set, like `editor` in runbook.md.
+asks before it writes. The user needs the permission +set.
 
 Examples:
   idemctl replace 10.0.0.1:6379 order:42 --completed receipt.json
@@ -43,7 +43,7 @@ const OWN_TOKEN: &[u8] = b"idemctl-replace";
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// Store the bytes of FILE as the result; `-` is stdin. The executors expect JSON.
+    /// Store the bytes of FILE as the result; `-` is stdin. The libraries expect JSON.
     #[arg(long, value_name = "FILE")]
     completed: PathBuf,
     /// For an HTTP request: store a response with this status, and with FILE as its body.
@@ -68,7 +68,7 @@ pub(crate) struct Args {
     db: u8,
     #[command(flatten)]
     target: Target,
-    /// The whole key, including the executor's prefix.
+    /// The whole key, including the prefix that the library adds.
     #[arg(value_name = "KEY", value_parser = parse::bytes(), help_heading = None::<&str>)]
     operation: Bytes,
 }

@@ -2,22 +2,33 @@
 
 use std::fmt::{self, Display};
 
-use idem_protocol::horizon::HorizonCause;
 use tokio::time::sleep;
 
 use crate::deployment::{Deployment, POLL_INTERVAL, Target};
 use crate::exit::{Exit, Result};
-use crate::health::{Kind, NodeRow, PrefixRow, Problem, Severity, ShardRow, Status};
-use crate::output::{Output, counted, duration, size, table, word};
+use crate::health::{Kind, NodeRow, PrefixRow, Problem, Severity, ShardRow, Status, running_and_abandoned};
+use crate::output::{Output, counted, size, table, word};
 
 const HELP: &str = "\
-The exit code is 2 if a problem is critical or a warning, such as an abandoned operation. A notice does not count. \
-The number of abandoned operations can lag by a minute. --json prints one object.";
+status prints a row for each node, counts the operations, and then lists each problem with its cause and what to do next. An \
+unfinished operation counts as running until its hold ends, and as abandoned from then on. The count of abandoned operations can \
+lag by a minute.
+
+The exit code is 2 if a problem is critical or a warning, such as a dead node or an abandoned operation. A notice does not \
+change the exit code.
+
+In a cluster, one address is enough, because every node knows the others. A primary outside a cluster does not remember a \
+replica that has disconnected, so list the primary and every replica in ADDR if status should notice a dead one.
+
+Examples:
+  idemctl status 10.0.0.1:6379
+  idemctl status 10.0.0.1:6379,10.0.0.2:6379 --nodes-only
+  idemctl status 10.0.0.1:6379 --wait --nodes-only --timeout 5m";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// Return when everything is healthy. Meanwhile, print each new problem on stderr.
+    /// Wait until everything is healthy. Meanwhile, print each new problem on stderr.
     #[arg(long)]
     wait: bool,
     /// Ignore abandoned operations and prefixes at their limit, for example during a rolling upgrade.
@@ -102,7 +113,7 @@ impl Display for Status {
         if !self.prefixes.is_empty() {
             let header = [
                 "PREFIX",
-                "PENDING",
+                "RUNNING",
                 "ABANDONED",
                 "LIMIT",
                 "ACQUIRED",
@@ -119,14 +130,9 @@ impl Display for Status {
         match &self.operations {
             Some(operations) => {
                 let records = counted(operations.records, "record");
-                write!(
-                    f,
-                    "\n{records}, {} pending, {} abandoned",
-                    operations.pending, operations.abandoned
-                )?;
-                if operations.forgotten > 0 {
-                    write!(f, " ({} forgotten)", operations.forgotten)?;
-                }
+                let parts = operations.parts().into_iter();
+                let parts = Vec::from_iter(parts.map(|(name, count)| format!("{count} {name}")));
+                write!(f, "\n{records}: {}", parts.join(", "))?;
             }
             None if self
                 .problems
@@ -137,20 +143,8 @@ impl Display for Status {
             }
             None => f.write_str("\nWithout a primary, the operations are unknown.")?,
         }
-        if let Some(horizon) = &self.horizon {
-            write!(
-                f,
-                "\nHorizon: {} ago ({}). An operation that was created earlier and has no record counts as forgotten.",
-                duration(horizon.age_ms),
-                horizon.cause
-            )?;
-            if horizon.cause == HorizonCause::LongStop.word() {
-                f.write_str(
-                    "\nThe cluster resumed more than max-downtime-seconds after its last record, so a clock may have jumped and \
-                     expired records. Once the clocks are right, lower the horizon with `idemctl horizon ADDR --down-since TIME`, \
-                     where TIME is when the last node stopped.",
-                )?;
-            }
+        for remark in self.remarks() {
+            write!(f, "\n\n{remark}")?;
         }
         self.problems
             .iter()
@@ -169,10 +163,11 @@ fn shard_cells(shard: &ShardRow) -> [String; 5] {
 }
 
 fn prefix_cells(row: &PrefixRow) -> [String; 10] {
+    let (running, abandoned) = running_and_abandoned(row.pending, row.abandoned);
     [
         row.prefix.clone(),
-        row.pending.to_string(),
-        row.abandoned.to_string(),
+        running.to_string(),
+        abandoned.to_string(),
         row.limit
             .map_or("-".into(), |limit| format!("{} of {}", limit.used, limit.max)),
         row.outcomes["acquired"].to_string(),

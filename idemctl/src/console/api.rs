@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 use crate::deployment::Deployment;
 use crate::description::describe;
 use crate::exit::{Error, Result};
-use crate::health::Status;
+use crate::health::{Operations, Status};
 use crate::operation::{Operation, State, db_flag};
 use crate::output::{escaped, key_word};
 use crate::primary::Primary;
@@ -63,7 +63,12 @@ impl Api {
                 .chain(&others)
                 .filter_map(|shard| Some(shard.primary()?.1)),
         );
-        let value = json!({ "status": status, "counters": counters(&primaries) });
+        let value = json!({
+            "status": status,
+            "parts": status.operations.as_ref().map(Operations::parts),
+            "remarks": status.remarks(),
+            "counters": counters(&primaries),
+        });
         self.last.replace((deployment, survey));
         Ok(value)
     }
@@ -162,9 +167,7 @@ fn commands(operation: &Operation, arguments: &str) -> Vec<(&'static str, String
         ""
     };
     let abort_condition = match operation.may_be_forgotten_again() {
-        true => {
-            "If it did not, and the worker has stopped. The next retry may be abandoned once more, as forgotten"
-        }
+        true => "If it did not, and the worker has stopped. The next retry may be abandoned once more",
         false => "If it did not, and the worker has stopped",
     };
     let mut commands = vec![

@@ -21,8 +21,13 @@ use crate::exit::{Error, Exit, Result};
 use crate::output::{Output, note};
 
 const HELP: &str = "\
-The address contains a random token. Every local user who knows it can read what your login can read, so do not share \
-it. On a remote machine, forward the port: ssh -L 7380:127.0.0.1:7380 HOST idemctl console ADDR --port 7380";
+The page shows the nodes, the problems and the abandoned operations, with the commands that resolve them. Its address contains a \
+random token. Every local user who knows that address can read what your login can read, so do not share it. If idemctl runs on \
+a remote machine, forward the port, as in the second example.
+
+Examples:
+  idemctl console 10.0.0.1:6379
+  ssh -L 7380:127.0.0.1:7380 admin-host idemctl console 10.0.0.1:6379 --port 7380";
 
 const SETTINGS: Settings = Settings {
     connections_max: 256,

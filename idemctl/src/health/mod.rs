@@ -18,7 +18,7 @@ pub(crate) use self::differences::between_nodes;
 pub(crate) use self::prefixes::PrefixRow;
 pub(crate) use self::problem::{Kind, Problem, Severity};
 use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};
-use crate::output::word;
+use crate::output::{Remark, word};
 use crate::survey::{Info, Node, Survey};
 
 #[derive(Debug, Serialize)]
@@ -41,6 +41,9 @@ pub(crate) struct Status {
     pub(crate) horizon: Option<Horizon>,
     /// The most severe first.
     pub(crate) problems: Vec<Problem>,
+    /// ADDR and the connection flags, for the suggested commands.
+    #[serde(skip)]
+    arguments: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -91,12 +94,36 @@ pub(crate) struct ShardRow {
 #[derive(Debug, Serialize)]
 pub(crate) struct Operations {
     pub(crate) records: u64,
+    /// Includes the abandoned operations.
     pub(crate) pending: u64,
     pub(crate) abandoned: u64,
     /// A part of `abandoned`.
     pub(crate) forgotten: u64,
     /// Covers only the abandoned operations without KEEP.
     pub(crate) nearest_deadline_ms: Option<u64>,
+    /// The records that an abort has left behind.
+    #[serde(skip)]
+    released: u64,
+}
+
+impl Operations {
+    /// The parts of `records` by name. Each record is in exactly one of them.
+    pub(crate) fn parts(&self) -> Vec<(&'static str, u64)> {
+        let (running, abandoned) = running_and_abandoned(self.pending, self.abandoned);
+        let completed = self.records.saturating_sub(self.pending + self.released);
+        let mut parts = vec![
+            ("completed", completed),
+            ("running", running),
+            ("abandoned", abandoned),
+        ];
+        parts.extend((self.released > 0).then_some(("aborted", self.released)));
+        parts
+    }
+}
+
+/// Splits the pending operations. The server counts the abandoned ones periodically, so that count can exceed `pending`.
+pub(crate) fn running_and_abandoned(pending: u64, abandoned: u64) -> (u64, u64) {
+    (pending.saturating_sub(abandoned), abandoned.min(pending))
 }
 
 impl Status {
@@ -139,13 +166,41 @@ impl Status {
                 forgotten: info.number("idem_forgotten_records"),
                 nearest_deadline_ms: Some(info.number("idem_abandoned_nearest_deadline_ms"))
                     .filter(|ms| *ms > 0),
+                released: info.number("idem_released_records"),
             }),
             prefixes: primary.map(|(_, info)| prefixes::rows(info)).unwrap_or_default(),
             horizon: primary
                 .and_then(|(_, info)| Horizon::of(info))
                 .filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX),
             problems,
+            arguments: arguments.to_owned(),
         }
+    }
+
+    pub(crate) fn remarks(&self) -> Vec<Remark> {
+        let horizon = self.horizon.as_ref();
+        let horizon = horizon.map(|horizon| horizon.remark(&self.arguments));
+        self.lone_primary().into_iter().chain(horizon).collect()
+    }
+
+    /// A primary outside a cluster does not remember its replicas, so it looks like a single server when they are dead.
+    fn lone_primary(&self) -> Option<Remark> {
+        let is_lone = self.cluster.is_none() && self.shards.is_empty() && self.nodes.len() == 1;
+        let is_reported = self
+            .problems
+            .iter()
+            .any(|problem| problem.kind == Kind::Noreplicas);
+        let flags_at = self.arguments.find(" --").unwrap_or(self.arguments.len());
+        let (address, flags) = self.arguments.split_at(flags_at);
+        (is_lone && self.primary.is_some() && !is_reported).then(|| Remark {
+            title: "Replicas: none".to_owned(),
+            lines: vec![
+                "No replica is connected to this primary. That is normal for a single server.".to_owned(),
+                "idemctl checks only the addresses that it is given, so to notice a dead replica, add its address:"
+                    .to_owned(),
+            ],
+            command: Some(format!("idemctl status {address},REPLICA{flags}")),
+        })
     }
 
     fn add_problems(&mut self, problems: impl IntoIterator<Item = Problem>) {

@@ -164,8 +164,7 @@ fn of_abandoned(primary: &Info, may_lack_records: bool, arguments: &str) -> Opti
     let forgotten = primary.number("idem_forgotten_records");
     if forgotten > 0 {
         cause += &format!(
-            " That includes {}, whose earlier attempt the server cannot rule out.",
-            counted(forgotten, "forgotten operation")
+            " For {forgotten} of them, the record of an earlier attempt may be lost, and that attempt may have completed."
         );
         if may_lack_records {
             next = "First run the `walctl merge` below, which brings lost records back. Then ask the other system whether each \
@@ -421,7 +420,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
         "conflict" => problem(
             Critical,
             Kind::Conflict,
-            "The cluster's history lacks committed records of this node, so operations may run twice.",
+            "Committed records of this node are missing from the cluster's history, so operations may run twice.",
             "Stop the applications and this node, and keep every directory. `walctl merge DIR --to PRIMARY` copies its records into the cluster. See restore.md.",
         ),
         "removed" => problem(Warning, Kind::Removed, "The cluster has removed this node.", "Stop it. It can return only with an empty directory."),

@@ -34,7 +34,7 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
         ),
         "full" => (
             Kind::Full,
-            "The disk lacks space for new operations.",
+            "The disk has no space for new operations.",
             "Add space or lower wal-keep-bytes. See \"The disk is full\" in runbook.md.",
         ),
         "stopping" => (

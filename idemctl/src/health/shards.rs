@@ -160,6 +160,7 @@ impl Status {
             sum.pending += more.pending;
             sum.abandoned += more.abandoned;
             sum.forgotten += more.forgotten;
+            sum.released += more.released;
             sum.nearest_deadline_ms = sum
                 .nearest_deadline_ms
                 .into_iter()

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use idem_cluster::role::ClusterState;
 use idem_harness::docs::check_table;
+use idem_protocol::horizon::HorizonCause;
 
 use super::Status;
 use crate::survey::{Answer, Failure, FailureKind, Info, Survey, Voter};
@@ -82,7 +83,7 @@ fn cases() -> Vec<(String, Status)> {
         (
             "forgotten",
             on_primary(
-                "idem_abandoned_records:50 idem_forgotten_records:12 idem_horizon_ms:1799992500000 idem_horizon_cause:restore",
+                "idem_abandoned_records:50 idem_forgotten_records:12 idem_horizon_ms:1799992500000 idem_horizon_cause:restore idem_horizon_survived_ms:1799990000000",
             ),
         ),
         (
@@ -96,7 +97,7 @@ fn cases() -> Vec<(String, Status)> {
         (
             "promoted",
             on_primary(
-                "idem_horizon_ms:1799999700000 idem_horizon_cause:promotion idem_last_merge_ms:1799999940000",
+                "idem_horizon_ms:1799999700000 idem_horizon_cause:promotion idem_horizon_survived_ms:1799999600000 idem_last_merge_ms:1799999940000",
             ),
         ),
         // A horizon of seven days is no longer shown.
@@ -206,6 +207,13 @@ fn cases() -> Vec<(String, Status)> {
         ("replica-silent", status("", &[&format!("{WITHOUT_C},lag=7")])),
         ("single", status("", &[WITHOUT_C])),
         (
+            "single-new",
+            status(
+                "",
+                &["role:master idem_horizon_ms:1799999996000 idem_horizon_cause:new_deployment"],
+            ),
+        ),
+        (
             "single-stalled",
             status("", &["role:master wal_write_wait_ms:7000 damaged_files:1"]),
         ),
@@ -264,6 +272,49 @@ fn the_output_matches_the_golden_files() {
                 &(serde_json::to_string_pretty(&status).unwrap() + "\n"),
             );
         }
+    }
+}
+
+#[test]
+fn a_primary_without_its_replica_is_healthy_but_says_what_was_not_checked() {
+    let alone = status("", &["role:master"]);
+    let text = alone.to_string();
+    assert!(alone.is_healthy() && text.contains("No replica is connected to this primary"));
+    assert!(text.ends_with("$ idemctl status a:1,REPLICA --user operator"));
+    // The replica is connected, or a problem names it.
+    for nodes in [&[WITHOUT_C][..], &["role:master", DOWN]] {
+        assert!(status("", nodes).remarks().is_empty(), "{nodes:?}");
+    }
+    assert!(!status("", &["role:master", DOWN]).is_healthy());
+}
+
+#[test]
+fn each_operation_is_counted_once() {
+    // The second count of abandoned operations is out of date.
+    for (abandoned, shown) in [(50, [2, 50]), (60, [0, 52])] {
+        let fields = format!(
+            "role:master idem_abandoned_records:{abandoned} idem_forgotten_records:4 idem_released_records:8 \
+             idem_prefix0:name=mail:,pending_records=52,abandoned_records={abandoned}"
+        );
+        let text = status("", &[&fields]).to_string();
+        let [running, abandoned] = shown.map(|count| count.to_string());
+        let totals =
+            format!("1200 records: 1140 completed, {running} running, {abandoned} abandoned, 8 aborted\n");
+        assert!(text.contains(&totals), "{text}");
+        let row = text.lines().find(|line| line.starts_with("mail:")).unwrap();
+        assert_eq!(Vec::from_iter(row.split_whitespace())[1..3], [running, abandoned]);
+    }
+}
+
+#[test]
+fn only_the_horizon_of_a_new_deployment_gets_the_advice_to_clear_it() {
+    for cause in HorizonCause::ALL {
+        let fields = format!(
+            "role:master idem_horizon_ms:1799999996000 idem_horizon_survived_ms:0 idem_horizon_cause:{}",
+            cause.word()
+        );
+        let text = status("", &[&fields]).to_string();
+        assert_eq!(text.contains("--clear"), cause == HorizonCause::NewDeployment);
     }
 }
 

@@ -77,7 +77,7 @@ fn status_follows_a_cluster_from_its_forming_to_the_loss_of_its_majority() {
             &format!("pending ADDR,{}", cluster[third].address),
         ),
         0,
-        "0 pending",
+        "0 unfinished",
     );
     let primary = cluster.primary();
     cluster[3 - primary - second].kill();

@@ -76,10 +76,10 @@ async function main(browser) {
   await sees("h1", "All is well");
   await sees("#detail", "3 of 3 nodes ok");
   assert.ok(await page.locator("#abandoned-section").isHidden());
-  await sees("#horizon", "ago (new_deployment)");
+  await sees("#remarks", /ago \(new_deployment\).*This cluster is new.*idemctl horizon .* --clear/);
   await checkLayout(page, "horizon");
   await redis.call("HORIZON", "CLEAR");
-  await page.locator("#horizon").waitFor({ state: "hidden" });
+  await page.locator("#remarks").waitFor({ state: "hidden" });
   const background = async (colorScheme) => (await page.emulateMedia({ colorScheme }), page.evaluate(() => getComputedStyle(document.body).backgroundColor));
   assert.notEqual(await background("dark"), await background("light"));
   for (let order = 0; !/acquired [1-9]/.test(await page.locator(".legend").first().textContent()); await sleep(20)) {
@@ -109,12 +109,14 @@ async function main(browser) {
   for (const [index, key] of keys.entries()) await redis.call("IDEM", key, "BEGIN", "f", owners[index], DAY_MS, "HOLD", 1, "KEEP", "AGE", agesMs[index]);
   await Promise.all([sees("#abandoned td", keys[2]), sees("#problems", "3 operations"), runLoad(redis, screenshots ? 8 : 0)]);
   await sees("#prefixes td", "2 of 1,000");
-  await sees("#abandoned tbody tr:nth-child(1)", /order-48213 forgotten.*1d 12h ago.*23h 5\dm$/);
-  await sees("#abandoned tbody tr:nth-child(2)", /order-48219.*3h \dm ago.*kept$/);
-  await sees("#figures", "Forgotten1");
+  await sees("#abandoned tbody tr:nth-child(1)", /order-48213 record may be lost.*1d 12h ago.*23h 5\dm$/);
+  await sees("#abandoned tbody tr:nth-child(2)", /order-48219.*3h \dm ago.*does not expire$/);
+  // Each operation is counted once.
+  await sees("#figures", /^Completed[\d,]+Running0Abandoned3$/);
+  await sees("#prefixes tr", /^payments:03/);
   await checkLayout(page, "abandoned");
   await page.locator("#abandoned button", { hasText: keys[0] }).press("Enter");
-  await sees("dialog dd", "abandoned, forgotten");
+  await sees("dialog dd", "abandoned, record may be lost");
   assert.doesNotMatch(await page.locator("dialog").innerText(), /--postpone|run again/);
   await checkLayout(page, "forgotten-key");
   await page.keyboard.press("Escape");

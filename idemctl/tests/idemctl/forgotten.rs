@@ -21,7 +21,12 @@ fn each_kind_of_record_is_shown_with_advice_that_fits() {
     );
     node.wait_for("idem_abandoned_records", "3");
     let status = idemctl(&node, "status ADDR");
-    check(&status, 2, "3 abandoned (1 forgotten)");
+    check(&status, 2, "3 records: 0 completed, 0 running, 3 abandoned\n");
+    check(
+        &status,
+        2,
+        "For 1 of them, the record of an earlier attempt may be lost",
+    );
     check(&status, 2, "warning: abandoned");
     assert!(
         !status.stdout.contains("run again") && !status.stdout.contains("--postpone"),
@@ -54,16 +59,19 @@ fn each_kind_of_record_is_shown_with_advice_that_fits() {
     let table = idemctl(&node, "pending ADDR").stdout;
     let rows = Vec::from_iter(table.lines());
     assert!(
-        rows[3].contains("abandoned, forgotten") && rows[3].contains("1d 6h ago"),
+        rows[3].contains("abandoned, record may be lost") && rows[3].contains("1d 6h ago"),
         "{table}"
     );
-    assert!(rows[4].contains("m ago  kept  "), "{table}");
+    assert!(rows[4].contains("m ago  never  "), "{table}");
 
     for (key, texts) in [
-        ("b-old", ["deadline     kept: ", "created      2h "]),
+        ("b-old", ["deadline     none: ", "created      2h "]),
         (
             "c-late",
-            ["abandoned, forgotten: ", "a later retry is forgotten again"],
+            [
+                "abandoned, record may be lost: ",
+                "a later retry is then abandoned again",
+            ],
         ),
     ] {
         let output = idemctl(&node, &format!("inspect ADDR {key}"));
@@ -84,7 +92,7 @@ fn each_kind_of_record_is_shown_with_advice_that_fits() {
     check(
         &idemctl(&node, "inspect ADDR c-late"),
         0,
-        "missing, released: an abort has freed the key, so a retry",
+        "missing, aborted: an abort has freed the key, so a retry",
     );
     assert_eq!(
         json_lines(&idemctl(&node, "inspect ADDR c-late --json")),
@@ -92,6 +100,9 @@ fn each_kind_of_record_is_shown_with_advice_that_fits() {
             json!({ "key": "c-late", "state": "missing", "released": true, "created_ms": lines[2]["created_ms"] })
         ]
     );
+    node.wait_for("idem_abandoned_records", "4");
+    let counts = "5 records: 0 completed, 0 running, 4 abandoned, 1 aborted\n";
+    check(&idemctl(&node, "status ADDR"), 2, counts);
     assert_eq!(node.ask(&begin_kept("c-late", 30 * HOUR_MS)), "[acquired]");
 }
 
@@ -109,14 +120,10 @@ fn an_abort_says_when_the_next_retry_will_be_forgotten() {
         check(
             &idemctl(&node, &format!("resolve ADDR {command}")),
             0,
-            "once more, as forgotten",
+            "abandoned once more",
         );
     }
-    check(
-        &idemctl(&node, "inspect ADDR before"),
-        0,
-        "once more, as forgotten",
-    );
+    check(&idemctl(&node, "inspect ADDR before"), 0, "abandoned once more");
     let retry = || node.ask(&begin_kept("before", 2 * HOUR_MS));
     assert!(retry().starts_with("[abandoned dead-forgotten"));
     assert_eq!(
@@ -127,12 +134,16 @@ fn an_abort_says_when_the_next_retry_will_be_forgotten() {
 
     let retry = || node.ask("IDEM held BEGIN f o 6000000 HOLD 600000 KEEP AGE 400000");
     assert_eq!(retry(), "[pending]");
-    check(&idemctl(&node, "inspect ADDR held"), 0, "pending, forgotten: ");
+    check(
+        &idemctl(&node, "inspect ADDR held"),
+        0,
+        "pending, record may be lost: ",
+    );
     check(&idemctl(&node, "resolve ADDR held --abort"), 2, "wait until then");
     check(
         &idemctl(&node, "resolve ADDR held --abort --force"),
         0,
-        "may be forgotten again",
+        "may be abandoned again",
     );
     assert_eq!(retry(), "[pending]");
 }

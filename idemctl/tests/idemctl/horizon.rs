@@ -24,7 +24,10 @@ fn only_a_lower_horizon_needs_a_confirmation() {
     );
     let status = idemctl(&node, "status ADDR");
     check(&status, 0, "Server: healthy");
-    check(&status, 0, "ago (new_deployment)");
+    check(&status, 0, "ago (new_deployment)\n  This server is new");
+    let advice = format!("\n  $ idemctl horizon {} --clear\n", node.address);
+    check(&status, 0, &advice);
+    check(&idemctl(&node, "horizon ADDR"), 0, &advice);
 
     let first_ms = horizon_ms();
     let hour_ago_ms = now_ms() - HOUR_MS;
@@ -136,6 +139,7 @@ fn of_the_documented_users_only_the_operator_changes_the_horizon() {
         }
     }
     check(&as_user("monitoring", ""), 0, "new_deployment");
+    check(&as_user("operator", ""), 0, " --user operator --clear");
     check(&as_user("operator", "--set now"), 0, "operator");
     check(&as_user("operator", "--clear"), 0, "none");
 }

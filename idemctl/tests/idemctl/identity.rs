@@ -74,7 +74,8 @@ fn shards_at_new_addresses_get_the_harmless_advice() {
         !both.stdout.contains("adopt") && !both.stdout.contains("lost"),
         "{both:?}"
     );
-    let command = both.stdout.lines().find_map(|line| line.split_once("$ idemctl "));
+    let mut advice = both.stdout.lines().skip_while(|line| !line.contains("Next:"));
+    let command = advice.find_map(|line| line.split_once("$ idemctl "));
     check(&idemctl(first, command.unwrap().1), 0, &second);
     check(&idemctl(first, "status ADDR --wait"), 0, "2 shards: healthy");
 }

@@ -67,7 +67,11 @@ fn prefix_and_age_select_only_abandoned_operations_after_a_preview() {
             0,
             "keys: p:plain, p:30h, p:5h, p:3h, p:1h\n",
         ),
-        ("--abort --dry-run", 0, "1 forgotten, so possibly completed"),
+        (
+            "--abort --dry-run",
+            0,
+            "1 whose record may be lost, so possibly completed",
+        ),
         ("--abort --dry-run", 0, "(1d 6h ago) to "),
     ] {
         check(

@@ -87,7 +87,7 @@ fn a_scan_starts_again_on_a_new_connection() {
     check(
         &idemctl(&node, &format!("pending {address} --timeout 60s")),
         0,
-        "40 pending operations",
+        "40 unfinished operations",
     );
     let expected = [true, false].repeat(REPLY.len() + 1);
     assert_eq!(seen.try_iter().take(expected.len()).collect::<Vec<_>>(), expected);

@@ -79,7 +79,7 @@ fn each_documented_user_gets_what_its_rules_allow() {
     check(
         &as_user("monitoring", "status ADDR --wait"),
         0,
-        "1 record, 0 pending",
+        "1 record: 1 completed, 0 running",
     );
     check(&as_user("monitoring", "pending ADDR"), 1, "NOPERM");
     check(

@@ -121,7 +121,9 @@ pub(super) fn check_node_list(options: &Options) -> Result<(), ConfigError> {
     } else if let own = options.cluster_address()?
         && !nodes.contains(&own)
     {
-        format!("the list lacks this node's address {own}; set announce to this node's entry in the list")
+        format!(
+            "the list is missing this node's address {own}; set announce to this node's entry in the list"
+        )
     } else {
         check_cluster_node(options)?;
         return nodes.iter().try_for_each(|node| options.check_cluster_name(node));

@@ -59,7 +59,9 @@ fn check_cluster(state: ClusterState, is_outdated: bool) -> Result<(), &'static 
         ClusterState::Forming => Err("forming: this node does not belong to a cluster yet"),
         ClusterState::Electing => Err("electing: this node sees no primary"),
         ClusterState::NoReplicas => Err("noreplicas: this primary reaches too few members"),
-        ClusterState::Conflict => Err("conflict: the cluster's history lacks committed records of this node"),
+        ClusterState::Conflict => {
+            Err("conflict: the cluster's history is missing committed records of this node")
+        }
         ClusterState::Removed => Err("removed: the cluster has removed this node"),
     }
 }

@@ -50,7 +50,7 @@ impl Backup {
 
     /// The copies that have replaced an older one.
     pub(crate) fn renewals(&self) -> usize {
-        self.process.stderr().matches("renewed").count()
+        self.process.stderr().matches("made a fresh copy").count()
     }
 
     /// Waits until the current copy has the log up to `lsn`, or until the guide's check has found damage.

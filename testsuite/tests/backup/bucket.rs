@@ -140,9 +140,9 @@ fn a_running_backup_under_load_is_restored_at_each_moment_across_renewals() {
         let inspected = walctl::dump(&site.primary.data, &["--key", &format!("op:{}", round * 50 + 49)]);
         moments.push((round * 50 + 50, inspected.last()["time_ms"].to_string()));
         site.primary.save();
-        let renewals = fetch.log().matches("renewed").count();
+        let renewals = fetch.log().matches("made a fresh copy").count();
         wait_until("the backup is renewed", || {
-            fetch.log().matches("renewed").count() > renewals
+            fetch.log().matches("made a fresh copy").count() > renewals
         });
     }
     drop(running);

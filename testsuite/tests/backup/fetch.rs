@@ -234,7 +234,7 @@ fn renewals_bound_the_backup_and_leave_no_gap() {
     wait_until("the backup is renewed twice under load", || {
         write_kib(&primary, 16);
         assert_eq!(primary.ask("SAVE"), "OK");
-        fetch.log().matches("renewed").count() >= 2
+        fetch.log().matches("made a fresh copy").count() >= 2
     });
     drop(fetch);
     let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 1d");
@@ -276,7 +276,9 @@ fn a_renewal_removes_no_other_directory_and_no_record_that_the_primary_lacks() {
     assert_eq!(report.last()["deployment"], report.last()["cluster"]);
     primary.start();
     let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 100ms");
-    wait_until("the new backup is renewed", || fetch.log().contains("renewed"));
+    wait_until("the new backup is renewed", || {
+        fetch.log().contains("made a fresh copy")
+    });
     assert!(has_key(&set_aside(&dir)[0], "writes"));
 }
 
@@ -293,9 +295,9 @@ fn a_renewal_does_not_replace_an_intact_result_file_with_a_damaged_one() {
     files::flip(&files::result_files(&primary.data).pop().unwrap(), 2048);
     let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 500ms");
     wait_until("the renewal ends", || {
-        fetch.log().contains("renewed") || fetch.log().contains("cannot renew")
+        fetch.log().contains("made a fresh copy") || fetch.log().contains("cannot replace")
     });
-    assert!(fetch.log().contains("renewed"));
+    assert!(fetch.log().contains("made a fresh copy"));
     drop(fetch);
 
     // The backup has the results of the second file only in its log.
@@ -310,7 +312,7 @@ fn a_renewal_does_not_replace_an_intact_result_file_with_a_damaged_one() {
     wait_until("the renewal fails", || {
         fetch.log().contains("damaged result file")
     });
-    assert!(!fetch.log().contains("renewed"));
+    assert!(!fetch.log().contains("made a fresh copy"));
     fetch.assert_follows(&primary);
     drop(fetch);
     assert_eq!(check(&dir, "5m"), 0);
@@ -335,7 +337,9 @@ fn a_backup_after_a_failover_copies_only_new_files() {
     add_file(&new, 1200..1210);
     add_file(&new, 1210..1220);
     let fetch = Fetch::start(&[new.address], &fetched, "--renew-after 500ms");
-    wait_until("the backup is renewed", || fetch.log().contains("renewed"));
+    wait_until("the backup is renewed", || {
+        fetch.log().contains("made a fresh copy")
+    });
     drop(fetch);
     // This run finishes a replacement that the kill has interrupted.
     Fetch::start(&[new.address], &fetched, "--renew-after 1d").assert_follows(&new);

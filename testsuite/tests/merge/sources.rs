@@ -32,7 +32,9 @@ fn the_records_of_a_wrong_volume_arrive_newest_first_behind_a_horizon() {
     let report = merge(&source.data, &target, &flag);
     assert_stored(&report, 0, 1200, 0);
     assert!(
-        report.stderr.contains("1 forgotten, 1 released, 2 other keys"),
+        report
+            .stderr
+            .contains("1 standing for a lost record, 1 aborted, 2 other keys"),
         "{report:?}"
     );
     assert_eq!(target.ask("DBSIZE"), ":1200");
@@ -236,7 +238,10 @@ fn broken_copies_beside_a_backup_are_named_and_do_not_stop_its_merge() {
 
     let report = merge(&folder, &target, &consent(&source));
     assert_stored(&report, INCOMPLETE, 10, 0);
-    for words in ["Next: an older generation is unusable", "140500Z is unusable"] {
+    for words in [
+        "Next: an older copy of the backup is unusable",
+        "140500Z is unusable",
+    ] {
         assert!(report.stderr.contains(words), "{report:?}");
     }
 }

@@ -267,7 +267,10 @@ fn an_old_copy_from_a_hand_over_keeps_its_keys() {
     shards[1].start();
     let target = shards[1].primary();
     wait_until("the old copy knows", || {
-        target.server().stderr().contains("its log lacks that record")
+        target
+            .server()
+            .stderr()
+            .contains("its log is missing that record")
     });
     assert_eq!(target.number("shard_foreign_keys"), 1);
     assert!(shards.idemctl("status @0").stdout.contains("no-owner"));

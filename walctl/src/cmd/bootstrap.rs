@@ -39,7 +39,11 @@ const HELP: &str = "\
 The Helm chart runs this command before each start of each node. It restores a backup or begins a first log, but only on the first \
 node, in an empty directory, on the given UTC date, and once all other nodes report on /readyz that they have neither data nor a \
 cluster. Otherwise it exits with 0, and changes nothing. It finishes an interrupted restore on any date. Start the servers with \
---auto-init no.";
+--auto-init no.
+
+Example:
+  walctl bootstrap s3://idemd-copies/payments --into /data --date 2026-01-31 \\
+      --nodes idem-0:9121,idem-1:9121,idem-2:9121 --node idem-0:9121";
 
 /// The source that stands for a first log.
 const FIRST_LOG: &str = "new";

@@ -8,7 +8,7 @@ use crate::cmd;
 
 const HELP: &str = "\
 Only repair and prune change a directory that has data. Every other command works beside a running server. Data goes to stdout, everything \
-else to stderr. In output and arguments, unprintable bytes are written \\xNN and a backslash is doubled.
+else to stderr. An lsn is a position in the log, counted in bytes. In output and arguments, unprintable bytes are written \\xNN and a backslash is doubled.
 
 Examples:
   walctl verify /var/lib/idemd
@@ -21,7 +21,8 @@ Exit codes:
   2  torn tail                   8  contradictory contents
   4  corrupt data                9  read error
   5  a file or range is missing 10  no current and complete backup
-                                11  operations may have run twice";
+                                11  operations may have run twice
+                                12  records may still be missing";
 
 /// The commands as the help lists them.
 const GROUPS: [(&str, &[&str]); 3] = [
@@ -63,7 +64,7 @@ pub(crate) struct Cli {
     /// Print completions or a man page: completions-SHELL (bash, elvish, fish, powershell, zsh), man, or man-COMMAND.
     #[arg(long, value_name = "WHAT")]
     pub(crate) generate: Option<String>,
-    /// Print JSON Lines.
+    /// Print one JSON object per line, instead of text.
     #[arg(long, global = true, display_order = 100)]
     pub(crate) json: bool,
     #[command(subcommand)]
@@ -84,7 +85,7 @@ pub(crate) enum Command {
     Stat(cmd::stat::Args),
     /// Check a snapshot file and print its contents.
     Snapshot(cmd::snapshot::Args),
-    /// Rebuild the state offline; print its digest or one key, or export it.
+    /// Rebuild the state from the files, and print its digest, print one key, or export all keys.
     Replay(cmd::replay::Args),
     /// Make a data directory from a backup, or from an earlier point in time.
     Restore(cmd::restore::Args),
@@ -94,7 +95,7 @@ pub(crate) enum Command {
     Merge(cmd::merge::Args),
     /// Repair a stopped server's damaged directory, or begin a new cluster with its last one.
     Repair(cmd::repair::Args),
-    /// Remove the old records that a stopped server has put aside.
+    /// Remove the replaced and truncated parts of the log that a stopped server has saved.
     Prune(cmd::prune::Args),
     /// Begin the log of a new deployment, for a server whose auto-init is off.
     Init(cmd::init::Args),
@@ -106,7 +107,18 @@ pub(crate) enum Command {
 
 #[cfg(test)]
 mod tests {
+    use idem_cli::manual;
+    use idem_harness::docs::check_section;
+
     use super::{GROUPS, command};
+
+    #[test]
+    fn the_manual_equals_the_help() {
+        let (page, program) = ("reference/walctl.md", command());
+        check_section(page, "overview", &manual::overview(&program));
+        check_section(page, "shared flags", &manual::shared_flags(&program));
+        check_section(page, "commands", &manual::sections(&program));
+    }
 
     #[test]
     fn the_help_lists_each_command_in_one_group() {

@@ -27,6 +27,8 @@ Columns: lsn, time (UTC), event, database, details.
 
 Events:
   acquired, completed, aborted  a successful IDEM BEGIN, COMPLETE or ABORT
+  released                      an ABORT that left the operation's creation time for the next attempt
+  forgotten                     a BEGIN found no record, but could not rule out an earlier attempt whose record is lost
   extended                      IDEM EXTEND moved the hold or the deadline; without the log before it: acquired
   merged                        walctl merge stored the record from another copy
   expired                       the log's time passed the deadline (there is no record)
@@ -35,6 +37,7 @@ Events:
   deadline, persisted           the deadline was changed or removed
   rewritten                     a compaction logged the result again; without the log before it, also a new deadline
   deleted, evicted, flushed     the key was removed
+  moved                         the key went to another shard
   stored                        the newest snapshot has this result, but the log of its COMPLETE is gone
 
 Replies that change nothing, such as pending, abandoned and conflict, are not logged. For the key's current \

@@ -22,7 +22,7 @@ const HELP: &str = "\
 Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner, end of the hold. Keys and tokens are \
 quoted where needed, so that you can paste them at the redis-cli prompt.
 
-A kept record stores the time of its BEGIN. For another record whose BEGIN has left the retained log, that time is unknown (null in JSON). These operations come first, and \
+A record that was begun with KEEP stores the time of its BEGIN. For another record whose BEGIN has left the retained log, that time is unknown (null in JSON). These operations come first, and \
 --older-than never hides them. An operation with a retained EXTEND shows the time of the first one instead. \
 Operations that had expired at the time of the newest record are not listed.
 
@@ -63,7 +63,10 @@ impl fmt::Display for Operation<'_> {
         let since = self
             .since_ms
             .map_or("unknown".to_owned(), |ms| Time::from(UnixMs::new(ms)).to_string());
-        let deadline = deadline_text(self.deadline_ms.map_or(Deadline::NONE, Deadline::at));
+        let deadline = match self.deadline_ms.map_or(Deadline::NONE, Deadline::at) {
+            Deadline::KEPT => "does not expire".to_owned(),
+            deadline => deadline_text(deadline),
+        };
         write!(
             f,
             "{since:24}  {:>3}  {:24}  {deadline}",

@@ -146,7 +146,7 @@ impl Pending {
                 name(target)
             ),
             (Some((target, _)), _) => format!(
-                "this node is no longer the primary, but {} has not taken over; check NODES",
+                "this node is no longer the primary, but {} has not become the primary; check NODES",
                 name(target)
             ),
             (None, _) => format!("the voters did not answer in time. {UNDECIDED}"),

@@ -250,7 +250,7 @@ impl Upstream {
                 local.log(
                     Level::Warn,
                     format!(
-                        "the primary {address} lacks the unacknowledged records from lsn {lsn} to {appended}; \
+                        "the primary {address} is missing the unacknowledged records from lsn {lsn} to {appended}; \
                          restarting to truncate them"
                     ),
                 );

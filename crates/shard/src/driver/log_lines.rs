@@ -31,7 +31,7 @@ pub(super) fn describe_loss(record: &Ownership, view: &Ownership) -> Option<Stri
     } else if !lost.is_empty() {
         format!("another shard has a higher version of the slots {lost}, so this shard no longer serves them")
     } else if !forgotten.is_empty() {
-        format!("this shard has once taken the slots {forgotten}, but its log lacks that record")
+        format!("this shard has once taken the slots {forgotten}, but its log is missing that record")
     } else {
         return None;
     };

@@ -257,7 +257,7 @@ fn adopt(dead: ShardId, mut own: Ownership, facts: Facts<'_>) -> Decided {
     } else if !own.forgotten().is_empty() {
         // The cleanup would remove their keys.
         return Err(Invalid(format!(
-            "this shard has once taken the slots {}, but its log lacks that record; restore it as a lost shard",
+            "this shard has once taken the slots {}, but its log is missing that record; restore it as a lost shard",
             own.forgotten()
         )));
     } else if slots.is_empty() && own.restored_from.is_none() {

@@ -168,5 +168,5 @@ fn a_shard_whose_log_lacks_its_adoption_keeps_its_keys() {
     let mut successor = Primary::new(3);
     successor.request(&Request::Merge(adopted)).unwrap();
     let refusal = successor.request(&Request::Adopt(id(2))).unwrap_err();
-    assert!(refusal.contains("its log lacks that record"), "{refusal}");
+    assert!(refusal.contains("its log is missing that record"), "{refusal}");
 }

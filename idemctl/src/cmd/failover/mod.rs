@@ -14,8 +14,14 @@ use crate::output::{Output, note};
 use crate::survey::Survey;
 
 const HELP: &str = "\
-Outside a cluster, --to names a replica by the address at which both idemctl and the primary reach it. The two servers \
-swap their roles without a loss, and the horizon stays. If the command is interrupted, run it again.";
+Use this command before planned work on the primary's machine. In a cluster, it needs no flag.
+
+Outside a cluster, --to names a replica by the address at which both idemctl and the primary reach it. The two servers swap \
+their roles without a loss, and the horizon stays. If the command is interrupted, run it again.
+
+Examples:
+  idemctl failover 10.0.0.1:6379
+  idemctl failover 10.0.0.1:6379 --to 10.0.0.2:6379";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]

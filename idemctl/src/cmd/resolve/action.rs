@@ -97,10 +97,10 @@ impl Outcome {
 fn remaining_doubt(operation: &Operation) -> Option<&'static str> {
     if operation.is_forgotten() && operation.state() == State::Pending {
         Some(
-            "its hold had not ended, so the lost worker may still run, and the next retry may be forgotten again",
+            "its hold had not ended, so the lost worker may still run, and the next retry may be abandoned again",
         )
     } else if operation.may_be_forgotten_again() {
-        Some("it is from before the horizon, so the next retry may be abandoned once more, as forgotten")
+        Some("it is from before the horizon, so the next retry may be abandoned once more")
     } else {
         None
     }
@@ -121,7 +121,7 @@ pub(super) async fn prepare(
 ) -> Prepared {
     if !action.changes(operation) {
         let detail = match operation.is_forgotten() {
-            true => "once this record expires, the next retry is forgotten again",
+            true => "once this record expires, the next retry is abandoned again",
             false => "it was begun with KEEP, so it stays until it is resolved",
         };
         return Prepared::Finished(Outcome::resolved("not-needed", Some(detail)));

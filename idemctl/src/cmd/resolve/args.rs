@@ -17,7 +17,8 @@ idemctl resolve <ADDR> <KEY> <--completed <FILE>|--abort|--postpone <DURATION>> 
        idemctl resolve <ADDR> --prefix <PREFIX> <--ask <PROGRAM>|--completed <FILE>|--abort|--postpone <DURATION>> [OPTIONS]";
 
 const HELP: &str = "\
-Ask the other system first whether the work took effect. A stored result is final. An abort does not stop the old \
+Before you resolve an operation, ask the system that its work has called, such as the bank, whether the work took effect. \
+If it did, store its result with --completed. If it did not, --abort lets the next retry run. A stored result is final. An abort does not stop the old \
 worker, so abort only if that worker can no longer act, or if the provider deduplicates by key.
 
 With --prefix, idemctl shows a preview and asks before it completes or aborts anything. It prints one line per operation.
@@ -48,7 +49,7 @@ Examples:
 #[command(group(ArgGroup::new("which").required(true).args(["operation", "prefix"])))]
 #[command(group(ArgGroup::new("action").required(true).args(["completed", "abort", "postpone", "ask"])))]
 pub(crate) struct Args {
-    /// Store the bytes of FILE as the result; `-` is stdin. The executors expect JSON.
+    /// Store the bytes of FILE as the result; `-` is stdin. The libraries expect JSON.
     #[arg(long, value_name = "FILE")]
     pub(super) completed: Option<PathBuf>,
     /// For an HTTP request: store a response with this status, and with FILE as its body.
@@ -60,7 +61,7 @@ pub(crate) struct Args {
     /// Free the key, so that a retry runs the operation.
     #[arg(long)]
     pub(super) abort: bool,
-    /// Postpone the deadline of an operation without KEEP to at least this long from now, such as 12h or 3d; at most the
+    /// Postpone the deadline of an operation that can expire (one without KEEP) to at least this long from now, such as 12h or 3d; at most the
     /// server's idem-max-ttl-ms.
     #[arg(long, value_name = "DURATION", value_parser = postpone_ms)]
     pub(super) postpone: Option<u64>,
@@ -111,7 +112,7 @@ pub(crate) struct Args {
     pub(super) db: Option<u8>,
     #[command(flatten)]
     pub(super) target: Target,
-    /// The whole key, including the executor's prefix.
+    /// The whole key, including the prefix that the library adds.
     #[arg(value_name = "KEY", value_parser = parse::bytes(), help_heading = None::<&str>)]
     pub(super) operation: Option<Bytes>,
 }

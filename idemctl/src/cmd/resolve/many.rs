@@ -70,7 +70,9 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
             ));
         }
         if let Some(gap) = &found.gap {
-            note(format!("the selection lacks the operations of a shard: {gap}"));
+            note(format!(
+                "the selection is missing the operations of a shard: {gap}"
+            ));
         }
         // With a program, a dry run continues, because only the answers show what would happen.
         if args.dry_run && args.ask.is_none() {

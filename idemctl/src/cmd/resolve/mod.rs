@@ -133,7 +133,9 @@ fn reason_to_refuse(args: &Args, operation: &Operation, action: &Action) -> Opti
 fn reason_to_wait(operation: &Operation) -> String {
     let hold = operation.hold();
     if operation.is_forgotten() {
-        format!("a worker that the server has forgotten may still run (hold: {hold}); wait until then")
+        format!(
+            "the record of an earlier attempt may be lost, and its worker may still run (hold: {hold}); wait until then"
+        )
     } else {
         format!("its worker may still run (hold: {hold}); pass --force if that worker has stopped")
     }

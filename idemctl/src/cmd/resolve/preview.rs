@@ -41,11 +41,11 @@ pub(super) fn preview(operations: &[Operation], may_abort: bool) -> Vec<String> 
         ),
         (
             count(Operation::is_forgotten),
-            "forgotten, so possibly completed before the server lost the record",
+            "whose record may be lost, so possibly completed already",
         ),
         (
             count(Operation::may_be_forgotten_again) * usize::from(may_abort),
-            "from before the horizon, so after an abort the next retry may be abandoned once more, as forgotten",
+            "from before the horizon, so after an abort the next retry may be abandoned once more",
         ),
     ];
     let remarks = remarks.into_iter().filter(|(count, _)| *count > 0);

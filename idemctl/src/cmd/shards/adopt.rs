@@ -49,7 +49,7 @@ pub(crate) struct Args {
     /// Any node of a living shard.
     #[arg(long, value_name = "ADDR", required_unless_present = "all_lost")]
     to: Option<String>,
-    /// No shard is alive. A living shard that the backups do not know would keep its slots, and grant their keys too.
+    /// No shard is alive. A living shard that the backups do not know would keep its slots, and run their operations too.
     #[arg(long, conflicts_with = "to")]
     all_lost: bool,
     #[command(flatten)]

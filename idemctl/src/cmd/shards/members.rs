@@ -15,7 +15,15 @@ use crate::shards::{Roster, change, history, wait_for_primary};
 const IS_EXPECTED: &str =
     "has the address of a lost shard of a running deployment; use `idemctl shards adopt` there";
 
+const CREATE_HELP: &str = "\
+A shard is a server or a cluster that holds a part of the keys. Each key belongs to one of 16,384 slots, and each slot belongs \
+to one shard.
+
+Example:
+  idemctl shards create 10.0.0.1:6379 10.0.1.1:6379";
+
 #[derive(Debug, clap::Args)]
+#[command(after_help = CREATE_HELP)]
 pub(crate) struct CreateArgs {
     /// One node of each shard, as HOST:PORT. A shard with keys must be the only one.
     #[arg(required = true, num_args = 1..=SHARDS_MAX)]
@@ -24,7 +32,14 @@ pub(crate) struct CreateArgs {
     connection: Connection,
 }
 
+const ADD_HELP: &str = "\
+The new shard holds no keys until `idemctl shards rebalance` moves slots to it.
+
+Example:
+  idemctl shards add 10.0.2.1:6379 --to 10.0.0.1:6379";
+
 #[derive(Debug, clap::Args)]
+#[command(after_help = ADD_HELP)]
 pub(crate) struct AddArgs {
     /// One node of the new shard. Repeat the command after a single node has changed its address.
     new: String,
@@ -35,7 +50,14 @@ pub(crate) struct AddArgs {
     connection: Connection,
 }
 
+const REMOVE_HELP: &str = "\
+First move the shard's slots to the other shards with `idemctl shards rebalance --drain`.
+
+Example:
+  idemctl shards remove 10.0.0.1:6379 10.0.2.1:6379";
+
 #[derive(Debug, clap::Args)]
+#[command(after_help = REMOVE_HELP)]
 pub(crate) struct RemoveArgs {
     #[command(flatten)]
     target: Target,

@@ -12,13 +12,13 @@ use crate::output::Output;
 pub(crate) enum Command {
     /// Divide the slots among new shards.
     Create(members::CreateArgs),
-    /// Introduce a new shard without slots to the deployment at --to.
+    /// Add a new shard, still without slots, to the deployment at --to.
     Add(members::AddArgs),
     /// Move slots until the shards are even, or one is empty.
     Rebalance(rebalance::Args),
-    /// Give the slots of a dead shard to a restored or empty one; needs --to or --all-lost.
+    /// Give the slots of a dead shard to a restored or empty one. It needs --to or --all-lost.
     Adopt(adopt::Args),
-    /// Forget a shard without slots.
+    /// Remove a shard that has no slots from the deployment.
     Remove(members::RemoveArgs),
 }
 

@@ -24,8 +24,12 @@ const PROGRESS_END: u64 = 1 << 32;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 const HELP: &str = "\
-The shards serve meanwhile. You can interrupt the command and repeat it; a running move ends without it. --timeout \
-limits the time without progress. Each finished move prints a line.";
+The shards keep serving while their slots move, and idemctl prints a line for each finished move. You can interrupt the command \
+and repeat it, because the shards finish a running move by themselves. --timeout limits the time without progress.
+
+Examples:
+  idemctl shards rebalance 10.0.0.1:6379 --dry-run
+  idemctl shards rebalance 10.0.0.1:6379 --drain 10.0.2.1:6379";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -137,7 +141,7 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     drop(bar);
     if slots > 0 {
         note(
-            "check the backup of each shard, because an older copy lacks the keys that its shard has received",
+            "check the backup of each shard, because an older copy is missing the keys that its shard has received",
         );
     }
     print_shards(&roster, out)

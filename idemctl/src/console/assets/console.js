@@ -14,6 +14,7 @@ const byId = (id) => document.getElementById(id);
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 }).format;
 const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 }).format;
 const counted = (count, noun) => `${whole(count)} ${noun}${count === 1 ? "" : "s"}`;
+const capitalized = (word) => word[0].toUpperCase() + word.slice(1);
 const roundUp = (value) => [1, 2, 5, 10].map((step) => step * 10 ** Math.floor(Math.log10(value))).find((top) => top >= value);
 
 function size(bytes) {
@@ -77,24 +78,17 @@ function drawSummary(tone, headline, detail) {
   if (byId("icon").href !== href) byId("icon").href = href;
 }
 
-function drawStatus({ health, cluster, primary, nodes, shards = [], prefixes = [], operations, horizon, problems }) {
+function drawStatus({ health, cluster, primary, nodes, shards = [], prefixes = [], problems }, parts) {
   const urgent = problems.filter((problem) => problem.severity !== "notice");
   const tone = { healthy: "fine", degraded: "warning", critical: "critical" }[health];
   const headline = !primary ? "No primary" : urgent.length ? `${counted(urgent.length, "problem")} to fix` : "All is well";
   const fine = nodes.filter((node) => node.state === "ok").length;
   setText(byId("cluster"), shards.length ? counted(shards.length, "shard") : (cluster ?? ""));
   drawSummary(tone, headline, `${fine} of ${counted(nodes.length, "node")} ok. ${primary && !shards.length ? `${primary} is the primary.` : ""}`);
-  setText(byId("horizon"), !horizon ? "" :
-    `Horizon: ${duration(horizon.age_ms)} ago (${horizon.cause}). An operation that was created earlier and has no record counts as forgotten.`);
 
   const abandonedTone = problems.find((problem) => problem.kind === "abandoned")?.severity;
-  draw(byId("figures"), [operations, abandonedTone], () =>
-    !operations ? [] : [
-      pair("Records", whole(operations.records)),
-      pair("Pending", whole(operations.pending)),
-      pair("Abandoned", whole(operations.abandoned), { "data-tone": abandonedTone }),
-      ...(operations.forgotten ? [pair("Forgotten", whole(operations.forgotten), { "data-tone": abandonedTone })] : []),
-    ]);
+  draw(byId("figures"), [parts, abandonedTone], () =>
+    (parts ?? []).map(([name, count]) => pair(capitalized(name), whole(count), { "data-tone": name === "abandoned" ? abandonedTone : null })));
   drawProblems(problems);
   draw(byId("nodes"), nodes, () => nodes.map((node) => nodeCard(node, urgent)));
   byId("shards-section").hidden = shards.length === 0;
@@ -107,8 +101,9 @@ function prefixRow({ prefix, pending, abandoned, limit, outcomes, written_bytes,
   const tone = limit && limit.used >= limit.max ? "critical" : null;
   return element("tr", {},
     element("td", { class: "mono" }, prefix),
-    element("td", { class: "number", "data-tone": tone }, whole(pending)),
-    element("td", { class: "number" }, whole(abandoned)),
+    // `pending` includes the abandoned operations, whose count can lag behind it.
+    element("td", { class: "number", "data-tone": tone }, whole(Math.max(pending - abandoned, 0))),
+    element("td", { class: "number" }, whole(Math.min(abandoned, pending))),
     element("td", { class: "wide number", "data-tone": tone }, limit ? `${whole(limit.used)} of ${whole(limit.max)}` : "–"),
     ...["acquired", "replayed", "conflict", "limited"].map((outcome) => element("td", { class: "wide number" }, whole(outcomes[outcome]))),
     element("td", { class: "wide number" }, size(written_bytes)),
@@ -126,11 +121,19 @@ function drawProblems(problems) {
   draw(byId("problems"), problems.map((problem) => ({ ...problem, cause: null })), () =>
     problems.map(({ severity, kind, nodes, next, commands }) =>
       element("li", { class: "card", "data-tone": severity, "data-kind": kind },
-        element("h3", {}, `${severity[0].toUpperCase()}${severity.slice(1)}: ${kind}`, element("span", { class: "mono" }, nodes.join(", "))),
+        element("h3", {}, `${capitalized(severity)}: ${kind}`, element("span", { class: "mono" }, nodes.join(", "))),
         element("p", { class: "cause" }),
         element("p", { class: "quiet" }, ...next.split("`").map((part, index) => (index % 2 ? element("code", {}, part) : part))),
         ...commands.map(command))));
   byId("problems").querySelectorAll(".cause").forEach((node, index) => setText(node, problems[index].cause));
+}
+
+function drawRemarks(remarks) {
+  // A title can contain a time, as a cause can.
+  draw(byId("remarks"), remarks.map((remark) => ({ ...remark, title: null })), () =>
+    remarks.map(({ lines, command: text }) =>
+      element("li", { class: "card" }, element("h3", {}), element("p", { class: "quiet" }, lines.join(" ")), ...(text ? [command(text)] : []))));
+  byId("remarks").querySelectorAll("h3").forEach((node, index) => setText(node, remarks[index].title));
 }
 
 function nodeCard(node, problems) {
@@ -189,7 +192,7 @@ function drawList() {
     const [, , created, since, left] = body.rows[index].cells;
     setText(created, created_ms === null ? "–" : `${duration(Math.max(counters.now_ms - created_ms, 0))} ago`);
     setText(since, duration(Math.max(counters.now_ms - hold_until_ms, 0)));
-    setText(left, kept ? "kept" : duration(Math.max(deadline_ms - counters.now_ms, 0)));
+    setText(left, kept ? "does not expire" : duration(Math.max(deadline_ms - counters.now_ms, 0)));
     // A forgotten operation does not run again when its record expires.
     left.dataset.tone = !forgotten && deadline_ms - counters.now_ms < TIME_LEFT_MS_MIN ? "critical" : "";
   });
@@ -204,7 +207,7 @@ function listRow({ key, is_truncated, db, owner, forgotten }) {
   button.addEventListener("click", () => showOperation(key, db));
   return element("tr", {},
     element("td", {}, is_truncated ? `${key}…` : button, element("span", { class: "quiet" }, db ? ` db ${db}` : ""),
-      forgotten ? " " : "", element("span", { class: "forgotten" }, forgotten ? "forgotten" : "")),
+      forgotten ? " " : "", element("span", { class: "forgotten" }, forgotten ? "record may be lost" : "")),
     element("td", { class: "wide mono quiet" }, owner),
     element("td", { class: "wide number" }),
     element("td", { class: "wide number" }),
@@ -241,16 +244,16 @@ addEventListener("keydown", (event) => {
 });
 
 for (;;) {
-  const { status, counters: next, error } = await get("status", AbortSignal.timeout(REQUEST_MS_MAX));
+  const { status, parts, remarks = [], counters: next, error } = await get("status", AbortSignal.timeout(REQUEST_MS_MAX));
   document.body.classList.toggle("stale", Boolean(error));
   drawCharts(next, status?.nodes ?? []);
+  drawRemarks(remarks);
   if (error) {
     drawSummary("critical", "No connection", error);
-    setText(byId("horizon"), "");
     draw(byId("figures"), null, () => []);
     drawProblems([]);
   } else {
-    drawStatus(status);
+    drawStatus(status, parts);
     refreshList(status.operations);
     drawList();
   }

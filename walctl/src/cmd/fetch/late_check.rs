@@ -70,7 +70,7 @@ fn make_intact(storage: &DiskStorage, file: &ListedFile, peers: &[(Address, Dial
     };
     if let Err(error) = marks::set(storage, file.id) {
         note!(
-            "cannot mark results/{} as damaged, so a renewal may link it unread: {error}",
+            "cannot mark results/{} as damaged, so the next fresh copy may link it unread: {error}",
             file.id
         );
     }

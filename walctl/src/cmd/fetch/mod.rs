@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use clap::builder::ArgPredicate;
 use idem_cli::ConnectArgs;
+use idem_cli::manual::CONNECTION;
 use idem_protocol::Lsn;
 use idem_protocol::repl::Hello;
 use idem_replica::{Address, LinkError};
@@ -57,7 +58,7 @@ GOOGLE_* or AZURE_*, or the machine's role. walctl needs to list, read, write an
 Exit codes:
   1  the login, TLS or a write fails; without --upload and --metrics-port, also if no node answers at the start
   6  the nodes belong to another cluster
-  7  the primary lacks records of DIR, or no longer has the log that follows them
+  7  the primary is missing records of DIR, or no longer has the log that follows them
 
 Examples:
   walctl fetch 10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379 --into /backup/idemd --upload s3://idemd-copies/payments
@@ -92,7 +93,7 @@ pub(crate) struct Args {
     /// Serve /metrics, /healthz and /readyz on this port of all interfaces.
     #[arg(long, value_name = "PORT")]
     metrics_port: Option<u16>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = CONNECTION)]
     connect: ConnectArgs,
 }
 
@@ -199,7 +200,9 @@ fn follow(args: &Args, dialer: &Dialer, path: &Path) -> Result<Outcome> {
                 if renewal.has_ended() {
                     match renewal.finish(&backup, &mut nodes, Damage::Refuse) {
                         Ok(new) => backup = renewal.replace(backup, new)?,
-                        Err(error) => note!("cannot renew {dir}, so it keeps growing: {error}"),
+                        Err(error) => {
+                            note!("cannot replace {dir} with a fresh copy, so it keeps growing: {error}")
+                        }
                     }
                 }
             }
@@ -246,7 +249,7 @@ fn give_way_to_new_log(
         Decision::BeginNewBackup => {
             let aside = new_log::put_backup_aside(path, backup)?;
             note!(
-                "the old backup is now {0}, and a new one begins. If {address} lacks records of the old one, run \
+                "the old backup is now {0}, and a new one begins. If {address} is missing records of the old one, run \
                  `walctl merge {0} --to {address}`",
                 aside.display()
             );
@@ -254,12 +257,12 @@ fn give_way_to_new_log(
         }
         Decision::NeedsFlag(name) => format!(
             "{address} has another history than {dir}, which may be the only copy of some records. Check the address, \
-             and that the server has its right volume. A server on an old copy of its directory has forgotten operations, so \
+             and that the server has its right volume. A server on an old copy of its directory has lost operations, so \
              `walctl merge {dir}` into it. If its log is the wanted one, keep this backup and begin a new one with the flag: \
              --new-log {name}"
         ),
         Decision::PrimaryIsBehind => format!(
-            "{address} lacks the newest records of {dir}, and may be a primary that was replaced. Keep this backup, and \
+            "{address} is missing the newest records of {dir}, and may be a primary that was replaced. Keep this backup, and \
              check the address. If it is right, restart that server; walctl fetch then prints the flag for a new backup"
         ),
         Decision::SameLog => return Err(error),

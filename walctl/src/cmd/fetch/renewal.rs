@@ -179,7 +179,7 @@ impl Renewal {
             }
             match compare(&old.hello(), &new.hello()) {
                 Relation::Prefix => Ok(new),
-                _ => Err(Error::usage("the new copy lacks records of the old one")),
+                _ => Err(Error::usage("the new copy is missing records of the old one")),
             }
         };
         let result = finish();
@@ -200,7 +200,7 @@ impl Renewal {
         publish(&self.dir, &self.previous).context(self.previous.display())?;
         new.rename(&self.dir)?;
         note!(
-            "renewed {}; the old copy is now {}",
+            "made a fresh copy in {}; the old copy is now {}",
             self.dir.display(),
             self.previous.display()
         );

@@ -27,7 +27,7 @@ pub(super) struct UploadArgs {
     /// Also keep copies of DIR in object storage: s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH.
     #[arg(long, value_name = "URL")]
     upload: Option<String>,
-    /// The time between two uploads. After the loss of DIR, a restore lacks the records since the last one.
+    /// The time between two uploads. After the loss of DIR, a restore is missing the records since the last one.
     #[arg(long, value_name = "DURATION", value_parser = interval_ms, default_value = "5m", requires = "upload")]
     upload_every: u64,
     /// Keep each copy for at least this long. The last copy always stays.

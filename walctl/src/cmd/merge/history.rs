@@ -38,7 +38,7 @@ impl History {
                 Err(error) if generations.is_empty() => return Err(error),
                 // The newest generation has the last records, but only this one could show its DELs and flushes.
                 Err(error) => unusable.push(format!(
-                    "an older generation is unusable, so its DELs and flushes are unknown: {}: {error}",
+                    "an older copy of the backup is unusable, so its DELs and flushes are unknown: {}: {error}",
                     source.path().display()
                 )),
             }

@@ -79,6 +79,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use idem_cli::ConnectArgs;
+use idem_cli::manual::CONNECTION;
 use idem_cli::text::Time;
 use idem_protocol::{Address, DeploymentId, UnixMs};
 
@@ -146,7 +147,7 @@ pub(crate) struct Args {
     /// Do not ask.
     #[arg(long)]
     yes: bool,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = CONNECTION)]
     connect: ConnectArgs,
 }
 

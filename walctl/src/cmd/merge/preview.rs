@@ -73,7 +73,7 @@ impl<'a> Preview<'a> {
             Err(error) => note!("  not compared with the servers: {error}"),
         }
         note!(
-            "  left out: {expired} expired since the source's end, {forgotten} forgotten, {released} released, {other_keys} other keys"
+            "  left out: {expired} expired since the source's end, {forgotten} standing for a lost record, {released} aborted, {other_keys} other keys"
         );
         if undeleted > 0 {
             note!(

@@ -137,7 +137,7 @@ pub(super) fn removed_records(history: &History, prefix: &[u8], since: UnixMs) -
     )?;
     if !replay.removals.as_ref().is_some_and(Removals::are_certainly_none) {
         replay.unreadable.push(format!(
-            "{} has no snapshot from before {}, so it lacks what was both written before lsn {first} and removed before lsn {covered_from}",
+            "{} has no snapshot from before {}, so it is missing what was both written before lsn {first} and removed before lsn {covered_from}",
             source.path().display(),
             Time::from(since)
         ));

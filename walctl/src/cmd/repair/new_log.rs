@@ -39,7 +39,7 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
         note!("with --from BACKUP, the repair may lose nothing");
     }
     if args.from.is_some() && !args.verify {
-        note!("the backup can mend no result file of a new log; --verify checks them all first");
+        note!("the backup can repair no result file of a new log; --verify checks them all first");
     }
     let exit = match prepared.damage.lost_results {
         0 => Exit::Clean,
@@ -58,14 +58,14 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
         confirm(if prepared.loses_keys() {
             "accept this loss"
         } else {
-            "begin a new log, which may lack the last records"
+            "begin a new log, which may be missing the last records"
         })?;
     }
 
     let old = old_files(own, &prepared.plan.reused)?;
     let rebuilt_keys = site.change(old, |staged| fill(staged, &mut prepared))?;
     if let Err(error) = site.link_into_folder(&prepared.plan.reused) {
-        note!("the saved old log lacks the result files that the new log has taken: {error}");
+        note!("the saved old log is missing the result files that the new log has taken: {error}");
     }
     let summary = report::summary(&prepared, rebuilt_keys, false, out).and(object! {
         replaced: (!site.replaced.is_empty()).then_some(&site.replaced),

@@ -42,7 +42,7 @@ pub(super) fn accept(args: &Args, site: &Site, report: &LogReport) -> Result<()>
         return Ok(());
     }
     if !args.yes {
-        confirm("continue this log, which may lack the last records")?;
+        confirm("continue this log, which may be missing the last records")?;
     }
     // The clean mark tells a start that the log is on disk, but the last records may be only in the page cache.
     site.sync_newest_segment(report)?;

@@ -13,7 +13,7 @@ use crate::write::new_directory::Request;
 pub(super) const DOWNLOAD_NAME: &str = "download";
 
 const HELP: &str = "\
-DIR gets the last state of BACKUP, or the exact state at --to-time or --to-lsn. Restore takes the newest generation of the \
+DIR gets the last state of BACKUP, or the exact state at --to-time or --to-lsn. Restore takes the newest copy of the \
 backup that reaches back to that point. A data directory can be the source too, even while its server runs. It reaches back \
 to the end of its older snapshot.
 

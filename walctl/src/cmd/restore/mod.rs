@@ -226,7 +226,7 @@ fn lock_empty(path: &Path) -> Result<Destination> {
             Some(name) => Err(refusal(
                 path,
                 &format!(
-                    "it is not empty (it has `{name}`); choose an empty directory, or mend this one with walctl repair"
+                    "it is not empty (it has `{name}`); choose an empty directory, or repair this one with walctl repair"
                 ),
             )),
         },

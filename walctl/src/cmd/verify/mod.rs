@@ -110,7 +110,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     }
     if args.max_age.is_some() && !report.row.refuses() {
         let is_incomplete = deep.is_none_or(|deep| deep.gaps > 0);
-        let incomplete = is_incomplete.then(|| "lacks a part of its log; begin a new backup".to_owned());
+        let incomplete = is_incomplete.then(|| "is missing a part of its log; begin a new backup".to_owned());
         if let Some(problem) = staleness.or(incomplete) {
             return Err(Error::Failed(
                 Exit::BadBackup,

@@ -72,7 +72,10 @@ pub(crate) fn prepare(
         }
         let body = &old.restored(origin.cluster, state.lsn).encode();
         if !old.forgotten().is_empty() {
-            note!("this old copy may lack all keys of the slots {}", old.forgotten());
+            note!(
+                "this old copy may be missing all keys of the slots {}",
+                old.forgotten()
+            );
         }
         state
             .keyspace

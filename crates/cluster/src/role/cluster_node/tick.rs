@@ -133,7 +133,7 @@ impl ClusterNode {
                 .filter(|node| **node != local.id);
             let names = Vec::from_iter(others.map(|node| self.topology.name(*node))).join(" or ");
             let text = format!(
-                "this member has restarted, so its log may lack acknowledged writes. It waits for {names} before it becomes \
+                "this member has restarted, so its log may be missing acknowledged writes. It waits for {names} before it becomes \
                  the primary. If no other member can return, FAILOVER FORCE ends the wait and can lose writes"
             );
             local.emit(Effect::LogLink(Level::Warn, text));
