@@ -96,7 +96,7 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
             severity,
             Kind::Memory,
             cause,
-            "Raise maxmemory, or the container's limit. Deleting records would let operations run twice.",
+            "Raise maxmemory, or raise the container's limit and restart the server. Deleting records would let operations run twice.",
         ));
     }
     problems.extend(of_admission(info));
