@@ -259,9 +259,7 @@ groups:
             Stop the old primary, and copy its records into the promoted server:
 
             1. Run `idemctl status 10.0.0.1:6379,10.0.0.2:6379` with both addresses. It reports `several-primaries`, with a sentence
-               such as `10.0.0.2:6379 was promoted 1d ago`. If that was your last promotion, this server stays, and the other one is the
-               old primary. If you are not sure, run `redis-cli -h 10.0.0.1 INFO | grep wal_recovered_epoch` for each server. The one
-               with the higher number before the slash was promoted last, and stays.
+               such as `10.0.0.2:6379 was promoted last`. That server stays, and the other one is the old primary.
             2. On the old primary's machine, run `systemctl disable --now idemd`, so that it also stays stopped after a reboot.
             3. On that machine, run `walctl merge /var/lib/idemd --to 10.0.0.2:6379` with the address of the promoted server. It shows a
                preview, asks, and adds the records that only the old primary has. Until then, a retry of those operations can run again,

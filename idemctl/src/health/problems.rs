@@ -11,7 +11,6 @@ use super::pair::OTHER_LOG_ADVICE;
 use super::pair::{self, LAG_MS_MAX};
 use super::problem::{Kind, Problem, problem};
 use super::resources::{of_health, of_resources};
-use crate::horizon::Horizon;
 use crate::output::{counted, duration, shell_word};
 use crate::survey::{Failure, FailureKind, Info, Node, Replica, Survey, UnreachablePrimary};
 
@@ -80,11 +79,8 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
                 "{} are all primaries, so an operation can run on each.",
                 addresses.join(" and ")
             );
-            // The epochs do not show which one is old, because each start of a primary begins one.
-            for (node, info) in several {
-                if let Some(horizon) = Horizon::of(info).filter(|horizon| horizon.cause == "promotion") {
-                    cause += &format!(" {} was promoted {} ago.", node.address, duration(horizon.age_ms));
-                }
+            if let Some(node) = promoted_last(several) {
+                cause += &format!(" {} was promoted last.", node.address);
             }
             let next = "Check that ADDR names one deployment. If it does, stop the old primary, and `walctl merge` its directory into the new one. See restore.md.";
             vec![problem(Critical, Kind::SeveralPrimaries, cause, next)]
@@ -104,6 +100,21 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
         problems.push(few.with_command(format!("idemctl nodes add {arguments} HOST:PORT")));
     }
     problems
+}
+
+/// The primary whose last promotion has ended a later epoch than that of every other one.
+///
+/// The present epochs do not show which primary is old, because each start begins one. Nor does the horizon, which a merge changes.
+fn promoted_last<'a>(primaries: &[(&'a Node, &Info)]) -> Option<&'a Node> {
+    let ended_epoch = |info: &Info| {
+        let (number, _) = info.get("wal_recovered_epoch")?.split_once('/')?;
+        number.parse::<u64>().ok()
+    };
+    let latest = primaries.iter().map(|(_, info)| ended_epoch(info)).max()?;
+    match Vec::from_iter(primaries.iter().filter(|(_, info)| ended_epoch(info) == latest))[..] {
+        [(node, _)] => Some(node),
+        _ => None,
+    }
 }
 
 /// Clients may be well, so this is not critical.

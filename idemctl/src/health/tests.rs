@@ -236,6 +236,16 @@ fn cases() -> Vec<(String, Status)> {
             ),
         ),
         ("two-primaries", status("", &["role:master", "role:master"])),
+        (
+            "two-primaries-both-promoted",
+            status(
+                "",
+                &[
+                    "role:master wal_recovered_epoch:9/a1 idem_horizon_ms:1799000000000 idem_horizon_cause:promotion",
+                    "role:master wal_recovered_epoch:10/b2 idem_horizon_ms:1799999000000 idem_horizon_cause:merge",
+                ],
+            ),
+        ),
     ];
     let healths = [
         "recovering",
