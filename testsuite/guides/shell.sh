@@ -12,18 +12,7 @@ set +e
 # stands_for SHOWN REAL: later commands get the time or id REAL where the page has SHOWN.
 stands_for() { printf '\x1f%s\x1f%s\x1f' "$1" "$2"; }
 
-# wait_until COMMAND…: repeats the command until it succeeds. transcript.py has the timeout.
-wait_until() { until "$@" >/dev/null 2>&1; do sleep 0.05; done; }
-
-# prints TEXT COMMAND…: the output of the command contains TEXT. The exit code is ignored.
-prints() { [[ $("${@:2}" 2>&1) == *"$1"* ]]; }
-
-# serve PORT FLAG…: starts a server, and waits until it answers. Its log is PORT.log.
-serve() {
-    idemd --port "$@" >>"$1.log" 2>&1 &
-    wait_until prints PONG redis-cli -p "$1" PING
-}
-
+source "$CLONE/testsuite/guides/scenes/common.sh"
 # shellcheck disable=SC1090
 [ ! -e "$1" ] || source "$1"
 

@@ -16,7 +16,8 @@ In a block:
 Between the blocks:
 
 * A block whose first line is a comment such as `# worker.py` is saved under that name. So is a block after `<!-- file: NAME -->`.
-* `<!-- scene: NAME -->` runs that function of `scenes/PAGE.sh`. A scene is what the page only tells, such as a worker that has died.
+* `<!-- scene: NAME -->` runs that function of `scenes/PAGE.sh` or `scenes/common.sh`. A scene is an event that the page only
+  describes, such as the death of a worker.
 * Other tests run the block after `<!-- log: … -->` (walctl/tests/runbook.rs) or `<!-- check: … -->` (testsuite/tests/backup).
 """
 
@@ -135,11 +136,13 @@ class Shell:
         termios.tcsetwinsize(screen, (50, 160))
         keyboard, self.keys = os.pipe()
         as_root = [] if os.geteuid() == 0 else ["--map-root-user"]
+        # A killed `idemd --dev` cannot remove its directory.
+        temporary = {"TMPDIR": str(directory)}
         # When the first process of the namespace ends, the kernel kills every server that the page has left running.
         self.process = subprocess.Popen(
             ["unshare", *as_root, "--net", "--mount", "--pid", "--mount-proc", "--kill-child", "bash", HERE / "shell.sh", scenes],
             cwd=self.directory,
-            env=os.environ | {"KEYBOARD": str(keyboard), "CLONE": str(ROOT), "TERM": "dumb", "NO_COLOR": "1"},
+            env=os.environ | {"KEYBOARD": str(keyboard), "CLONE": str(ROOT), "TERM": "dumb", "NO_COLOR": "1"} | temporary,
             stdin=subprocess.DEVNULL,
             stdout=screen,
             stderr=screen,

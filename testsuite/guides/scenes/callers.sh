@@ -1,7 +1,5 @@
 # The scenes of docs/guides/callers.md.
 # shellcheck shell=bash
-# shellcheck source=testsuite/guides/scenes/http.sh
-source "$CLONE/testsuite/guides/scenes/http.sh"
 
 # The service of http.md, with the resolver of that page.
 the_shop_runs() {
@@ -9,9 +7,7 @@ the_shop_runs() {
         sed -n "/^# $file\$/,/^\`\`\`\$/p" "$CLONE/docs/guides/http.md" | sed '$d' >"$file"
     done
     sed -i -e '1a from resolver import ask_bank' -e 's/keep_unresolved=True/&, resolve_abandoned=ask_bank/' app.py
-    serve 7379 --dev
+    development_server
     uvicorn app:app --port 8000 >app.log 2>&1 &
-    service_is_up
+    wait_until listens 8000
 }
-
-the_shop_has_asked_its_bank() { holds_have_ended; }

@@ -1,7 +1,5 @@
 # The scenes of docs/guides/gateway.md.
 # shellcheck shell=bash
-# shellcheck source=testsuite/guides/scenes/http.sh
-source "$CLONE/testsuite/guides/scenes/http.sh"
 
 backend_is_up() { wait_until listens 3000; }
 

@@ -1,29 +1,9 @@
 # The scenes of docs/guides/repair.md.
 # shellcheck shell=bash
 
-# pay FIRST LAST: workers charge these orders, and store their receipts.
-pay() {
-    for order in $(seq "$1" "$2"); do
-        echo "IDEM order:$order BEGIN sha256:9f86d081 7c4a8d09 86400000"
-        echo "IDEM order:$order COMPLETE sha256:9f86d081 7c4a8d09 'receipt $order'"
-    done | redis-cli --pipe
-}
-
-# Copies the whole log of the server on port 6379 into the backup.
-back_up() {
-    mkdir -p /var/backups/idemd/payments
-    end=$(redis-cli INFO | awk -F: '$1 == "wal_lsn" { print $2 + 0 }')
-    walctl fetch 127.0.0.1:6379 --into /var/backups/idemd/payments/current --until-lsn "$end"
-}
-
-stop_servers() {
-    jobs -p | xargs kill
-    wait
-}
-
 disk_damages_a_record() {
     serve 6379 --dir /var/lib/idemd
-    pay 1001 1100
+    pay_orders 1001 1100
     back_up
     stop_servers
     segment=/var/lib/idemd/wal/00000000000000000000.wal
@@ -39,7 +19,7 @@ two_nodes_lose_their_disks() {
     serve 6380 --dir second "${cluster[@]}"
     serve 6381 --dir third "${cluster[@]}"
     idemctl status 127.0.0.1:6379 --wait
-    pay 1001 1100
+    pay_orders 1001 1100
     back_up
     jobs -p | xargs kill -9
     wait

@@ -1,18 +1,10 @@
 # The scenes of docs/guides/undo-a-deletion.md.
 # shellcheck shell=bash
 
-# pay FIRST LAST: workers charge these orders, and store their receipts.
-pay() {
-    for order in $(seq "$1" "$2"); do
-        echo "IDEM order:$order BEGIN sha256:9f86d081 7c4a8d09 86400000"
-        echo "IDEM order:$order COMPLETE sha256:9f86d081 7c4a8d09 'receipt $order'"
-    done | redis-cli --pipe
-}
-
 script_deletes_orders() {
     serve 6379 --dir /var/lib/idemd
     ln -s 6379.log idemd.log
-    pay 1001 1100
+    pay_orders 1001 1100
     stands_for 2027-01-04T04:26:00Z "$(date -u +%FT%TZ -d '1 second ago')"
     redis-cli DEL order:{1001..1020}
     wait_until grep 'destroyed.*order:1020' idemd.log

@@ -1,0 +1,56 @@
+# The scenes and the functions that every page can use.
+# shellcheck shell=bash
+
+# wait_until COMMAND…: repeats the command until it succeeds. transcript.py has the timeout.
+wait_until() { until "$@" >/dev/null 2>&1; do sleep 0.05; done; }
+
+# prints TEXT COMMAND…: the output of the command contains TEXT. The exit code is ignored.
+prints() { [[ $("${@:2}" 2>&1) == *"$1"* ]]; }
+
+# serve PORT FLAG…: starts a server, and waits until it answers. Its log is PORT.log.
+serve() {
+    idemd --port "$@" >>"$1.log" 2>&1 &
+    wait_until prints PONG redis-cli -p "$1" PING
+}
+
+listens() { : <"/dev/tcp/127.0.0.1/$1"; }
+
+development_server() { serve 7379 --dev; }
+
+stop_servers() {
+    jobs -p | xargs kill
+    wait
+}
+
+# Replaces each pending record on port 7379 with one whose hold has ended, instead of waiting for minutes.
+holds_have_ended() {
+    local key record
+    for key in $(redis-cli -p 7379 --scan); do
+        mapfile -t record < <(redis-cli -p 7379 IDEM "$key" INSPECT)
+        [ "${record[1]}" = pending ] || continue
+        redis-cli -p 7379 DEL "$key"
+        wait_until prints abandoned redis-cli -p 7379 IDEM "$key" BEGIN "${record[3]}" "${record[5]}" 604800000 HOLD 1 KEEP
+    done
+}
+
+# pay_orders FIRST LAST: workers charge these orders, and store their receipts on port 6379.
+pay_orders() {
+    for order in $(seq "$1" "$2"); do
+        echo "IDEM order:$order BEGIN sha256:9f86d081 7c4a8d09 86400000"
+        echo "IDEM order:$order COMPLETE sha256:9f86d081 7c4a8d09 'receipt $order'"
+    done | redis-cli --pipe
+}
+
+# Copies the whole log of the server on port 6379 into the backup.
+back_up() {
+    mkdir -p /var/backups/idemd/payments
+    end=$(redis-cli INFO | awk -F: '$1 == "wal_lsn" { print $2 + 0 }')
+    walctl fetch 127.0.0.1:6379 --into /var/backups/idemd/payments/current --until-lsn "$end"
+}
+
+# On a terminal, curl prints the names of headers in bold.
+curl() { command curl --no-styled-output "$@"; }
+
+# The scripts of the Python packages are not in the PATH.
+uvicorn() { python3 -m uvicorn "$@"; }
+flask() { python3 -m flask "$@"; }

@@ -1,3 +1,0 @@
-# docs/guides/redis-driver.md has the same scenes as worker.md.
-# shellcheck shell=bash source-path=SCRIPTDIR
-source "${BASH_SOURCE[0]%/*}/worker.sh"
