@@ -7,6 +7,8 @@ for path in /var/lib /var/backups /mnt; do
     mkdir -p "..$path"
     mount --bind "..$path" "$path"
 done
+# faketime names its shared memory after a pid, and the pids of two pages can be equal.
+mount -t tmpfs none /dev/shm
 set +e
 
 # stands_for SHOWN REAL: later commands get the time or id REAL where the page has SHOWN.

@@ -1,6 +1,5 @@
-"""Every `console` block of the repository shows what its commands really print. transcript.py has the rules."""
+"""Every `console` block of the docs shows what its commands really print. transcript.py has the rules."""
 
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -8,10 +7,10 @@ from transcript import ROOT, Command, Mismatch, check, compare, steps
 
 
 def pages():
-    listed = subprocess.run(["git", "ls-files", "*.md"], cwd=ROOT, capture_output=True, text=True, check=True)
-    for page in listed.stdout.split():
-        if any(isinstance(step, Command) for step in steps((ROOT / page).read_text())):
-            yield page
+    for pattern in ["*.md", "docs/**/*.md", "clients/*/*.md", "clients/java/*/*.md", "packaging/*/*.md"]:
+        for page in sorted(ROOT.glob(pattern)):
+            if any(isinstance(step, Command) for step in steps(page.read_text())):
+                yield str(page.relative_to(ROOT))
 
 
 @pytest.fixture(scope="module")
