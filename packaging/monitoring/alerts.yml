@@ -262,7 +262,7 @@ groups:
                such as `10.0.0.2:6379 was promoted last`. That server stays, and the other one is the old primary.
             2. On the old primary's machine, run `systemctl disable --now idemd`, so that it also stays stopped after a reboot.
             3. On that machine, run `walctl merge /var/lib/idemd --to 10.0.0.2:6379` with the address of the promoted server. It shows a
-               preview, asks, and adds the records that only the old primary has. Until then, a retry of those operations can run again,
+               preview, asks you to confirm, and adds the records that only the old primary has. Until then, a retry of those operations can run again,
                so pause the workers if you can.
             4. Check each key that the merge lists as `may have run twice` with the payment provider, and refund any second charge.
             5. Point all clients and the backup at the promoted server.
