@@ -212,7 +212,7 @@ pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options
             }
             _ => "",
         };
-        let reason = format!("{error}{advice}");
+        let reason = format!("{}{advice}", error.to_string().trim_end_matches('.'));
         if logged.insert(reason.clone()) {
             tracing::error!("idemd is unusable, so protected requests get 503: {reason}");
         }

@@ -141,7 +141,7 @@ impl Display for Status {
             {
                 f.write_str("\nOnly the primary knows the operations.")?
             }
-            None => f.write_str("\nWithout a primary, the operations are unknown.")?,
+            None => f.write_str("\nThe operations are unknown until there is exactly one primary.")?,
         }
         for remark in self.remarks() {
             write!(f, "\n\n{remark}")?;

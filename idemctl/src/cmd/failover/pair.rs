@@ -280,7 +280,7 @@ impl Server {
         let connected = deployment.connect(address, RESPONSE_TIMEOUT).await;
         let (connection, info) = connected.map_err(|error| {
             Error::new(format!(
-                "{address}: {}. A switch needs both servers",
+                "{address}: {}. A switch needs both servers. If the primary cannot return, follow \"Promote a replica\" in replication.md",
                 describe(&error)
             ))
         })?;
