@@ -40,6 +40,17 @@ impl Horizon {
         })
     }
 
+    /// The horizon to explain among those of several shards: the latest one that marks a loss, or else the latest one.
+    ///
+    /// A shard that was just added is new, but `--clear` would also clear the horizon of a shard that was restored.
+    pub(crate) fn to_explain(horizons: impl Iterator<Item = Horizon>) -> Option<Horizon> {
+        horizons.min_by_key(|horizon| (horizon.is_of_new_deployment(), horizon.age_ms))
+    }
+
+    pub(crate) fn is_of_new_deployment(&self) -> bool {
+        self.cause == HorizonCause::NewDeployment.word()
+    }
+
     /// What the horizon means for older operations, and what the operator can do. `arguments` are ADDR and the connection flags.
     pub(crate) fn remark(&self, arguments: &str) -> Remark {
         let subject = if self.is_of_cluster { "cluster" } else { "server" };

@@ -125,10 +125,9 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let change = args.set.or(args.down_since.map(Change::DownSince));
     let Some(change) = change.or(args.clear.then_some(Change::Clear)) else {
         print(&shards, out)?;
-        let horizons = shards.iter().filter_map(|shard| shard.reading.horizon.as_ref());
-        let latest = horizons.min_by_key(|horizon| horizon.age_ms);
-        if let Some(latest) = latest.filter(|latest| !out.is_json && latest.age_ms < HORIZON_AGE_MS_MAX) {
-            out.lines([format!("\n{}", latest.remark(&arguments))])?;
+        let horizon = Horizon::to_explain(shards.iter().filter_map(|shard| shard.reading.horizon.clone()));
+        if let Some(horizon) = horizon.filter(|horizon| !out.is_json && horizon.age_ms < HORIZON_AGE_MS_MAX) {
+            out.lines([format!("\n{}", horizon.remark(&arguments))])?;
         }
         completeness.map_err(|error| error.and("The list is incomplete"))?;
         return Ok(Exit::Fine);

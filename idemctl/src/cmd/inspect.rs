@@ -19,7 +19,7 @@ result or the mark of an abort. The exit code is 2 if the key file does not decr
 
 Examples:
   idemctl inspect 10.0.0.1:6379 payments:charge:1001
-  idemctl inspect 10.0.0.1:6379 payments:charge:1001 --derive bank";
+  idemctl inspect 10.0.0.1:6379 payments:charge:1001 --derive charge";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]

@@ -44,6 +44,9 @@ pub(crate) struct Status {
     /// ADDR and the connection flags, for the suggested commands.
     #[serde(skip)]
     arguments: String,
+    /// With shards, this can differ from `horizon`. It can have any age.
+    #[serde(skip)]
+    horizon_to_explain: Option<Horizon>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -174,12 +177,18 @@ impl Status {
                 .filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX),
             problems,
             arguments: arguments.to_owned(),
+            horizon_to_explain: primary.and_then(|(_, info)| Horizon::of(info)),
         }
     }
 
     pub(crate) fn remarks(&self) -> Vec<Remark> {
-        let horizon = self.horizon.as_ref();
-        let horizon = horizon.map(|horizon| horizon.remark(&self.arguments));
+        let horizon = (self.horizon_to_explain.iter())
+            .filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX)
+            // A primary that has lost its volume looks new too. Only another node shows that, by not being ok.
+            .filter(|horizon| {
+                !horizon.is_of_new_deployment() || self.nodes.iter().all(|node| node.state == "ok")
+            })
+            .map(|horizon| horizon.remark(&self.arguments));
         self.lone_primary().into_iter().chain(horizon).collect()
     }
 

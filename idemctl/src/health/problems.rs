@@ -82,7 +82,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
             if let Some(node) = promoted_last(several) {
                 cause += &format!(" {} was promoted last.", node.address);
             }
-            let next = "Check that ADDR names one deployment. If it does, stop the old primary, and `walctl merge` its directory into the new one. See restore.md.";
+            let next = "Check that ADDR names one deployment. If it does, stop the old primary, and `walctl merge` its directory into the new one. See \"Two primaries\" in replication.md.";
             vec![problem(Critical, Kind::SeveralPrimaries, cause, next)]
         }
     };

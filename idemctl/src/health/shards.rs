@@ -11,6 +11,7 @@ use super::problems::of_failure;
 use super::{NodeRow, Problem, Role, ShardRow, Status, differences};
 use crate::deployment::Deployment;
 use crate::dialer::describe;
+use crate::horizon::Horizon;
 use crate::output::{counted, shell_word, word};
 use crate::shards::{Roster, addresses, ask};
 use crate::survey::{FailureKind, Survey, Unreachable};
@@ -148,13 +149,15 @@ impl Status {
         }
     }
 
-    fn absorb(&mut self, mut other: Status) {
+    pub(super) fn absorb(&mut self, mut other: Status) {
         other.locate_problems();
         self.nodes.extend(other.nodes);
         self.add_problems(other.problems);
         super::prefixes::add_shard(&mut self.prefixes, other.prefixes);
         let horizons = self.horizon.take().into_iter().chain(other.horizon);
         self.horizon = horizons.min_by_key(|horizon| horizon.age_ms);
+        let horizons = self.horizon_to_explain.take().into_iter();
+        self.horizon_to_explain = Horizon::to_explain(horizons.chain(other.horizon_to_explain));
         if let (Some(sum), Some(more)) = (&mut self.operations, other.operations) {
             sum.records += more.records;
             sum.pending += more.pending;

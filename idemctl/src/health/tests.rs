@@ -328,6 +328,32 @@ fn only_the_horizon_of_a_new_deployment_gets_the_advice_to_clear_it() {
     }
 }
 
+#[test]
+fn a_primary_that_looks_new_gets_no_advice_to_clear_the_horizon_while_another_node_may_have_records() {
+    let new = "role:master idem_horizon_ms:1799999996000 idem_horizon_cause:new_deployment";
+    assert!(status("", &[new]).to_string().contains("--clear"));
+    assert!(!status("", &[new, DOWN]).to_string().contains("--clear"));
+}
+
+#[test]
+fn a_new_shard_beside_a_restored_one_gets_no_advice_to_clear_the_horizon() {
+    let shard = |horizon_ms: u64, cause: &str| {
+        status(
+            "",
+            &[&format!(
+                "role:master idem_horizon_ms:{horizon_ms} idem_horizon_cause:{cause}"
+            )],
+        )
+    };
+    // The second restore is too old to be mentioned.
+    for restored_ms in [1_799_990_000_000, 1_700_000_000_000] {
+        let mut all = shard(1_799_999_996_000, "new_deployment");
+        assert!(all.to_string().contains("--clear"));
+        all.absorb(shard(restored_ms, "restore"));
+        assert!(!all.to_string().contains("--clear"));
+    }
+}
+
 /// Each state and health of a cluster node is a problem, and the manual has its cause and next step.
 #[test]
 fn the_manual_lists_every_unhealthy_state() {
