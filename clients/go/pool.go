@@ -206,7 +206,7 @@ func (s *RedisStore) checkDeployment(reply any) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pinned = cmp.Or(s.pinned, id); s.pinned != id {
-		return fmt.Errorf("the node belongs to the deployment %s, not to %s; check the address, or restart this client after a restore", id, s.pinned)
+		return fmt.Errorf("the node belongs to the deployment %s, not to %s; check the address and the server's data directory, or restart this client after a restore", id, s.pinned)
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ func TestReadmeReachesAFirstCall(t *testing.T) {
 	t.Parallel()
 	server, dir := h.Node(t).Ready(), t.TempDir()
 	// The default timeout is too short for a machine that stalls.
-	// The checkout stands for the unpacked zip, which packaging/check/first-call tests.
+	// The checkout stands for its copy, which packaging/check/first-call tests.
 	readme := strings.NewReplacer(`127.0.0.1:7379"`, server.Address+`", idemd.WithTimeout(100e9)`, "./third_party/idemd", h.Path("clients/go")).Replace(h.Read("clients/go/README.md"))
 	block := func(language, start string) string {
 		return regexp.MustCompile("(?s)```" + language + "\n(" + start + ".*?)```").FindStringSubmatch(readme)[1]

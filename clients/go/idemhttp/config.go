@@ -41,7 +41,7 @@ type Config struct {
 	// In that takeover, nothing frees the key, and only a 2xx or a 402 is stored. The earlier attempt may have charged,
 	// so the client gets 409 instead of a 4xx that is not stored, except for 401, 408 and 429. The option turns KeepUnresolved on.
 	//
-	// docs/guides/ask-or-repeat.md has the recipe for such a handler, and the package idemtest checks the promise.
+	// docs/guides/ask-or-repeat.md shows how to write such a handler, and the package idemtest checks the promise.
 	// For routes without this promise, create another middleware with the same store.
 	Repeatable bool
 	// RepeatFor is [idemd.WithRepeatFor], and needs Repeatable. The default is 23 hours.

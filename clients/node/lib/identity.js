@@ -4,7 +4,7 @@
 const { InvalidError } = require("./errors.js");
 
 const ID = /^[0-9a-f]{32}$/;
-const ADVICE = "check the address, or after a restore, restart this client with the new deployment id";
+const ADVICE = "check the address and the server's data directory, or after a restore, restart this client with the new deployment id";
 
 class Identity {
   #pinned;

@@ -16,7 +16,7 @@ from idemd._http._problems import Problem
 
 # ruff: noqa: F811
 OTHER = "0" * 32
-FOREIGN = "belongs to the deployment [0-9a-f]{32}, not to [0-9a-f]{32}; check the address, or after a restore"
+FOREIGN = "belongs to the deployment [0-9a-f]{32}, not to [0-9a-f]{32}; check the address and the server"
 
 
 def id_of(node):

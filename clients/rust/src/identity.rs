@@ -35,8 +35,8 @@ impl Identity {
             return Ok(());
         }
         Err(other_deployment(format!(
-            "the node belongs to the deployment {id}, not to {pinned}; check the address, or after a restore, restart \
-             this client with the new deployment id"
+            "the node belongs to the deployment {id}, not to {pinned}; check the address and the server's data directory, \
+             or after a restore, restart this client with the new deployment id"
         )))
     }
 

@@ -41,7 +41,8 @@ class Identity:
             found = f"the deployment {seen}" if seen else "a deployment without an id"
             raise ForeignDeploymentError(
                 f"{address_of(connection)} belongs to {found}, not to {pinned}; "
-                "check the address, or after a restore, restart this client with the new deployment id"
+                "check the address and the server's data directory, or after a restore, "
+                "restart this client with the new deployment id"
             )
 
 

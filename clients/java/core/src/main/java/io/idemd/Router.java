@@ -181,7 +181,8 @@ final class Router {
             deployment = id;
         } else if (!deployment.equals(id)) {
             throw StoreFailure.unsent(address + " belongs to the deployment " + id + ", not to " + deployment
-                    + "; check the address, or after a restore, restart this client with the new id");
+                    + "; check the address and the server's data directory,"
+                    + " or after a restore, restart this client with the new id");
         }
     }
 
