@@ -26,7 +26,10 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     let cluster = Cluster::three(&site.options());
     // The provider's script must kill the primary, whose pid it contains.
     let old = cluster.freeze_roles();
-    abandon(&cluster[old], (0..50).map(|order| format!("payments:{order}")));
+    abandon(
+        &cluster[old],
+        (0..50).map(|order| format!("payments:charge:{order}")),
+    );
     for node in &cluster.nodes {
         node.wait_for("idem_abandoned_records", "50");
     }
@@ -40,7 +43,7 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     install(&site.dir.path().join("ask-provider"), &provider);
 
     let [status, pending, resolve] =
-        ["idemctl status", "idemctl pending", "--derive bank --yes"].map(runbook_command);
+        ["idemctl status", "idemctl pending", "./ask-provider --yes"].map(runbook_command);
     let operate = |line: &str, node: usize| {
         let target = format!(
             "{} --user operator --timeout 60s {}",
@@ -87,7 +90,7 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
         } else {
             ("acquired", String::new())
         };
-        let (word, result) = begin(primary, format!("payments:{order}").as_bytes());
+        let (word, result) = begin(primary, format!("payments:charge:{order}").as_bytes());
         assert_eq!((&*word, String::from_utf8(result).unwrap()), expected);
     }
     assert!(

@@ -15,8 +15,10 @@ four_workers_die() {
     wait_until prints "4 abandoned" idemctl status 127.0.0.1:6379
     mkdir bin
     PATH=$PWD/bin:$PATH
-    # shellcheck disable=SC2016
-    printf '#!/bin/sh\nif [ "$1" = 1003 ]; then echo charged; else echo never-seen; fi\n' >bin/my-provider-lookup
+    cat >bin/my-provider-lookup <<'END'
+#!/bin/sh
+if [ "$1" = 1003 ]; then echo 'charged {"receipt": 43}'; else echo never-seen; fi
+END
     chmod +x bin/my-provider-lookup
 }
 

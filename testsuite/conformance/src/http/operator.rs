@@ -157,11 +157,16 @@ fn assert_runs_again(shop: &Shop) {
 fn ask_provider(shop: &Shop, charged_id: &str) {
     let start = RUNBOOK.find("#!/bin/sh").unwrap();
     let (program, _) = RUNBOOK[start..].split_once("```").unwrap();
+    let charged = r#"echo 'charged {"receipt": 43}'"#;
     let lookup =
-        format!("#!/bin/sh\nif [ \"$1\" = '{charged_id}' ]; then echo charged; else echo never-seen; fi");
+        format!("#!/bin/sh\nif [ \"$1\" = '{charged_id}' ]; then {charged}; else echo never-seen; fi");
     install(&shop.server.dir.path().join("ask-provider"), program);
     install(&shop.server.dir.path().join("my-provider-lookup"), &lookup);
-    succeeds(shop, &runbook_command("--ask ./ask-provider --derive bank --yes"));
+    // A person would answer the question after the preview.
+    succeeds(
+        shop,
+        &(runbook_command("--ask ./ask-provider --derive") + " --yes"),
+    );
 }
 
 /// A child of another thread could inherit a file that this process has open for writing, and make its start fail.
@@ -173,11 +178,13 @@ fn install(path: &Path, program: &str) {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// The runbook's first command that contains `words`, with variables in place of its address and its key.
+/// The runbook's first command that contains `words`, with variables in place of its address and its key, and with
+/// the name that the applications derive.
 fn runbook_command(words: &str) -> String {
     let with_variables = |line: &str| {
         let arguments = line.split_whitespace().map(|argument| match argument {
             "127.0.0.1:6379" => "$ADDR",
+            "charge" | "NAME" => "bank",
             _ if argument.starts_with("payments:charge:1") || argument.starts_with("'payments:{") => {
                 "\"$KEY\""
             }
@@ -186,7 +193,8 @@ fn runbook_command(words: &str) -> String {
         Vec::from_iter(arguments).join(" ")
     };
     let page = RUNBOOK.replace("\\\n", "");
-    let commands = page.lines().filter_map(|line| line.strip_prefix("$ "));
+    let commands = page.lines().map(|line| line.trim_start_matches("$ "));
+    let commands = commands.filter(|line| line.starts_with("idemctl "));
     let found = commands.map(with_variables).find(|line| line.contains(words));
     found.expect(words)
 }
