@@ -14,6 +14,17 @@ set +e
 # stands_for SHOWN REAL: later commands get the time or id REAL where the page has SHOWN.
 stands_for() { printf '\x1f%s\x1f%s\x1f' "$1" "$2"; }
 
+# scene NAME: runs that function, and fails if any of its commands fails.
+scene() {
+    local outcome=0
+    set -E
+    trap 'outcome=1; echo "this command of the scene has failed: $BASH_COMMAND"' ERR
+    "$1"
+    trap - ERR
+    set +E
+    return $outcome
+}
+
 source "$CLONE/testsuite/guides/scenes/common.sh"
 # shellcheck disable=SC1090
 [ ! -e "$1" ] || source "$1"

@@ -50,7 +50,9 @@ def test_failed_work_runs_again_only_after_the_bank_has_found_no_charge(server, 
     server.end_hold(KEY)
     with pytest.raises(TimeoutError):
         deliver(never, lambda: fail(TimeoutError))
-    assert deliver(lambda: "paid", lambda: None) == "paid"
+    with pytest.raises(once.RetryLater, match="abandoned"):
+        deliver(never, lambda: None)
+    assert deliver(lambda: "paid", lambda: once.NOT_CHARGED) == "paid"
 
 
 @pytest.mark.parametrize("age_days", [1, 30])

@@ -47,10 +47,22 @@ def test_only_the_varying_values_may_differ(shown, printed, is_equal):
     assert (compare(shown.splitlines(), printed) is not None) == is_equal
 
 
-@pytest.mark.parametrize("block", ["$ echo a\nb", "$ echo a >&2", "$ false", "$ true\n[exit code 1]", "$ exit", "a"])
-def test_a_wrong_page_fails(tmp_path, block):
+@pytest.mark.parametrize(
+    ("block", "reason"),
+    [
+        ("$ echo a\nb", r"\na\n\[exit code 0"),
+        ("$ echo a >&2", r"\na\n\[exit code 0"),
+        ("$ false", "exit code 1"),
+        ("$ true\n[exit code 1]", "exit code 0"),
+        ("$ echo a; exit", r"\na\n\[still running"),
+        ("a", "output without a command"),
+        ("$ breaks() { false; true; }; scene breaks\n...", "scene has failed: false"),
+        (f"$ echo a | md5sum; echo b | md5sum\n{'0' * 32} -\n{'0' * 32} -", "stands for both"),
+    ],
+)
+def test_a_wrong_page_fails(tmp_path, block, reason):
     (tmp_path / "wrong.md").write_text(f"```console\n{block}\n```\n")
-    with pytest.raises(Mismatch):
+    with pytest.raises(Mismatch, match=reason):
         check(tmp_path / "wrong.md")
 
 

@@ -11,7 +11,8 @@ In a block:
 * A last line such as `[exit code 2]` states a failure. Without it, the command must succeed.
 * A command that ends with `&` stays running, and the test waits until it has printed its lines.
 * `[…]` matches any text in a line, and a line `...` matches any lines.
-* Times, ids, durations and the other values in `VARYING` may differ. A later command gets the real time or id in place of the shown one.
+* Times, ids, durations and the other values in `VARYING` may differ. A later command gets the real time or id in place of the shown
+  one, and an id that the page shows twice must be the same both times.
 
 Between the blocks:
 
@@ -38,9 +39,12 @@ ROOT = HERE.parents[1]
 PATIENCE_SECONDS = 60
 
 TIME = r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z| UTC)"
-ID = r"\b(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{16,}|\d{13})\b"
+UNIX_MS = r"\b\d{13}\b"
+# A random id. A hash, which has 64 digits, and a derived UUID are the same in every run, so they must match exactly.
+ID = r"\b[0-9a-f]{32}\b"
 VARYING = [
     TIME,
+    UNIX_MS,
     ID,
     r"\b\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT",
     r"\b\d+(?:\.\d+)? (?:[KMGT]i)?B\b",
@@ -75,7 +79,7 @@ def steps(page):
     parts = r"^<!-- scene: (?P<scene>\w+) -->$|^(?:<!-- (?P<marker>log|check|file): (?P<name>[^\n]*) -->\n)?```(?P<language>\w*)\n(?P<body>.*?)^```$"
     for part in re.finditer(parts, page, re.MULTILINE | re.DOTALL):
         if part["scene"]:
-            yield Command(page.count("\n", 0, part.start()) + 1, part["scene"], ["..."])
+            yield Command(page.count("\n", 0, part.start()) + 1, f"scene {part['scene']}", ["..."])
         elif part["marker"] == "file":
             yield File(part["name"], part["body"])
         elif part["marker"]:
@@ -103,7 +107,7 @@ def commands(block, first_line):
 
 
 def compare(shown, printed):
-    """Returns the real value of each time and id in the lines `shown`, or None if the text `printed` differs from them.
+    """Pairs each time and id in the lines `shown` with its real value. Returns None if the text `printed` differs from them.
 
     A longer value widens the columns of a table, so the number of spaces does not count. Nor do empty lines at the end.
     """
@@ -124,7 +128,7 @@ def compare(shown, printed):
     found = re.fullmatch(pattern, "".join(" ".join(line.split()) + "\n" for line in printed.rstrip().splitlines()))
     if not found:
         return None
-    return {value: real for value, real in zip(values, found.groups()) if re.fullmatch(f"{TIME}|{ID}", value)}
+    return [(value, real) for value, real in zip(values, found.groups(), strict=True) if re.fullmatch(f"{TIME}|{ID}", value)]
 
 
 class Shell:
@@ -177,12 +181,24 @@ class Shell:
                 continue
             values = compare(command.shown, printed)
             if values is not None and code == command.code:
-                self.real_values |= values | pairs
+                self.remember(values + pairs, command)
                 return
             if not text.endswith("&"):
                 break
         ending = "[still running]" if code is None else f"[exit code {code}]"
-        raise Mismatch(f"line {command.line}: the page shows something else than this:\n$ {text}\n{printed}{ending}")
+        raise Mismatch(f"line {command.line}: the page shows something else than this:\n$ {text}\n{printed}{ending}{self.logs()}")
+
+    def remember(self, values, command):
+        for shown, real in values:
+            earlier = self.real_values.get(shown, real)
+            if re.fullmatch(ID, shown) and earlier != real:
+                raise Mismatch(f"line {command.line}: {shown} stands for both {earlier} and {real}")
+            self.real_values[shown] = real
+
+    def logs(self):
+        """The end of each file to which the page or a scene has sent a program's messages."""
+        ends = {log.name: log.read_text(errors="replace").splitlines()[-5:] for log in sorted(self.directory.glob("*.log"))}
+        return "".join(f"\n-- {name}\n" + "\n".join(lines) for name, lines in ends.items())
 
 
 def read_screen(screen):
@@ -192,7 +208,7 @@ def read_screen(screen):
     # bash reports a killed job at whichever later command it notices it.
     job_report = r"^\S*shell\.sh: line \d+: +\d+ (?:Killed|Terminated).*\n"
     printed = re.sub(f"{END}\\d+{END}|{pair}|\r", "", screen)
-    return re.sub(job_report, "", printed, flags=re.MULTILINE), ending and int(ending[1]), dict(re.findall(pair, screen))
+    return re.sub(job_report, "", printed, flags=re.MULTILINE), ending and int(ending[1]), re.findall(pair, screen)
 
 
 def check(page):

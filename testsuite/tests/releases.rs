@@ -246,11 +246,9 @@ fn this_build_reads_the_directories_of_every_release() {
     } else if !own.exists() {
         let may_write = std::env::var_os("IDEM_BLESS").is_some();
         assert!(may_write, "{} is missing; IDEM_BLESS=1 writes it", own.display());
-        fs::create_dir_all(RELEASES).unwrap();
         create_archive(&own);
     }
-    // The first release creates the folder.
-    for archive in fs::read_dir(RELEASES).into_iter().flatten() {
+    for archive in fs::read_dir(RELEASES).unwrap() {
         check_archive(&archive.unwrap().path());
     }
 }

@@ -9,5 +9,5 @@ the_shop_runs() {
     sed -i -e '1a from resolver import ask_bank' -e 's/keep_unresolved=True/&, resolve_abandoned=ask_bank/' app.py
     development_server
     uvicorn app:app --port 8000 >app.log 2>&1 &
-    wait_until listens 8000
+    service_is_up
 }

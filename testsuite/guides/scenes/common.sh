@@ -15,10 +15,13 @@ serve() {
 
 listens() { : <"/dev/tcp/127.0.0.1/$1"; }
 
+service_is_up() { wait_until listens 8000; }
+
 development_server() { serve 7379 --dev; }
 
+# stop_servers [SIGNAL]: some of the shell's jobs may have ended already.
 stop_servers() {
-    jobs -p | xargs kill
+    jobs -p | xargs kill -s "${1:-TERM}" || true
     wait
 }
 

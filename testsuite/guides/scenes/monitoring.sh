@@ -3,6 +3,7 @@
 the_replica_follows() {
     replica=$!
     wait_until curl -f 127.0.0.1:9380/readyz
+    idemctl status 127.0.0.1:7379,127.0.0.1:7380 --wait
 }
 
 the_replica_dies() {

@@ -21,6 +21,5 @@ two_nodes_lose_their_disks() {
     idemctl status 127.0.0.1:6379 --wait
     pay_orders 1001 1100
     back_up
-    jobs -p | xargs kill -9
-    wait
+    stop_servers KILL
 }

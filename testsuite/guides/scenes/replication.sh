@@ -23,8 +23,7 @@ replica_follows() { idemctl status 127.0.0.1:7379,127.0.0.1:7380 --wait; }
 
 # new_pair FLAG…: replaces both servers with a pair that has paid order 1001.
 new_pair() {
-    jobs -p | xargs kill -9
-    wait
+    stop_servers KILL
     rm -rf a b a.old
     serve 7379 --dir a "$@"
     serve 7380 --dir b --replicaof 127.0.0.1:7379 "$@"

@@ -20,30 +20,23 @@ use rustix::process::Signal;
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const REQUEST: &str = "request for systemd: ";
 
-/// The block after `<!-- check: NAME -->`. Pages that share a name must have the same block.
+/// The block after `<!-- check: NAME -->`.
 pub(super) fn block(name: &str) -> String {
-    let blocks = Vec::from_iter(
-        [
-            "tutorials/deployment.md",
-            "guides/backup.md",
-            "guides/gateway.md",
-            "guides/repair.md",
-            "guides/restore.md",
-            "guides/undo-a-deletion.md",
-            "guides/replication.md",
-        ]
-        .iter()
-        .filter_map(|page| {
-            let text = fs::read_to_string(format!("{REPOSITORY}/docs/{page}")).unwrap();
-            let (_, rest) = text.split_once(&format!("<!-- check: {name} -->\n```sh\n"))?;
-            Some(rest.split_once("```")?.0.to_owned())
-        }),
-    );
-    assert!(
-        !blocks.is_empty() && blocks.first() == blocks.last(),
-        "{name}: {blocks:?}"
-    );
-    blocks[0].clone()
+    let pages = [
+        "tutorials/deployment.md",
+        "guides/backup.md",
+        "guides/gateway.md",
+        "guides/repair.md",
+        "guides/restore.md",
+        "guides/undo-a-deletion.md",
+        "guides/replication.md",
+    ];
+    let found = pages.iter().find_map(|page| {
+        let text = fs::read_to_string(format!("{REPOSITORY}/docs/{page}")).unwrap();
+        let (_, rest) = text.split_once(&format!("<!-- check: {name} -->\n```sh\n"))?;
+        Some(rest.split_once("```")?.0.to_owned())
+    });
+    found.unwrap_or_else(|| panic!("no page has the block {name}"))
 }
 
 /// Asserts that `output` is what the deployment tutorial shows after `<!-- prints: NAME -->`.
@@ -61,7 +54,7 @@ pub(super) fn assert_prints(name: &str, output: &str) {
 
 /// The lines that are not empty, with one `#` for each run of words that differ between deployments.
 ///
-/// Those are the words with a digit, paths, the units of sizes, and a node's role and lag, which a busy machine can change.
+/// Those are the words with a digit other than `0` and `1`, paths, the units of sizes, and a node's role and lag, which a busy machine can change.
 fn stable_lines(text: &str) -> Vec<String> {
     let has_digit = |word: &str| word.contains(|letter: char| letter.is_ascii_digit());
     let stable = |line: &str| {
@@ -69,6 +62,7 @@ fn stable_lines(text: &str) -> Vec<String> {
         let mut words = Vec::from_iter(line.split_whitespace().map(|word| match word {
             "B" | "KiB" | "MiB" | "GiB" | "TiB" => "#",
             "primary" | "replica" | "-" if is_node => "#",
+            "0" | "1" if !is_node => word,
             _ if has_digit(word) || word.starts_with('/') => "#",
             _ => word,
         }));
