@@ -77,7 +77,7 @@ impl<'a> Preview<'a> {
         );
         if undeleted > 0 {
             note!(
-                "  also left out: the other keys that were removed, such as ONCE, LIMIT and records without a deadline"
+                "  also left out: the other keys that were removed, such as ONCE, LIMIT and records that PERSIST had made unusable"
             );
         }
         for part in self.offers.unreadable() {

@@ -32,7 +32,7 @@ pub(super) fn check(
     let lacks_tombstone = has_item && !matches!(part.record, Record::Tombstone { .. });
     check_put(state, part, has_item, after_tombstone).or(lacks_tombstone.then_some(InvalidTransition {
         kind: "tombstone_missing",
-        message: "an edit of a completed record lacks its tombstone",
+        message: "an edit of a completed record is missing its tombstone",
     }))
 }
 
