@@ -259,16 +259,17 @@ groups:
             Stop the old primary, and copy its records into the promoted server:
 
             1. Run `idemctl status 10.0.0.1:6379,10.0.0.2:6379` with both addresses. It reports `several-primaries`, with a sentence
-               such as `10.0.0.2:6379 was promoted last`. That server stays, and the other one is the old primary.
-            2. On the old primary's machine, run `systemctl disable --now idemd`, so that it also stays stopped after a reboot.
+               such as `10.0.0.2:6379 was promoted last`. That server stays, and the other one is the old primary. If it names neither,
+               or not the server that you have promoted, keep the one that you have promoted.
+            2. Pause the workers. On the old primary's machine, run `systemctl disable --now idemd`, so that it also stays stopped
+               after a reboot.
             3. On that machine, run `walctl merge /var/lib/idemd --to 10.0.0.2:6379` with the address of the promoted server. It shows a
-               preview, asks you to confirm, and adds the records that only the old primary has. Until then, a retry of those operations can run again,
-               so pause the workers if you can.
+               preview, asks you to confirm, and adds the records that only the old primary has. Until then, a retry of those operations would run again.
             4. Check each key that the merge lists as `may have run twice` with the payment provider, and refund any second charge.
-            5. Point all clients and the backup at the promoted server.
+            5. Point all workers and the backup at the promoted server, and resume the workers.
           procedure: |
-            [Promote a replica](docs/guides/replication.md#promote-a-replica) shows how the old machine becomes a replica with an empty
-            directory. With [`sync-replicas`](docs/guides/replication.md#choose-sync-replicas), an old primary that returns cannot
+            [Two primaries after a promotion](docs/guides/replication.md#two-primaries-after-a-promotion) shows these steps with their
+            output. With [`sync-replicas`](docs/guides/replication.md#choose-sync-replicas), an old primary that returns cannot
             serve.
           docs: docs/guides/alerts.md#idemtwoprimaries
 
@@ -665,8 +666,8 @@ groups:
               walctl verify /var/lib/idemd
               ```
             procedure: |
-              Follow [A file is damaged](docs/guides/runbook.md#a-file-is-damaged), and for the cause `unreadable`,
-              [A key gets IOERR](docs/guides/runbook.md#a-key-gets-ioerr).
+              For the cause `unreadable`, go straight to [A key gets IOERR](docs/guides/runbook.md#a-key-gets-ioerr), because one of its cures
+            works only for a while. Otherwise follow [A file is damaged](docs/guides/runbook.md#a-file-is-damaged).
             docs: docs/guides/alerts.md#idemdamagefound
 
       - alert: IdemDamageFound
