@@ -158,6 +158,10 @@ class Shell:
     def close(self):
         self.process.kill()
         self.process.wait()
+        # The servers die a moment later, and write into the directory until then. Each has inherited the other end of this pipe.
+        last_reader_is_gone = select.poll()
+        last_reader_is_gone.register(self.keys, select.POLLERR)
+        last_reader_is_gone.poll(PATIENCE_SECONDS * 1000)
         os.close(self.keys)
         os.close(self.terminal)
 

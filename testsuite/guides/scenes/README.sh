@@ -1,4 +1,5 @@
 # The scenes of the repository's README.md. testsuite/harness/src/process/tear.rs explains how a limit on files tears a write.
+# shellcheck shell=bash
 
 the_replica_has_connected() { idemctl status 127.0.0.1:7379,127.0.0.1:7380 --wait; }
 
