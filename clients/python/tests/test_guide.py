@@ -138,7 +138,7 @@ def test_an_abandoned_authorization_is_repeated_with_the_same_key(shop):
     for error in (TimeoutError, idemd.PendingError):
         with pytest.raises(error):
             shop.pay(new_order())
-    shop.store.advance(30)
+    shop.store.advance(60)
     assert shop.pay(new_order()) == AUTHORIZED
     assert (keys[1:], effects_of(shop)) == (keys[:1], (["mail"], 1))
 
@@ -151,7 +151,7 @@ def test_the_resolver_leaves_one_entry(shop, has_posted):
     shop.db.execute("PRAGMA query_only = OFF")
     if has_posted:
         shop.post(new_order())
-    shop.store.advance(30)
+    shop.store.advance(60)
     assert shop.pay(new_order()) == AUTHORIZED
     assert effects_of(shop) == (["bank", "mail"], 1)
 
@@ -205,7 +205,7 @@ def test_a_timeout_leads_to_no_fallback(banks):
     for error in (TimeoutError, idemd.AbandonedError):
         with pytest.raises(error):
             banks.charge(new_order())
-        banks.store.advance(30)
+        banks.store.advance(60)
 
 
 @pytest.mark.parametrize("writes_before_pause", range(3))
@@ -218,7 +218,7 @@ def test_the_database_refuses_a_worker_that_a_successor_has_overtaken(db, writes
         def __enter__(self):
             writes.append(None)
             if len(writes) == writes_before_pause + 1:
-                job.store.advance(30)
+                job.store.advance(60)
                 job.bank.bookings = lambda _: [SimpleNamespace(cents=cents) for cents in (3, 4)]
                 job.rebuild(statement)
 

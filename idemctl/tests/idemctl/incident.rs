@@ -70,7 +70,7 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
         "healthy",
     );
     check(
-        &operate("idemctl resolve $ADDR payments:7 --postpone 2d", other),
+        &operate("idemctl resolve $ADDR payments:charge:7 --postpone 2d", other),
         0,
         "postponed",
     );
