@@ -667,7 +667,7 @@ groups:
               ```
             procedure: |
               For the cause `unreadable`, go straight to [A key gets IOERR](docs/guides/runbook.md#a-key-gets-ioerr), because one of its cures
-            works only for a while. Otherwise follow [A file is damaged](docs/guides/runbook.md#a-file-is-damaged).
+              works only for a while. Otherwise follow [A file is damaged](docs/guides/runbook.md#a-file-is-damaged).
             docs: docs/guides/alerts.md#idemdamagefound
 
       - alert: IdemDamageFound
