@@ -58,7 +58,7 @@ impl<'a> Log<'a> {
 
     /// The message names the store's address. [`Error`] forbids keys and values in it.
     pub(crate) fn store_failed(&self, command: &str, error: &Error) {
-        self.warn(format_args!("{command} failed in the idempotency store: {error}"));
+        self.warn(format_args!("{command} failed in idemd: {error}"));
     }
 
     pub(crate) fn left_pending(&self, reason: impl Display) {

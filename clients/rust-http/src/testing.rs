@@ -134,7 +134,7 @@ impl Retry {
         let second = send(&mut app, self.request.clone()).await;
         assert!(
             count_effects().await == effects,
-            "the retry ran again: the route lacks the layer, or the effect is outside it"
+            "the retry ran again: the route is missing the layer, or the effect is outside it"
         );
         assert!(
             is_replay(&second),

@@ -53,7 +53,7 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
         .await
         .is_err()
     {
-        eprintln!("the store does not reply; the order may stay pending");
+        eprintln!("idemd does not reply; the order may stay pending");
     }
     Ok(if result.is_ok() {
         ExitCode::SUCCESS

@@ -40,7 +40,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(20);
 /// A payment service whose requests run once.
 #[derive(Parser)]
 struct Flags {
-    /// The idempotency store: HOST:PORT of an idemd, or a redis:// URL. It may be down at startup.
+    /// The address of idemd, as HOST:PORT or a redis:// URL. It may be down at startup.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:6379")]
     store: String,
     /// Use a cluster instead of --store: the comma-separated addresses of its nodes.

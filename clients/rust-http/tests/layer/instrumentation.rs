@@ -216,7 +216,7 @@ fn only_outcomes_are_recorded() {
         );
     }
     assert!(
-        recorded.contains("BEGIN failed in the idempotency store: unreachable key=idem:http:v1:"),
+        recorded.contains("BEGIN failed in idemd: unreachable key=idem:http:v1:"),
         "{recorded}"
     );
     for secret in ["secret", "ada", "acme", "lost"] {

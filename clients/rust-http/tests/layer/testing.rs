@@ -80,7 +80,7 @@ async fn the_right_order_passes() {
 #[tokio::test]
 async fn an_uncovered_route_fails() {
     let found = finding("", |pay, _| pay.route_layer(from_fn(authorize))).await;
-    assert!(found.unwrap().contains("lacks the layer"));
+    assert!(found.unwrap().contains("is missing the layer"));
 }
 
 #[tokio::test]

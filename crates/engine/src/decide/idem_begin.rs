@@ -88,8 +88,8 @@ fn horizon(view: &mut View<'_>) -> Option<UnixMs> {
 fn refuse_at_limit<'c, 'k>(key: &[u8], is_forgotten: bool, view: &mut View<'k>) -> Option<Decision<'c, 'k>> {
     let (prefix, pending) = view.limited_prefix(key)?;
     let (count, kind) = match is_forgotten {
-        true => (pending.forgotten, "forgotten"),
-        false => (pending.operations, "pending"),
+        true => (pending.forgotten, "operations whose record may be lost"),
+        false => (pending.operations, "pending operations"),
     };
     let is_refused = count >= prefix.pending_max?;
     is_refused.then(|| Decision::error(limit_error(prefix, kind)).counted(IdemMetric::Limited))
@@ -99,7 +99,7 @@ fn refuse_at_limit<'c, 'k>(key: &[u8], is_forgotten: bool, view: &mut View<'k>) 
 #[cold]
 fn limit_error(prefix: &KeyPrefix, kind: &str) -> String {
     format!(
-        "OOM the key prefix {} has reached its limit of {} {kind} operations; retry later, resolve them, or raise the limit \
+        "OOM the key prefix {} has reached its limit of {} {kind}; retry later, resolve them, or raise the limit \
          in key-prefixes",
         prefix.name,
         prefix.pending_max.unwrap_or_default()

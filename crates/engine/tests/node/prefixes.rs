@@ -38,7 +38,11 @@ fn a_backlog_in_doubt_has_its_own_limit_and_keeps_no_new_operation_out() {
     expect(world, "HORIZON SET 0", "OK");
     expect(world, &begin("old-1", 5000), r#"["pending"]"#);
     expect(world, &begin("old-2", 5000), r#"["pending"]"#);
-    expect(world, &begin("old-3", 5000), "limit of 2 forgotten operations");
+    expect(
+        world,
+        &begin("old-3", 5000),
+        "limit of 2 operations whose record may be lost",
+    );
     expect(world, &begin("new-1", 0), "acquired");
     expect(world, &begin("new-2", 0), "acquired");
     expect(world, &begin("new-3", 0), "limit of 2 pending operations");

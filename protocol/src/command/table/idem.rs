@@ -61,7 +61,7 @@ const HORIZON_SET: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::HorizonSet,
     full_name: "horizon|set",
     arity: 3,
-    summary: "Sets the horizon to this many milliseconds ago. BEGIN with AGE is in doubt for older operations.",
+    summary: "Sets the horizon to this many milliseconds ago. BEGIN with AGE reports older, unknown operations as abandoned.",
     syntax: "age-ms",
     ..HORIZON_CLEAR
 };
@@ -102,7 +102,7 @@ const COMPLETE: SubcommandSpec = SubcommandSpec {
     // No DENYOOM: the work has already run, so the server stores its result even above the memory limit.
     flags: Flags::WRITE,
     categories: Categories::WRITE,
-    summary: "Stores the owner's result until the record's deadline, or for a kept record's TTL.",
+    summary: "Stores the owner's result until the record's deadline, or after KEEP, for the TTL from now.",
     syntax: "fingerprint owner result",
     ..SUBCOMMAND
 };

@@ -125,13 +125,13 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
     page.field("idem_completed", counters.idem(IdemMetric::Completed))
         .series(completes, "stored");
     page.field("idem_aborted", counters.idem(IdemMetric::Aborted))
-        .counter("idem_aborts_total", "Records that ABORT removed or released.");
+        .counter("idem_aborts_total", "Operations that their owner has aborted.");
     page.field("idem_abandoned", counters.idem(IdemMetric::Abandoned))
         .series(begins, "abandoned");
     page.field("idem_in_doubt", counters.idem(IdemMetric::InDoubt))
         .counter(
             "idem_begins_in_doubt_total",
-            "BEGINs that wrote a record for an operation that may be forgotten.",
+            "BEGINs of a late operation whose earlier record may be lost.",
         );
     page.field(
         "idem_refused_complete",
@@ -162,7 +162,7 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
     );
     page.field("idem_forgotten_records", abandoned.forgotten).gauge(
         "idem_forgotten_records",
-        "Abandoned operations that may be forgotten.",
+        "Operations that are abandoned because their record may be lost.",
     );
     page.field(
         "idem_abandoned_nearest_deadline_ms",

@@ -54,7 +54,7 @@ fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 10] {
             figures.pending.operations + figures.pending.forgotten,
             Metric::gauge(
                 "idem_prefix_pending_records",
-                "Pending operations, including forgotten ones.",
+                "Pending operations, including those whose record may be lost.",
             ),
         ),
         (
@@ -70,7 +70,7 @@ fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 10] {
             figures.pending.forgotten,
             Metric::gauge(
                 "idem_prefix_forgotten_operations",
-                "Operations in doubt, which count against the limit on their own.",
+                "Operations whose record may be lost. They count against the limit separately.",
             ),
         ),
         (
@@ -91,13 +91,16 @@ fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 10] {
             figures.abandoned.forgotten,
             Metric::gauge(
                 "idem_prefix_forgotten_records",
-                "Abandoned records that may be forgotten.",
+                "Operations that are abandoned because their record may be lost.",
             ),
         ),
         (
             "released_records",
             figures.memory.released,
-            Metric::gauge("idem_prefix_released_records", "Released records."),
+            Metric::gauge(
+                "idem_prefix_released_records",
+                "Aborted operations that wait for their next attempt.",
+            ),
         ),
         (
             "memory_records",
