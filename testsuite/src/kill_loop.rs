@@ -154,6 +154,8 @@ pub struct Summary {
     pub ledger: Ledger,
     /// How often each verdict has followed the end of a cycle.
     pub verdicts: BTreeMap<String, u64>,
+    /// The cycles that have ended with SIGKILL. Kills during a recovery do not count.
+    pub kills: u64,
     /// The attempts to tear a write.
     pub tears: u64,
     /// The attempts that have left a torn tail.
@@ -169,7 +171,8 @@ impl fmt::Display for Summary {
         );
         write!(
             f,
-            "verdicts {}; {} of {} tears hit a write; {} calls, {} without a reply",
+            "{} kills; verdicts {}; {} of {} tears hit a write; {} calls, {} without a reply",
+            self.kills,
             verdicts.join(", "),
             self.torn,
             self.tears,
@@ -289,10 +292,12 @@ impl Run<'_> {
                 return Err(format!("the server exited before the kill: {}", server.stderr()));
             }
             if tears {
+                self.summary.kills += 1;
                 let bytes = self.rng.between(1, TORN_BYTES_MAX);
                 return Ok(Some(self.testbed.tear_and_kill(server, bytes)));
             }
             if self.rng.below(8) > 0 {
+                self.summary.kills += 1;
                 self.testbed.kill(server);
                 return Ok(None);
             }

@@ -2,9 +2,14 @@
 //!
 //! `IDEM_KILL_CYCLES` sets the number of cycles (the release gate runs 100). `IDEM_SEED` sets the seed.
 
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
 use idem_testsuite::kill_loop::{Testbed, cycles, run};
-use idem_testsuite::process::IdemdOptions;
+use idem_testsuite::process::{IdemdOptions, binaries};
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::walctl;
 
 #[test]
 fn a_kill_loses_no_observed_write() {
@@ -20,4 +25,36 @@ fn a_kill_loses_no_observed_write() {
             .iter()
             .any(|call| call.word(0) == Some("abandoned"))
     );
+}
+
+/// A user who sees `chaos` fail needs the log, and a command that works when it is pasted.
+#[test]
+fn chaos_catches_a_server_that_loses_its_data_and_prints_the_next_steps() {
+    let dir = TestDir::new("chaos-fails", 7);
+    let forgetful = dir.path().join("idemd");
+    symlink(
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/forgetful-idemd"),
+        &forgetful,
+    )
+    .unwrap();
+    symlink(binaries::walctl(), dir.path().join("walctl")).unwrap();
+
+    let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
+        .args(["--cycles", "3", "--seed", "7"])
+        .env("IDEMD", &forgetful)
+        .env("REAL_IDEMD", binaries::idemd())
+        .env("TMPDIR", dir.path())
+        .output()
+        .unwrap();
+
+    let report = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{report}");
+    assert!(report.starts_with("no order of the calls explains"), "{report}");
+    let data = report
+        .lines()
+        .find_map(|line| line.strip_prefix("the data directory remains: "))
+        .unwrap_or_else(|| panic!("{report}"));
+    assert_eq!(walctl::verify(Path::new(data)).verdict(), "CLEAN");
+    let repeat = "repeat with: cargo run -p idem-testsuite --bin chaos -- --cycles 3 --seed 7\n";
+    assert!(report.ends_with(repeat), "{report}");
 }

@@ -17,8 +17,6 @@ use crate::rng::Rng;
 
 /// Longer than any test, and shorter than the clock differences that the tests use.
 const STEP_TTL_MS: u64 = 1_800_000;
-/// The client of the steps and of the final reads.
-const MAIN_CLIENT: u64 = u64::MAX;
 
 /// The calls of all clients.
 #[derive(Clone, Debug, Default)]
@@ -95,7 +93,8 @@ pub(crate) fn operation(prefix: &str, number: u64, result_bytes: usize) -> [Comm
 impl Ledger {
     /// Sends one command, and records its call.
     pub fn call(&mut self, client: &mut Client, command: Command) -> &Call {
-        self.calls.extend(exchange(client, MAIN_CLIENT, vec![command]));
+        self.calls
+            .extend(exchange(client, Call::MAIN_CLIENT, vec![command]));
         self.calls.last().expect("the command has a call")
     }
 
@@ -181,7 +180,7 @@ impl Ledger {
                 let sent = Instant::now();
                 let reply = ask(&Vec::from_iter(command.words().iter().map(Vec::as_slice)));
                 self.calls.push(Call {
-                    client: MAIN_CLIENT,
+                    client: Call::MAIN_CLIENT,
                     node: None,
                     command,
                     // Even a refusal must be explained here, or the key would stay unchecked.

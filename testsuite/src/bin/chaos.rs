@@ -1,6 +1,10 @@
 //! `chaos`: runs the kill loop for hours instead of seconds.
 //!
-//! Each run prints its seed. The same seed repeats the same random choices, but not the timing of the machine.
+//! A cycle verifies the whole data directory, and the model judges all calls at the end. One long loop would therefore get slower
+//! with each cycle, fill the memory, and report a wrong reply only hours later. So a long run is a series of *batches*, each with
+//! its own directory, seed and verdict.
+//!
+//! The same seed repeats the same random choices, but not the timing of the machine.
 //! `idem_testsuite::process::binaries` explains where `idemd` and `walctl` come from.
 
 use std::process::ExitCode;
@@ -11,12 +15,15 @@ use idem_testsuite::kill_loop::{Testbed, run};
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::testdir::TestDir;
 
+/// Enough cycles for many rotations, snapshots and compactions of the small files.
+const BATCH_CYCLES: u64 = 100;
+
 /// Kills a server repeatedly and checks that it recovers every write that a client observed.
 #[derive(Debug, Parser)]
-#[command(version)]
+#[command(name = "chaos", version)]
 struct Flags {
-    /// The number of starts and kills.
-    #[arg(long, default_value_t = 100)]
+    /// How often to start a server and put it under load. About eleven of twelve cycles end with a kill.
+    #[arg(long, default_value_t = BATCH_CYCLES, value_parser = clap::value_parser!(u64).range(1..))]
     cycles: u64,
     /// Seed for the random choices [default: the current time].
     #[arg(long)]
@@ -25,22 +32,38 @@ struct Flags {
 
 fn main() -> ExitCode {
     let flags = Flags::parse();
-    let seed = flags.seed.unwrap_or_else(seed_from_clock);
-    let (cycles, mut dir) = (flags.cycles, TestDir::new("chaos", seed));
-    let options = IdemdOptions::default().small_files();
-    println!("{cycles} cycles with seed {seed} in {}", dir.path().display());
-    match run(&Testbed::new(&dir.data(), options), seed, cycles) {
-        Ok(summary) => {
-            println!("{summary}");
-            ExitCode::SUCCESS
-        }
-        Err(violation) => {
-            eprintln!("{violation}");
-            eprintln!("the data directory remains: {}", dir.keep().display());
-            eprintln!("repeat with: chaos --seed {seed} --cycles {cycles}");
-            ExitCode::FAILURE
+    let first_seed = flags.seed.unwrap_or_else(seed_from_clock);
+    let batches = flags.cycles.div_ceil(BATCH_CYCLES);
+    let mut kills = 0;
+    for batch in 0..batches {
+        let cycles = BATCH_CYCLES.min(flags.cycles - batch * BATCH_CYCLES);
+        let seed = first_seed.wrapping_add(batch);
+        let mut dir = TestDir::new("chaos", seed);
+        let data = dir.data();
+        println!(
+            "batch {} of {batches}: {cycles} cycles with seed {seed} in {}",
+            batch + 1,
+            data.display()
+        );
+        let testbed = Testbed::new(&data, IdemdOptions::default().small_files());
+        match run(&testbed, seed, cycles) {
+            Ok(summary) => {
+                println!("{summary}");
+                kills += summary.kills;
+            }
+            Err(violation) => {
+                dir.keep();
+                eprintln!("{violation}");
+                eprintln!("the data directory remains: {}", data.display());
+                eprintln!(
+                    "repeat with: cargo run -p idem-testsuite --bin chaos -- --cycles {cycles} --seed {seed}"
+                );
+                return ExitCode::FAILURE;
+            }
         }
     }
+    println!("The server was killed {kills} times under load, and the model explains every reply.");
+    ExitCode::SUCCESS
 }
 
 fn seed_from_clock() -> u64 {

@@ -63,6 +63,9 @@ pub struct Call {
 }
 
 impl Call {
+    /// The client of a test's own steps and of its final reads.
+    pub(crate) const MAIN_CLIENT: u64 = u64::MAX;
+
     /// The reply, if the node has executed the command.
     pub fn reply(&self) -> Option<&Value> {
         match &self.outcome {

@@ -86,10 +86,11 @@ impl<'a> Timed<'a> {
             false => self.span.max.to_string(),
         };
         let Call { client, command, .. } = self.call;
-        format!(
-            "{}..{end} ms, client {client}: {command:?} -> {outcome}",
-            self.span.min
-        )
+        let client = match *client {
+            Call::MAIN_CLIENT => "main client".to_owned(),
+            number => format!("client {number}"),
+        };
+        format!("{}..{end} ms, {client}: {command:?} -> {outcome}", self.span.min)
     }
 }
 
