@@ -51,13 +51,18 @@ fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
 #[ignore = "slow"]
 fn a_truncation_does_not_read_the_filters_again() {
     // The old primary must still accept a write after the cut.
-    let (cluster, network) = proxied(&patient().option("scrub-interval-seconds", "0"));
+    let options = patient()
+        .option("scrub-interval-seconds", "0")
+        // Snapshots during the fill would split the keys into small indexes, whose last pages also hold entries.
+        .option("snapshot-wal-bytes", "256mb");
+    let (cluster, network) = proxied(&options);
     let old = cluster.primary();
     fill_file(&cluster[old], 0..3000);
     save_twice(&cluster[old]);
     assert_eq!(cluster[old].ask("INCR committed"), ":1");
     // The last page holds only the filter. A node that read it would rebuild the index.
     let indexes = || files::tree(&cluster[old].data.join("index"));
+    assert_eq!(indexes().len(), 1);
     let (index, bytes) = indexes().pop_first().unwrap();
     files::flip(&index, bytes.len() as u64 - 1);
     let (before, lsn) = (indexes(), cluster[old].number("wal_lsn"));
@@ -76,11 +81,8 @@ fn a_truncation_does_not_read_the_filters_again() {
     assert!(!cluster[old].diverged().is_empty());
     assert!(indexes() == before, "the node has rebuilt its index");
     for number in 0..100 {
-        assert!(
-            cluster[old]
-                .ask(&format!("GET op:{number}"))
-                .contains(&result(number))
-        );
+        let reply = cluster[old].ask(&format!("GET op:{number}"));
+        assert!(reply.contains(&result(number)), "op:{number}: {reply}");
     }
 }
 
