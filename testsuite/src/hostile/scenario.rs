@@ -124,11 +124,14 @@ impl Scenario {
         self.client().info(field)
     }
 
-    /// Waits until all clients have disconnected and the server has at most `descriptors` open.
+    /// Waits until all clients have disconnected and the server has at most `descriptors` open, apart from its indexes.
+    ///
+    /// The server keeps each index open, and the bystanders' results can add indexes during an attack.
     pub fn wait_for_disconnects(&self, descriptors: usize) {
         self.wait_until("the attackers are gone", || {
             // The INFO call itself uses one connection and one descriptor.
-            self.info("connected_clients") == 1 && self.probe.descriptors() <= descriptors + 1
+            let limit = descriptors as u64 + self.info("index_files") + 1;
+            self.info("connected_clients") == 1 && self.probe.descriptors() as u64 <= limit
         });
     }
 
@@ -152,9 +155,9 @@ impl Scenario {
         while !condition() {
             assert!(
                 Instant::now() < end,
-                "{}: timed out waiting until {what}; {} descriptors; log:\n{}",
+                "{}: timed out waiting until {what}; descriptors: {:#?}; log:\n{}",
                 self.name,
-                self.probe.descriptors(),
+                self.probe.descriptor_targets(),
                 self.server.stderr()
             );
             std::thread::sleep(Duration::from_millis(20));

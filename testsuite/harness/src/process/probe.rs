@@ -1,6 +1,7 @@
 //! Resource usage of a process from `/proc`, and the descriptor limit.
 
 use std::fs;
+use std::path::PathBuf;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -42,6 +43,15 @@ impl Probe {
         fs::read_dir(format!("/proc/{}/fd", self.pid))
             .expect("the fd directory is readable")
             .count()
+    }
+
+    /// What each open descriptor refers to: a path, or a name such as `socket:[1234]`.
+    pub fn descriptor_targets(&self) -> Vec<PathBuf> {
+        fs::read_dir(format!("/proc/{}/fd", self.pid))
+            .expect("the fd directory is readable")
+            // The process may close a descriptor while this runs.
+            .filter_map(|entry| fs::read_link(entry.ok()?.path()).ok())
+            .collect()
     }
 
     /// The number of threads.
