@@ -11,6 +11,8 @@ use idem_testsuite::process::{IdemdOptions, binaries};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::walctl;
 
+const REPEAT_CHAOS: &str = "repeat with: cargo run -p idem-testsuite --bin chaos -- --cycles 3 --seed 7\n";
+
 #[test]
 fn a_kill_loses_no_observed_write() {
     let dir = TestDir::new("kill", 11);
@@ -55,6 +57,21 @@ fn chaos_catches_a_server_that_loses_its_data_and_prints_the_next_steps() {
         .find_map(|line| line.strip_prefix("the data directory remains: "))
         .unwrap_or_else(|| panic!("{report}"));
     assert_eq!(walctl::verify(Path::new(data)).verdict(), "CLEAN");
-    let repeat = "repeat with: cargo run -p idem-testsuite --bin chaos -- --cycles 3 --seed 7\n";
-    assert!(report.ends_with(repeat), "{report}");
+    assert!(report.ends_with(REPEAT_CHAOS), "{report}");
+}
+
+/// The harness panics when it cannot run the server. `chaos` is not a test, so `cargo test` could not repeat that run.
+#[test]
+fn a_panic_in_chaos_prints_the_same_command() {
+    let dir = TestDir::new("chaos-panics", 7);
+    let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
+        .args(["--cycles", "3", "--seed", "7"])
+        .env("IDEMD", dir.path().join("missing"))
+        .env("TMPDIR", dir.path())
+        .output()
+        .unwrap();
+
+    let report = String::from_utf8(output.stderr).unwrap();
+    assert!(report.contains("panicked"), "{report}");
+    assert!(report.ends_with(REPEAT_CHAOS), "{report}");
 }

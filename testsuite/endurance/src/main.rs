@@ -32,7 +32,8 @@ fn main() -> ExitCode {
         retentions: RETENTIONS,
         seed,
     };
-    let mut dir = TestDir::new("endurance", seed);
+    let repeat = format!("cargo run -p idem-endurance -- --minutes {minutes} --seed {seed}");
+    let mut dir = TestDir::new("endurance", seed).repeated_by(&repeat);
     println!("{minutes} minutes with seed {seed} in {}", dir.path().display());
     let failures = match run(&plan, dir.path()) {
         Ok(report) => {
@@ -49,6 +50,6 @@ fn main() -> ExitCode {
         eprintln!("{failure}");
     }
     eprintln!("the data and the logs remain in {}", dir.keep().display());
-    eprintln!("repeat with: cargo run -p idem-endurance -- --minutes {minutes} --seed {seed}");
+    eprintln!("repeat with: {repeat}");
     ExitCode::FAILURE
 }

@@ -10,6 +10,8 @@ use crate::rng::{SEED_VARIABLE, seed};
 pub struct TestDir {
     directory: Option<tempfile::TempDir>,
     seed: u64,
+    /// Set by a program that is not a test.
+    repeat_command: Option<String>,
 }
 
 impl TestDir {
@@ -39,7 +41,15 @@ impl TestDir {
         TestDir {
             directory: Some(directory),
             seed: seed(default_seed),
+            repeat_command: None,
         }
+    }
+
+    /// Sets the command that a panic prints. A program needs this, because the default is a `cargo test` command.
+    #[must_use]
+    pub fn repeated_by(mut self, command: &str) -> TestDir {
+        self.repeat_command = Some(command.to_owned());
+        self
     }
 
     /// The directory itself.
@@ -84,11 +94,14 @@ impl Drop for TestDir {
         if let Some(directory) = self.directory.take() {
             eprintln!("the data directory remains: {}", directory.keep().display());
         }
-        eprintln!(
-            "the seed was {}; repeat with: {}",
-            self.seed,
-            repeat_command(self.seed)
-        );
+        match &self.repeat_command {
+            Some(command) => eprintln!("repeat with: {command}"),
+            None => eprintln!(
+                "the seed was {}; repeat with: {}",
+                self.seed,
+                repeat_command(self.seed)
+            ),
+        }
     }
 }
 

@@ -38,7 +38,8 @@ fn main() -> ExitCode {
     for batch in 0..batches {
         let cycles = BATCH_CYCLES.min(flags.cycles - batch * BATCH_CYCLES);
         let seed = first_seed.wrapping_add(batch);
-        let mut dir = TestDir::new("chaos", seed);
+        let repeat = format!("cargo run -p idem-testsuite --bin chaos -- --cycles {cycles} --seed {seed}");
+        let mut dir = TestDir::new("chaos", seed).repeated_by(&repeat);
         let data = dir.data();
         println!(
             "batch {} of {batches}: {cycles} cycles with seed {seed} in {}",
@@ -55,9 +56,7 @@ fn main() -> ExitCode {
                 dir.keep();
                 eprintln!("{violation}");
                 eprintln!("the data directory remains: {}", data.display());
-                eprintln!(
-                    "repeat with: cargo run -p idem-testsuite --bin chaos -- --cycles {cycles} --seed {seed}"
-                );
+                eprintln!("repeat with: {repeat}");
                 return ExitCode::FAILURE;
             }
         }
