@@ -36,7 +36,7 @@ const ADDRESS_BYTES_MAX: usize = 263 + 1 + 128;
 const DIALER: &[u8] = b"dialer";
 const ACCEPTOR: &[u8] = b"acceptor";
 const WRONG_SECRET: &str =
-    "the two nodes do not share a secret; give both the same cluster-secret-file, which one may not have";
+    "the two nodes do not share a secret; give both the same cluster-secret-file, even if one has none now";
 
 /// One side of a handshake. The caller alternates [`Handshake::take_output`] and [`Handshake::receive`].
 #[derive(Debug)]

@@ -61,7 +61,7 @@ const HORIZON_SET: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::HorizonSet,
     full_name: "horizon|set",
     arity: 3,
-    summary: "Sets the horizon to this many milliseconds ago. BEGIN with AGE reports older, unknown operations as abandoned.",
+    summary: "Sets the horizon to this many milliseconds ago. BEGIN with AGE lets no older, unknown operation run unchecked.",
     syntax: "age-ms",
     ..HORIZON_CLEAR
 };
