@@ -19,7 +19,7 @@ const JOBS: &[&str] = &[
     "--test suite cluster::random::",
     "--test suite sim_store::the_full_disk",
     "--test suite sim_forgetting::no_seed",
-    "--test suite kill_loop::",
+    "--test suite kill_loop::a_kill_loses",
     "--test suite fuzz_corpus::",
     "--test protocol",
     "--test node",
