@@ -47,7 +47,7 @@ fn ten_thousand_idle_connections() {
     );
     let options = IdemdOptions::default().option("maxclients", "11000");
     let mut scenario = Scenario::new("idle", &options);
-    let descriptors = scenario.probe().descriptors() + 8;
+    let descriptors = scenario.descriptors() + 8;
     let before = scenario.probe().resident_bytes();
     let connections = attack::idle_connections(scenario.server().address(), CONNECTIONS);
     let each = scenario.probe().resident_bytes().saturating_sub(before) / u64::try_from(CONNECTIONS).unwrap();
@@ -80,11 +80,8 @@ fn fifty_thousand_connections_opened_and_dropped() {
     let address = scenario.server().address();
     // Warm up, so that one-time allocations do not count as growth.
     attack::open_and_drop(address, 2000);
-    scenario.wait_for_disconnects(scenario.probe().descriptors() + 8);
-    let (descriptors, before) = (
-        scenario.probe().descriptors() + 8,
-        scenario.probe().resident_bytes(),
-    );
+    scenario.wait_for_disconnects(scenario.descriptors() + 8);
+    let (descriptors, before) = (scenario.descriptors() + 8, scenario.probe().resident_bytes());
     scenario.probe().reset_peak();
     let began = Instant::now();
     let mut made = 0;
@@ -123,10 +120,7 @@ fn many_clients_that_never_read_stay_within_client_buffers_total() {
     let options = IdemdOptions::default().option("client-buffers-total", "64mb");
     let scenario = Scenario::new("unread-many", &options);
     let request = big_replay(&scenario);
-    let (descriptors, before) = (
-        scenario.probe().descriptors() + 8,
-        scenario.probe().resident_bytes(),
-    );
+    let (descriptors, before) = (scenario.descriptors() + 8, scenario.probe().resident_bytes());
     scenario.probe().reset_peak();
     for _ in 0..5 {
         let held = attack::never_read(scenario.server().address(), 64, &request);
@@ -156,10 +150,7 @@ fn a_client_that_never_reads_replays_of_four_mib() {
     let _exclusive = exclusive();
     let mut scenario = Scenario::new("unread", &IdemdOptions::default());
     let request = big_replay(&scenario);
-    let (descriptors, before) = (
-        scenario.probe().descriptors() + 8,
-        scenario.probe().resident_bytes(),
-    );
+    let (descriptors, before) = (scenario.descriptors() + 8, scenario.probe().resident_bytes());
     scenario.probe().reset_peak();
     let address = scenario.server().address();
     scenario.attack(|| {
@@ -220,7 +211,7 @@ fn clients_that_stall_in_the_middle_of_a_command() {
     let _exclusive = exclusive();
     raise_open_files_limit();
     let mut scenario = Scenario::new("half", &IdemdOptions::default());
-    let (address, descriptors) = (scenario.server().address(), scenario.probe().descriptors() + 8);
+    let (address, descriptors) = (scenario.server().address(), scenario.descriptors() + 8);
     // Each client declares 16 MiB. Memory must depend only on the bytes received.
     let half = [
         b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$16777216\r\n".as_slice(),
@@ -288,7 +279,7 @@ fn slow_readers_beside_fast_ones() {
 fn a_flood_of_protocol_errors() {
     let _exclusive = exclusive();
     let mut scenario = Scenario::new("protocol-errors", &IdemdOptions::default());
-    let (address, descriptors) = (scenario.server().address(), scenario.probe().descriptors() + 8);
+    let (address, descriptors) = (scenario.server().address(), scenario.descriptors() + 8);
     let mut made = 0;
     scenario.attack(|| {
         wait_until("over 100 connections were made", || {

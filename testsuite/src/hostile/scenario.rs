@@ -124,14 +124,16 @@ impl Scenario {
         self.client().info(field)
     }
 
-    /// Waits until all clients have disconnected and the server has at most `descriptors` open, apart from its indexes.
-    ///
-    /// The server keeps each index open, and the bystanders' results can add indexes during an attack.
-    pub fn wait_for_disconnects(&self, descriptors: usize) {
+    /// The server's open descriptors, apart from one for each index. The bystanders' results can add indexes during an attack.
+    pub fn descriptors(&self) -> u64 {
+        (self.probe.descriptors() as u64).saturating_sub(self.info("index_files"))
+    }
+
+    /// Waits until all clients have disconnected, and [`Scenario::descriptors`] is at most `descriptors`.
+    pub fn wait_for_disconnects(&self, descriptors: u64) {
         self.wait_until("the attackers are gone", || {
             // The INFO call itself uses one connection and one descriptor.
-            let limit = descriptors as u64 + self.info("index_files") + 1;
-            self.info("connected_clients") == 1 && self.probe.descriptors() as u64 <= limit
+            self.info("connected_clients") == 1 && self.descriptors() <= descriptors + 1
         });
     }
 
