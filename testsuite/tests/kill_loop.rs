@@ -64,14 +64,16 @@ fn chaos_catches_a_server_that_loses_its_data_and_prints_the_next_steps() {
 #[test]
 fn a_panic_in_chaos_prints_the_same_command() {
     let dir = TestDir::new("chaos-panics", 7);
+    let missing = dir.path().join("missing");
     let output = Command::new(env!("CARGO_BIN_EXE_chaos"))
         .args(["--cycles", "3", "--seed", "7"])
-        .env("IDEMD", dir.path().join("missing"))
+        .env("IDEMD", &missing)
         .env("TMPDIR", dir.path())
         .output()
         .unwrap();
 
     let report = String::from_utf8(output.stderr).unwrap();
     assert!(report.contains("panicked"), "{report}");
+    assert!(report.contains(missing.to_str().unwrap()), "{report}");
     assert!(report.ends_with(REPEAT_CHAOS), "{report}");
 }

@@ -92,7 +92,7 @@ impl Drop for TestDir {
             return;
         }
         if let Some(directory) = self.directory.take() {
-            eprintln!("the data directory remains: {}", directory.keep().display());
+            eprintln!("the temporary directory remains: {}", directory.keep().display());
         }
         match &self.repeat_command {
             Some(command) => eprintln!("repeat with: {command}"),
