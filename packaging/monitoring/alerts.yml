@@ -247,13 +247,13 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has several primaries, so operations can run twice."
-          condition: More than one node of the job is a ready primary.
+          condition: More than one node of the job is a primary that accepts writes.
           description: |
             Two servers both accept writes. If you have promoted a replica, even days ago, the old primary has come back, for example
             because its machine was rebooted. It does not know of the promotion, so it serves its old data to every client that still
             has its address. The alert also fires if one Prometheus job lists unrelated servers, which then only need separate jobs.
           risk: |
-            Neither server sees the other's records, so each can let a worker charge the same order. Each may also have results that the
+            Neither server sees the other's records, so each can let a worker charge the same order. Each may also have records that the
             other is missing, so **do not delete either data directory, and do not make either server a replica yet.**
           action: |
             Stop the old primary, and copy its records into the promoted server:
@@ -261,16 +261,19 @@ groups:
             1. Run `idemctl status 10.0.0.1:6379,10.0.0.2:6379` with both addresses. It reports `several-primaries`, with a sentence
                such as `10.0.0.2:6379 was promoted last`. That server stays, and the other one is the old primary. If it names neither,
                or not the server that you have promoted, keep the one that you have promoted.
-            2. Pause the workers. On the old primary's machine, run `systemctl disable --now idemd`, so that it also stays stopped
-               after a reboot.
+            2. Let the workers finish their running operations, and give them no new ones, for example by pausing your application's job queue. Then run
+               `systemctl disable --now idemd` on the old primary's machine, so that it also stays stopped after a reboot.
             3. On that machine, run `walctl merge /var/lib/idemd --to 10.0.0.2:6379` with the address of the promoted server. It shows a
                preview, asks you to confirm, and adds the records that only the old primary has. Until then, a retry of those operations would run again.
             4. Check each key that the merge lists as `may have run twice` with the payment provider, and refund any second charge.
-            5. Point all workers and the backup at the promoted server, and resume the workers.
+            5. Give all workers the address of the promoted server, and let them resume. If the command `walctl fetch` keeps a
+               [backup](docs/guides/backup.md#after-a-restore-or-a-promotion) of your data, give it that address too.
+            6. Make the old primary a replica. Move its data directory aside, add the line `replicaof = "10.0.0.2:6379"` to
+               `/etc/idemd/idemd.toml`, and run `systemctl enable --now idemd`.
           procedure: |
             [Two primaries after a promotion](docs/guides/replication.md#two-primaries-after-a-promotion) shows these steps with their
-            output. With [`sync-replicas`](docs/guides/replication.md#choose-sync-replicas), an old primary that returns cannot
-            serve.
+            output. The option [`sync-replicas`](docs/guides/replication.md#choose-sync-replicas) makes a primary wait for a replica before
+            it replies, so with it, an old primary that returns cannot serve.
           docs: docs/guides/alerts.md#idemtwoprimaries
 
       - alert: IdemReplicaAhead
