@@ -47,12 +47,7 @@ impl Cluster {
     /// Like [`Cluster::of`], but each node announces the address of a proxy. [`Node::address`] bypasses the proxy.
     pub fn behind_proxies(mut nodes: [Node; 3]) -> (Cluster, Network) {
         let network = Network::to(&nodes);
-        for node in &mut nodes {
-            node.options = node
-                .options
-                .clone()
-                .option("peer-port", node.peer_port.to_string());
-        }
+        nodes.iter_mut().for_each(Node::use_reserved_peer_port);
         (Cluster::announcing(nodes, &network.cluster_addresses()), network)
     }
 

@@ -60,7 +60,9 @@ fn a_cut_bundle_or_secret_is_logged_once_and_raises_the_gauge() {
     let options = with_certificate(&site.identity)
         .option("tls-port", "0")
         .option("cluster-enabled", "yes");
-    let node = Node::primary(options.option("cluster-secret-file", &site.secret_file));
+    let mut node = Node::new("shard", options.option("cluster-secret-file", &site.secret_file));
+    node.use_reserved_peer_port();
+    node.start();
     let probe = Probe::of(&node);
     let first = fs::read_to_string(&site.identity.ca).unwrap();
     let second = fs::read_to_string(Authority::new(site.dir.path(), "next").ca_file).unwrap();
