@@ -51,10 +51,7 @@ fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {
 #[ignore = "slow"]
 fn a_truncation_does_not_read_the_filters_again() {
     // The old primary must still accept a write after the cut.
-    let options = patient()
-        .option("scrub-interval-seconds", "0")
-        // Snapshots during the fill would split the keys into small indexes, whose last pages also hold entries.
-        .option("snapshot-wal-bytes", "256mb");
+    let options = patient().option("scrub-interval-seconds", "0");
     let (cluster, network) = proxied(&options);
     let old = cluster.primary();
     fill_file(&cluster[old], 0..3000);

@@ -105,12 +105,27 @@ pub(crate) fn named_by_verify(dir: &Path) -> (i32, BTreeSet<u32>) {
 
 /// Like [`fill`], but all results share one new file. Returns that file's path inside the data directory.
 pub(crate) fn fill_file(node: &Node, numbers: Range<u32>) -> PathBuf {
-    assert_eq!(node.ask("CONFIG SET result-memory-bytes 0"), "OK");
-    complete(&mut node.client(), numbers, HOUR_MS);
+    // The server starts another file when the results or the log reach their limit, so both limits are lifted for the fill.
+    let setting = node.ask("CONFIG GET snapshot-wal-bytes");
+    let lift = "CONFIG SET result-memory-bytes 0 snapshot-wal-bytes 1024gb";
+    assert_eq!(node.ask(lift), "OK");
+    complete(&mut node.client(), numbers.clone(), HOUR_MS);
     assert_eq!(node.ask("CONFIG SET result-memory-bytes 1"), "OK");
     node.wait_for("results_in_memory_bytes", "0");
-    let newest = result_files(&node.data).into_iter().max().unwrap();
-    newest.strip_prefix(&node.data).unwrap().to_owned()
+
+    let ends = [numbers.start, numbers.end - 1].map(result);
+    let has_both_ends = |file: &PathBuf| {
+        let bytes = fs::read(file).unwrap_or_default();
+        let contents = String::from_utf8_lossy(&bytes);
+        ends.iter().all(|end| contents.contains(end))
+    };
+    let oldest_first = BTreeSet::from_iter(result_files(&node.data));
+    let file = oldest_first.into_iter().rfind(has_both_ends);
+    let file = file.expect("one file has the first and the last result");
+
+    let restore = format!("CONFIG SET {}", setting.trim_matches(['[', ']']));
+    assert_eq!(node.ask(&restore), "OK");
+    file.strip_prefix(&node.data).unwrap().to_owned()
 }
 
 /// The inodes of the result files, with the times of their last writes.
