@@ -102,10 +102,10 @@ fn the_gateway_recovers_after_two_shards_have_swapped_their_addresses() {
     let shards = Shards::of([(); 2].map(|()| {
         let mut node = Node::new("shard", options().option("cluster-enabled", "yes"));
         let name = Alias::of(node.address);
+        node.use_reserved_peer_port();
         node.options = node
             .options
             .clone()
-            .option("peer-port", node.peer_port.to_string())
             .option("announce", format!("{}@{}", name.address, node.peer_port));
         names.push(name);
         Shard::Single(Box::new(node))

@@ -101,10 +101,7 @@ impl Scene {
     /// The node's address at the proxy, and its entry for `announce`.
     fn announce(&self, node: &mut Node) -> (SocketAddr, String) {
         let address = self.proxy.listen(node.address);
-        node.options = node
-            .options
-            .clone()
-            .option("peer-port", node.peer_port.to_string());
+        node.use_reserved_peer_port();
         (address, format!("{address}@{}", node.peer_port))
     }
 

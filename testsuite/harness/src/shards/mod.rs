@@ -52,10 +52,7 @@ impl Shard {
     pub fn new(count: usize, options: &IdemdOptions, gate: Option<&Gate>) -> Shard {
         let new_node = |name: &str| {
             let mut node = Node::new(name, options.clone().option("cluster-enabled", "yes"));
-            node.options = node
-                .options
-                .clone()
-                .option("peer-port", node.peer_port.to_string());
+            node.use_reserved_peer_port();
             let port = gate.map_or(node.peer_port, |gate| gate.guard(node.peer_address()));
             let announced = format!("{}@{port}", node.address);
             (node, announced)
