@@ -265,6 +265,8 @@ groups:
                `systemctl disable --now idemd` on the old primary's machine, so that it also stays stopped after a reboot.
             3. On that machine, run `walctl merge /var/lib/idemd --to 10.0.0.2:6379` with the address of the promoted server. It shows a
                preview, asks you to confirm, and adds the records that only the old primary has. Until then, a retry of those operations would run again.
+               The merge is complete if its report shows 0 for both `unreadable_parts` and `omissions`. Otherwise keep the workers paused until you
+               have [done what the end of its output says](docs/guides/undo-a-deletion.md#if-the-merge-does-not-exit-with-0).
             4. Check each key that the merge lists as `may have run twice` with the payment provider, and refund any second charge.
             5. Give all workers the address of the promoted server, and let them resume. If the command `walctl fetch` keeps a
                [backup](docs/guides/backup.md#after-a-restore-or-a-promotion) of your data, give it that address too.

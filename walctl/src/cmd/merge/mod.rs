@@ -114,6 +114,9 @@ Exit codes:
   11  operations may have run twice, or keys are overwritten; everything readable is merged
   12  records may still be missing; the last lines name a better source or flag
 
+If several codes apply, 11 takes precedence over 4, and 4 over 12. The merge is complete if its report counts no \
+unreadable parts and no omissions.
+
 Examples:
   walctl merge /var/lib/idemd --to 10.0.0.1:6379 --undelete-since 2026-01-31T14:05:00Z
   walctl merge /var/lib/idemd/diverged/3-81920 --to 10.0.0.1:6379";
