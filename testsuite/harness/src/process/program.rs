@@ -135,16 +135,6 @@ impl Running {
         self.stdout = None;
     }
 
-    /// Whether the program has exited. Panics at the deadline, so a loop around this call ends.
-    #[track_caller]
-    pub fn has_exited(&self) -> bool {
-        let has_exited = self.process.wait_exit(Duration::ZERO).is_some();
-        if !has_exited && self.time_left().is_zero() {
-            self.time_out();
-        }
-        has_exited
-    }
-
     /// Closes stdin, and waits for the exit. The output includes the lines that were already read. Panics at the deadline.
     #[track_caller]
     pub fn finish(mut self) -> std::process::Output {
@@ -216,15 +206,6 @@ mod tests {
     #[should_panic(expected = r#""sleep" "60" has not finished within 50ms"#)]
     fn the_wait_for_a_line_ends_at_the_deadline() {
         sleeper().next_line();
-    }
-
-    #[test]
-    #[should_panic(expected = r#""sleep" "60" has not finished within 50ms"#)]
-    fn polling_for_the_exit_ends_at_the_deadline() {
-        let running = sleeper();
-        while !running.has_exited() {
-            std::thread::sleep(SHORT);
-        }
     }
 
     #[test]
