@@ -16,7 +16,7 @@
 //! | 8 | clock offset, signed milliseconds |
 //! | … | epoch history, as in a snapshot trailer |
 //! | 8, 8, 8 | start lsn of the newest snapshot, first lsn of the newest segment, clean mark; 2^64 − 1 = none |
-//! | 1, … | [`PendingChange`]: 0 none; 1 resync; 2 install, string; 3 rewind, lsn, string; 4 restore, time |
+//! | 1, … | [`PendingChange`]: 0 none; 1 resync; 2 install, string; 3 rewind, lsn, string; 4 restore, time; 5 ahead; 6 first copy |
 //! | 8 | committed floor |
 //! | 1 | cause of a horizon that is due; 0 = none |
 //! | 8 | [`Control::expired_until`] |
@@ -42,7 +42,7 @@ pub enum PendingChange {
     /// No change is in progress.
     #[default]
     None,
-    /// REPLICAOF has named a primary. The replica may resync from it, even if that primary lacks some of its records.
+    /// An earlier server stored this to let a replica discard its records. It permits nothing now, and no server writes it.
     Resync,
     /// This is the control file of a new copy.
     Install {
@@ -56,6 +56,10 @@ pub enum PendingChange {
         /// The wall clock at the restore.
         at: UnixMs,
     },
+    /// The replica has met a primary that lacks some of its records. Until it has followed a log that has them, it makes no new copy.
+    Ahead,
+    /// `walctl init --replicaof` has prepared the directory. It has no log, and the server must copy the primary.
+    FirstCopy,
 }
 
 /// The truncation of a diverged tail.
@@ -89,6 +93,8 @@ impl PendingChange {
                 out.push(4);
                 out.extend_from_slice(&at.get().to_le_bytes());
             }
+            PendingChange::Ahead => out.push(5),
+            PendingChange::FirstCopy => out.push(6),
         }
     }
 
@@ -106,6 +112,8 @@ impl PendingChange {
             4 => PendingChange::Restore {
                 at: read_time(cursor)?,
             },
+            5 => PendingChange::Ahead,
+            6 => PendingChange::FirstCopy,
             other => return Err(BodyError::Reason(other)),
         })
     }

@@ -112,6 +112,7 @@ fn put_type_and_body(out: &mut Vec<u8>, message: &Message<'_>) {
             id.put(out);
             put_u64s(out, &[*size]);
         }
+        Message::LacksSpace(lacks_space) => out.extend_from_slice(&[12, u8::from(*lacks_space)]),
     }
 }
 
@@ -156,6 +157,7 @@ fn body_sizes(kind: u8) -> Option<RangeInclusive<usize>> {
         9 => 0..=BODY_BYTES_MAX,
         10 => 0..=17,
         11 => 25..=25,
+        12 => 1..=1,
         _ => return None,
     })
 }
@@ -239,6 +241,7 @@ fn read_body<'a>(kind: u8, cursor: &mut Cursor<'a>) -> Result<Message<'a>, Malfo
             id: FileId::read(cursor)?,
             size: cursor.u64()?,
         },
+        12 => Message::LacksSpace(read_flag(cursor)?),
         _ => return Err(Malformed),
     })
 }
@@ -254,6 +257,7 @@ fn read_hello(cursor: &mut Cursor<'_>) -> Result<Hello, Malformed> {
             2 => LinkKind::Voter,
             3 => LinkKind::Repair,
             4 => LinkKind::Shard,
+            5 => LinkKind::AheadReplica,
             _ => return Err(Malformed),
         },
         format: cursor.u32()?,
@@ -277,14 +281,18 @@ fn read_history(cursor: &mut Cursor<'_>) -> Result<Vec<HelloEpoch>, Malformed> {
         history.push(HelloEpoch {
             epoch: cursor.epoch()?,
             first_lsn: cursor.lsn()?,
-            is_recovery: match cursor.u8()? {
-                0 => false,
-                1 => true,
-                _ => return Err(Malformed),
-            },
+            is_recovery: read_flag(cursor)?,
         });
     }
     Ok(history)
+}
+
+fn read_flag(cursor: &mut Cursor<'_>) -> Result<bool, Malformed> {
+    match cursor.u8()? {
+        0 => Ok(false),
+        1 => Ok(true),
+        _ => Err(Malformed),
+    }
 }
 
 fn read_text(cursor: &mut Cursor<'_>) -> Result<String, Malformed> {

@@ -16,6 +16,8 @@ pub enum LinkKind {
     Repair = 3,
     /// A node of a shard exchanges [`ShardMessage`](crate::shard::ShardMessage)s with another one.
     Shard = 4,
+    /// A replica that has been ahead of a primary. It takes the log only if its last record is found there, and takes no copy.
+    AheadReplica = 5,
 }
 
 /// One entry of the epoch history in a [`Hello`].
@@ -137,4 +139,6 @@ pub enum Message<'a> {
         /// The number of bytes that follow. It is below the listed length if the sender has lost the rest.
         size: u64,
     },
+    /// Type 12: whether the replica's disk is nearly full. A link begins with false, and the replica reports each change.
+    LacksSpace(bool),
 }

@@ -307,7 +307,7 @@ fn rejects_invalid_link_messages_after_five_bytes() {
         repl::decode(&u32::MAX.to_le_bytes()),
         Err(repl::ReplError::Length(u32::MAX))
     );
-    for kind in [0, 12, 255] {
+    for kind in [0, 13, 255] {
         assert_eq!(decode(9, kind), Err(repl::ReplError::Type(kind)));
     }
     for vector in crate::support::golden::load("link") {

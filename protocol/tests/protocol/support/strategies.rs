@@ -185,6 +185,8 @@ fn pending_change() -> impl Strategy<Value = PendingChange> {
     prop_oneof![
         Just(PendingChange::None),
         Just(PendingChange::Resync),
+        Just(PendingChange::Ahead),
+        Just(PendingChange::FirstCopy),
         NAME.prop_map(|old_log| PendingChange::Install { old_log }),
         (any::<u64>().prop_map(Lsn::new), NAME)
             .prop_map(|(lsn, name)| PendingChange::Rewind(Rewind { lsn, name })),
