@@ -109,7 +109,7 @@ pub fn into_new_directory(
     let mut receiver = Receiver::connect(
         &params.primary,
         &params.dialer,
-        Follower::new(local, false),
+        Follower::new(local),
         LinkHandle::new()?,
     )?;
     // Without a log, the follower accepts only a full resync.

@@ -216,7 +216,7 @@ pub(crate) fn diverged_logs(dir: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// Removes the result files in `diverged/` whose last deadline has passed, or all if `removes_all`. Returns the next deadline.
 ///
-/// After a mistaken REPLICAOF, these files are the only copy of results that are older than the retained log.
+/// After a forced failover, these files can be the only copy of results that are older than the retained log.
 pub fn expire_diverged(dir: &Path, now: UnixMs, removes_all: bool) -> Option<Deadline> {
     let mut deadlines = Vec::new();
     for storage in diverged_logs(dir).flat_map(|old| DiskStorage::open(&old)) {

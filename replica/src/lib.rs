@@ -39,7 +39,10 @@ mod result_files;
 pub mod sender;
 
 pub use backlog::Backlog;
-pub use idem_link::{Fence, Inbox, LinkError, LinkEvent, NodeList, Progress, feeder, follower, history};
+pub use idem_link::{
+    Fence, Inbox, LinkError, LinkEvent, NodeList, Progress, Refusal, feeder, follower, history,
+    reconnect_delay, recopy_delay,
+};
 pub use idem_protocol::Address;
 pub use link::{Link, LinkHandle};
 

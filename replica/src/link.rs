@@ -28,6 +28,7 @@ pub struct LinkHandle(Arc<Shared>);
 struct Shared {
     position: AtomicU64,
     read_index: AtomicU64,
+    lacks_space: AtomicBool,
     stopped: AtomicBool,
     /// The event is signalled. This saves a system call per commit while the thread is busy.
     woken: AtomicBool,
@@ -40,6 +41,7 @@ impl LinkHandle {
         Ok(LinkHandle(Arc::new(Shared {
             position: AtomicU64::new(0),
             read_index: AtomicU64::new(0),
+            lacks_space: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
             woken: AtomicBool::new(false),
             event: Wakeup::new()?,
@@ -62,6 +64,15 @@ impl LinkHandle {
 
     pub(crate) fn read_index(&self) -> u64 {
         self.0.read_index.load(SeqCst)
+    }
+
+    /// Makes a replica tell its primary whether its disk is nearly full, before its next ack.
+    pub fn report_space(&self, lacks_space: bool) {
+        self.0.lacks_space.store(lacks_space, SeqCst);
+    }
+
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.0.lacks_space.load(SeqCst)
     }
 
     /// Ends the link with [`LinkError::Stopped`].

@@ -15,7 +15,7 @@ use std::time::Duration;
 use idem_link::feeder::{Feeder, HEARTBEAT_EVERY};
 use idem_link::history::{Relation, compare, newest_epoch};
 use idem_link::{LinkError, Progress, SourceRole};
-use idem_protocol::repl::{Hello, Message};
+use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_wal::reader::LogTail;
 use idem_wal::storage::Storage;
@@ -185,13 +185,29 @@ impl<S: Storage> LogStream<S> {
     }
 }
 
-/// Opens the log where the stream begins. Also returns the reason if the replica must resync from `snapshot`.
+/// The primary's answer to a hello.
+pub enum Start<S: Storage> {
+    /// The replica gets the log from here on.
+    Stream {
+        /// The log at the start of the stream.
+        tail: LogTail<S>,
+        /// The reason why the replica must first resync from the snapshot.
+        full_resync: Option<String>,
+    },
+    /// The log does not have the replica's last record, and the replica must take no copy. The sender refuses with [`Refusal::Differs`].
+    ///
+    /// [`Refusal::Differs`]: idem_link::Refusal::Differs
+    Differs,
+}
+
+/// Opens the log where the stream begins. A full resync begins at `snapshot`.
 pub fn choose_start<S: Storage>(
     replica: &Hello,
     primary: &Hello,
+    role: &SourceRole,
     storage: &S,
     snapshot: Option<Lsn>,
-) -> io::Result<(LogTail<S>, Option<String>)> {
+) -> io::Result<Start<S>> {
     let end = replica.durable;
     let reason = match compare(replica, primary) {
         Relation::Empty => "the replica has no log".to_owned(),
@@ -200,14 +216,38 @@ pub fn choose_start<S: Storage>(
         Relation::Ahead(shared) => {
             format!("the primary is missing the replica's records from lsn {shared} to {end}")
         }
-        Relation::Prefix => match LogTail::open(storage, end) {
-            Ok((tail, crc)) if crc.is_none_or(|crc| crc == replica.durable_crc) => return Ok((tail, None)),
-            Ok(_) => format!("the records that end at lsn {end} differ"),
+        Relation::Prefix => match open_after(replica, storage) {
+            Ok(Some(tail)) => {
+                let full_resync = None;
+                return Ok(Start::Stream { tail, full_resync });
+            }
+            Ok(None) if *role == SourceRole::ClusterPrimary => {
+                format!("the records that end at lsn {end} differ")
+            }
+            // The replica cannot see this in the histories, and would take the offer of a copy for a sign that it is behind.
+            Ok(None) => return Ok(Start::Differs),
             // An error of the operating system, such as a lack of descriptors, says nothing about the replica's log.
             Err(error) if error.raw_os_error().is_some() => return Err(error),
             Err(error) => format!("the primary cannot continue at lsn {end}: {error}"),
         },
     };
+    if replica.kind == LinkKind::AheadReplica {
+        return Ok(Start::Differs);
+    }
     let (tail, _) = LogTail::open(storage, snapshot.unwrap_or(Lsn::ZERO))?;
-    Ok((tail, Some(reason)))
+    let full_resync = Some(reason);
+    Ok(Start::Stream { tail, full_resync })
+}
+
+/// Opens the log after the last record of `replica`. Returns `None` if the log has other bytes in the place of that record.
+fn open_after<S: Storage>(replica: &Hello, storage: &S) -> io::Result<Option<LogTail<S>>> {
+    match LogTail::open(storage, replica.durable) {
+        Ok((tail, Some(crc))) => Ok((crc == replica.durable_crc).then_some(tail)),
+        // The retained log begins exactly there, so only the histories show that it continues the replica's.
+        Ok((tail, None)) => Ok((replica.kind != LinkKind::AheadReplica).then_some(tail)),
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput && error.raw_os_error().is_none() => {
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
 }

@@ -33,6 +33,8 @@ pub struct Receiver {
     is_copying: bool,
     heard_at: Instant,
     last_ack: Option<(Progress, Instant)>,
+    /// The last [`Message::LacksSpace`].
+    lacks_space: bool,
 }
 
 impl Receiver {
@@ -52,6 +54,7 @@ impl Receiver {
             is_copying: false,
             heard_at: Instant::now(),
             last_ack: None,
+            lacks_space: false,
         })
     }
 
@@ -170,6 +173,10 @@ impl Receiver {
             && is_flushed
             && let Some(ack) = self.follower.ack(durable)
         {
+            let lacks_space = self.link.handle.lacks_space();
+            if std::mem::replace(&mut self.lacks_space, lacks_space) != lacks_space {
+                self.link.queue(&Message::LacksSpace(lacks_space));
+            }
             self.link.queue(&ack);
             let _ = self.link.flush();
             self.last_ack = Some((progress, Instant::now()));

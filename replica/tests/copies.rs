@@ -147,6 +147,7 @@ impl Primary {
         );
         let address = listener.local_addr().unwrap().to_string().parse().unwrap();
         let source = Source {
+            live_replicas: Vec::new(),
             storage: storage(&self.dir),
             hello: self.log.observer_hello(),
             snapshot: self.snapshot,
@@ -168,8 +169,7 @@ impl Primary {
 
     fn copy_as(&self, dir: &TempDir, local: Hello, segment_bytes: u64) -> Result<(), LinkError> {
         let (primary, dialer) = self.listen();
-        let mut receiver =
-            Receiver::connect(&primary, &dialer, Follower::new(local, true), LinkHandle::new()?)?;
+        let mut receiver = Receiver::connect(&primary, &dialer, Follower::new(local), LinkHandle::new()?)?;
         receiver.next_step()?;
         let params = CopyParams {
             primary,

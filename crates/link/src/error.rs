@@ -4,7 +4,7 @@ use std::io;
 
 use idem_protocol::repl::ReplError;
 use idem_protocol::results::FileId;
-use idem_protocol::{Address, ClusterId, Epoch, Lsn};
+use idem_protocol::{Address, ClusterId, Epoch, Lsn, NodeId};
 use idem_wal::recovery::OpenError;
 use idem_wal::{FatalError, WriteError};
 
@@ -33,10 +33,7 @@ pub enum LinkError {
         nodes: NodeList,
     },
     /// The primary has an unrelated log.
-    #[error(
-        "the primary belongs to cluster {primary}, but this data belongs to cluster {local}. The data is unchanged. \
-         Check the primary's address and directory. To use this data, send REPLICAOF NO ONE; to copy that primary, use an empty directory"
-    )]
+    #[error("the primary belongs to cluster {primary}, but this data belongs to cluster {local}")]
     OtherCluster {
         /// The primary's cluster.
         primary: ClusterId,
@@ -53,12 +50,23 @@ pub enum LinkError {
         /// The end of the replica's log.
         end: Lsn,
     },
+    /// The histories agree, but the primary's log does not have the replica's last record at this lsn. A primary that is reverted
+    /// with its memory writes such a log, because it continues its epoch from an earlier lsn.
+    #[error("the logs differ: the primary does not have the record that ends this log at lsn {0}")]
+    Differs(Lsn),
     /// The primary's history is bounded, and no longer reaches back to the replica's epoch. The replica is probably only behind.
-    #[error(
-        "this replica's epoch {0} is older than the primary's history, so the logs cannot be compared. The data is unchanged. \
-         To copy that primary, send REPLICAOF with its address"
-    )]
+    #[error("this replica's epoch {0} is older than the primary's history, so the logs cannot be compared")]
     OldEpoch(Epoch),
+    /// A second link has the id of a replica that still acknowledges.
+    #[error(
+        "another replica has the node id of {address}, and already follows this primary; one directory is a copy of the other"
+    )]
+    SameId {
+        /// The id.
+        node: NodeId,
+        /// The address of the second replica.
+        address: Address,
+    },
     /// The other node is not the primary that the cluster's register names.
     #[error("the other node is not the primary of epoch {0}")]
     Fenced(u64),
@@ -105,6 +113,11 @@ pub enum LinkError {
 }
 
 impl LinkError {
+    /// Whether a primary of the replica's own deployment has shown that it lacks records of the replica.
+    pub fn is_ahead(&self) -> bool {
+        matches!(self, LinkError::Ahead { .. } | LinkError::Differs(_))
+    }
+
     /// The other node was silent for too long.
     pub fn timeout(text: &'static str) -> LinkError {
         io::Error::new(io::ErrorKind::TimedOut, text).into()
@@ -149,6 +162,8 @@ pub enum Refusal {
     OlderFormat = 2,
     /// The text has the reason.
     Other = 3,
+    /// The log does not have the replica's last record.
+    Differs = 4,
 }
 
 /// Makes a peer's text safe for a log line or an INFO field.

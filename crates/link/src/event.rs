@@ -26,10 +26,16 @@ pub enum LinkEvent {
     },
     /// On the primary: the replica has sent an ack.
     Acknowledged(Progress),
+    /// On the primary: whether the replica's disk is nearly full.
+    LacksSpace(bool),
     /// On the primary: an observer has synced every record that a reply had revealed at this time.
     BackedUp(Instant),
     /// On the replica: the primary continues the local log.
     Following {
+        /// The primary's id.
+        node: NodeId,
+        /// The address by which the primary names itself, if it knows its host.
+        address: Option<Address>,
         /// The primary's epoch.
         epoch: Epoch,
         /// The end of the primary's log.
@@ -50,10 +56,13 @@ pub enum LinkEvent {
 impl LinkEvent {
     /// The report for [`FollowerStep::Continue`](crate::follower::FollowerStep::Continue) from `primary`.
     pub fn following(primary: &Hello) -> LinkEvent {
+        let (address, nodes) = NodeList::split(&primary.address);
         LinkEvent::Following {
+            node: primary.node,
+            address: address.parse().ok(),
             epoch: newest_epoch(primary),
             end: primary.durable,
-            nodes: NodeList::of(primary),
+            nodes,
         }
     }
 }

@@ -48,12 +48,17 @@ pub fn common_prefix(replica: &Hello, primary: &Hello) -> Option<Lsn> {
     })
 }
 
-/// Whether the primary's log has the replica's newest epoch, and has left it by a [recovery](HelloEpoch::is_recovery).
+/// Whether the primary's log has left the last epoch that both logs have by a [recovery](HelloEpoch::is_recovery).
 ///
-/// The nonce identifies the epoch, so the cluster ids may differ, as they do after a restore.
+/// The nonce identifies an epoch, so the cluster ids may differ, as they do after a restore. That epoch must then be the replica's
+/// newest one, or the restore has chosen an old state. With one id, the replica may have followed a replaced primary that restarted.
 pub fn is_recovered_from(replica: &Hello, primary: &Hello) -> bool {
-    let is_left = |pair: &[HelloEpoch]| replica.history.last() == Some(&pair[0]) && pair[1].is_recovery;
-    primary.history.windows(2).any(is_left)
+    let is_shared = |epoch: &HelloEpoch| replica.history.contains(epoch);
+    let last_shared = primary.history.iter().rposition(is_shared);
+    let Some([shared, next, ..]) = last_shared.map(|index| &primary.history[index..]) else {
+        return false;
+    };
+    next.is_recovery && (replica.cluster == primary.cluster || replica.history.last() == Some(shared))
 }
 
 /// Fails if the primary lacks any of the replica's records below `committed`.

@@ -32,4 +32,4 @@ pub use follower::Fence;
 pub use inbox::Inbox;
 pub use node_list::NodeList;
 pub use progress::Progress;
-pub use reconnect::reconnect_delay;
+pub use reconnect::{reconnect_delay, recopy_delay};

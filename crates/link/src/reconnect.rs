@@ -7,11 +7,14 @@ use idem_protocol::Address;
 use crate::error::LinkError;
 use crate::node_list::NodeList;
 
-/// A search needs several attempts, so a long back-off would multiply.
-const SEARCH_DELAY_MAX: Duration = Duration::from_secs(1);
-
-/// The delay before the next attempt when the link has been down for `down_for`: 100 ms at first, at most 30 s.
+/// The delay before the next attempt when the link has been down for `down_for`: 100 ms at first, and at most one second,
+/// because a primary with `sync-replicas` refuses commands until its replica is back.
 pub fn reconnect_delay(down_for: Duration) -> Duration {
+    recopy_delay(down_for).min(Duration::from_secs(1))
+}
+
+/// The delay after a failed copy, which is expensive to repeat: 100 ms at first, at most 30 s.
+pub fn recopy_delay(down_for: Duration) -> Duration {
     (down_for / 10).clamp(Duration::from_millis(100), Duration::from_secs(30))
 }
 
@@ -28,16 +31,6 @@ impl NodeList {
             }
         }
         self.after(failed).unwrap_or(failed).clone()
-    }
-
-    /// Like [`reconnect_delay`], but at most one second in a cluster.
-    pub fn retry_delay(&self, down_for: Duration) -> Duration {
-        let delay = reconnect_delay(down_for);
-        if self.is_empty() {
-            delay
-        } else {
-            delay.min(SEARCH_DELAY_MAX)
-        }
     }
 }
 

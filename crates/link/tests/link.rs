@@ -89,7 +89,7 @@ fn a_replica_follows_only_a_primary_with_its_own_format() {
             ..primary.clone()
         };
         let wire = stream(&replica, &primary, &bytes[own.len()..], 100);
-        let (records, error) = feed(&mut Follower::new(replica.clone(), false), &wire);
+        let (records, error) = feed(&mut Follower::new(replica.clone()), &wire);
         match error {
             None => assert!(
                 format == FORMAT_VERSION && records == bytes[own.len()..],
@@ -118,7 +118,7 @@ fn a_replica_continues_exactly_when_its_bytes_are_a_prefix() {
             );
             // The follower reaches the same result if the primary claims that it can continue.
             let (_, error) = feed(
-                &mut Follower::new(replica.clone(), true),
+                &mut Follower::new(replica.clone()),
                 &stream(replica, primary, &[], 1),
             );
             assert_eq!(error.is_none(), bytes.starts_with(own));
@@ -126,46 +126,40 @@ fn a_replica_continues_exactly_when_its_bytes_are_a_prefix() {
     }
 }
 
+/// Every pair of short logs, in one deployment and in two, with a replica that has been ahead and one that has not.
 #[test]
-fn full_resync_needs_permission_when_it_would_discard_records() {
-    #[derive(Debug, PartialEq)]
-    enum Accepted {
-        Always,
-        WithPermission,
-        Never,
+fn a_copy_replaces_only_a_log_without_records_or_one_that_is_merely_behind() {
+    let mut scripts = vec!["a".to_owned()];
+    for index in 0..13 {
+        scripts.extend(["a", "b", "w"].map(|letter| scripts[index].clone() + letter));
     }
-    let (same_cluster, other_cluster) = (ClusterId([0; 16]), ClusterId([1; 16]));
-    for (replica, primary, cluster, expected) in [
-        ("", "aw", other_cluster, Accepted::Always),
-        ("bb", "aw", other_cluster, Accepted::Always),
-        ("bw", "a", other_cluster, Accepted::Never),
-        ("aww", "awa", same_cluster, Accepted::WithPermission),
-        ("awb", "aww", same_cluster, Accepted::WithPermission),
-        ("awb", "awa", same_cluster, Accepted::WithPermission),
-    ] {
-        let hello = Hello {
-            cluster,
-            ..log(primary).0
-        };
-        let wire = encode(&[
-            Message::Hello(hello),
-            Message::FullResync {
-                reason: String::new(),
-            },
-        ]);
-        let accepts = |has_permission| {
-            let mut follower = Follower::new(log(replica).0, has_permission);
-            let accepted = feed(&mut follower, &wire).1.is_none();
-            assert_eq!(follower.ack(Lsn::ZERO).is_some(), accepted);
-            accepted
-        };
-        let accepted = match (accepts(false), accepts(true)) {
-            (true, true) => Accepted::Always,
-            (false, true) => Accepted::WithPermission,
-            (false, false) => Accepted::Never,
-            (true, false) => panic!("the permission prevents the resync of {replica} from {primary}"),
-        };
-        assert_eq!(accepted, expected, "{replica} from {primary}");
+    let reason = String::new();
+    let offer = Message::FullResync { reason };
+    for (replica, primary) in scripts
+        .iter()
+        .flat_map(|one| scripts.iter().map(move |other| (one, other)))
+    {
+        for (kind, cluster) in [0, 1].into_iter().flat_map(|id| {
+            [LinkKind::Replica, LinkKind::AheadReplica].map(|kind| (kind, ClusterId([id; 16])))
+        }) {
+            let hello = Hello {
+                cluster,
+                ..log(primary).0
+            };
+            let mut follower = Follower::new(Hello {
+                kind,
+                ..log(replica).0
+            });
+            let error = feed(&mut follower, &encode(&[Message::Hello(hello), offer.clone()])).1;
+            let is_behind = primary.starts_with(replica) && cluster == ClusterId::default();
+            let may_copy = !replica.contains('w') || (is_behind && kind == LinkKind::Replica);
+            assert_eq!(
+                error.is_none(),
+                may_copy,
+                "{kind:?} {replica} from {primary}: {error:?}"
+            );
+            assert_eq!(follower.ack(Lsn::ZERO).is_some(), may_copy);
+        }
     }
 }
 
@@ -180,9 +174,8 @@ fn an_epoch_that_the_primary_has_dropped_from_its_history_is_not_ahead() {
             reason: String::new(),
         },
     ]);
-    let error = |permission| feed(&mut Follower::new(log("aw").0, permission), &wire).1;
-    assert!(matches!(error(false), Some(LinkError::OldEpoch(_))));
-    assert!(error(true).is_none());
+    let error = feed(&mut Follower::new(log("aw").0), &wire).1.unwrap();
+    assert!(matches!(error, LinkError::OldEpoch(_)) && !error.is_ahead());
 }
 
 #[test]
@@ -190,7 +183,7 @@ fn a_cut_or_a_flipped_bit_at_any_byte_yields_only_whole_records() {
     let ((replica, own), (primary, bytes)) = (log("aw"), log("awwbww"));
     let missing = &bytes[own.len()..];
     let check = |wire: &[u8]| {
-        let (records, _) = feed(&mut Follower::new(replica.clone(), false), wire);
+        let (records, _) = feed(&mut Follower::new(replica.clone()), wire);
         assert!(missing.starts_with(&records));
         assert!(records == missing || scan::records(missing).any(|(at, _)| at == records.len()));
         records.len()
@@ -229,7 +222,7 @@ fn valid_checksums_do_not_excuse_a_wrong_lsn_time_or_epoch() {
         (of(&log("awb").1[own.len()..]), "not in the primary's history"),
         ([of(&[]), encode(&[old_epoch])].concat(), "expected epoch"),
     ] {
-        let error = feed(&mut Follower::new(replica.clone(), false), &wire)
+        let error = feed(&mut Follower::new(replica.clone()), &wire)
             .1
             .unwrap()
             .to_string();
@@ -334,7 +327,7 @@ fn a_cluster_node_truncates_at_the_common_prefix_only_for_an_acting_primary() {
 }
 
 #[test]
-fn an_external_replica_trusts_only_a_later_epoch_and_only_its_own_cluster() {
+fn an_external_replica_keeps_its_records_and_trusts_only_its_own_cluster() {
     let outcome = |script, address: &str, cluster, message: &Message<'_>| {
         let primary = Hello {
             address: address.to_owned(),
@@ -342,14 +335,13 @@ fn an_external_replica_trusts_only_a_later_epoch_and_only_its_own_cluster() {
             ..log(script).0
         };
         let wire = encode(&[Message::Hello(primary), message.clone()]);
-        feed(&mut Follower::new(log("aaw").0, false), &wire).1
+        feed(&mut Follower::new(log("aaw").0), &wire).1
     };
     let (single, listing) = ("a:1", "a:1,a:1,b:1,c:1");
     let full_resync = Message::FullResync {
         reason: String::new(),
     };
-    assert!(outcome("bbb", listing, 0, &full_resync).is_none());
-    for (script, address) in [("bbb", single), ("a", listing), ("ab", listing)] {
+    for (script, address) in [("bbb", single), ("bbb", listing), ("a", listing), ("ab", listing)] {
         let error = outcome(script, address, 0, &full_resync);
         assert!(matches!(error, Some(LinkError::Ahead { .. })), "{script}");
     }

@@ -9,7 +9,7 @@ use idem_link::{LinkError, Refusal, SourceRole};
 use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::results::FileId;
 use idem_protocol::wal::snapshot_name;
-use idem_protocol::{Lsn, UnixMs};
+use idem_protocol::{Lsn, NodeId, UnixMs};
 use idem_wal::results;
 use idem_wal::retention::{Pin, Pins};
 use idem_wal::storage::durable::list_lsns;
@@ -36,6 +36,8 @@ pub struct Source {
     pub repairable: BTreeSet<FileId>,
     /// Takes each result file that a copy finds damaged or missing. The owner must ignore a dead file.
     pub on_damage: Box<dyn Fn(FileId) + Send>,
+    /// The replicas that still acknowledge on another link. A second link with one of these ids is refused.
+    pub live_replicas: Vec<NodeId>,
     /// The node's role on this link.
     pub role: SourceRole,
     /// The server's clock.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use idem_link::feeder::HEARTBEAT_EVERY;
 use idem_link::history::newest_epoch;
-use idem_link::{LinkError, LinkEvent, Progress};
+use idem_link::{LinkError, LinkEvent, Progress, Refusal};
 use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::snapshot_name;
@@ -25,7 +25,7 @@ use self::handshake::{cannot_start, exchange_hellos, pin_copy, unreadable};
 use crate::direct::DirectSender;
 use crate::download::BATCH_FILES;
 use crate::link::{Input, Link, LinkHandle};
-use crate::log_stream::{LogStream, choose_start};
+use crate::log_stream::{LogStream, Start, choose_start};
 use crate::repair;
 
 pub use self::handshake::Source;
@@ -54,20 +54,39 @@ pub fn serve(
     if replica.kind == LinkKind::Repair {
         return repair::answer(link, &source.storage);
     }
-    let (tail, full_resync) = choose_start(&replica, &source.hello, &source.storage, source.snapshot)
-        .map_err(|error| cannot_start(&mut link, source, &error))?;
+    // A refusal below releases the pin of an earlier copy.
+    let name = format!("{peer} {}", replica.address);
+    let mut pin = source.pins.resume(&name);
+    let start = choose_start(
+        &replica,
+        &source.hello,
+        &source.role,
+        &source.storage,
+        source.snapshot,
+    )
+    .map_err(|error| cannot_start(&mut link, source, &error))?;
+    let Start::Stream { tail, full_resync } = start else {
+        let text = format!(
+            "this log does not have the replica's record that ends at lsn {}",
+            replica.durable
+        );
+        link.refuse(Refusal::Differs, text.clone(), String::new());
+        return Err(LinkError::Rejected(text));
+    };
     let is_copying = full_resync.is_some();
     let mut joined = None;
-    if replica.kind == LinkKind::Replica {
+    if matches!(replica.kind, LinkKind::Replica | LinkKind::AheadReplica) {
+        let (node, address) = (replica.node, client_address(&replica, peer)?);
+        if source.live_replicas.contains(&node) {
+            return Err(link.fail(LinkError::SameId { node, address }));
+        }
         joined = Some(LinkEvent::Joined {
-            node: replica.node,
-            address: client_address(&replica, peer)?,
+            node,
+            address,
             is_copying,
             had_log: !replica.history.is_empty(),
         });
     }
-    let name = format!("{peer} {}", replica.address);
-    let mut pin = source.pins.resume(&name);
     if is_copying {
         // This also releases the pin of an earlier copy.
         pin = Some(pin_copy(source));
@@ -125,7 +144,7 @@ struct Sender<'a> {
     source: &'a Source,
     stream: LogStream<DiskStorage>,
     began: Instant,
-    /// Reported with the first ack. A replica that refuses this primary never joins.
+    /// Reported with the replica's first answer. A replica that refuses this primary never joins.
     joined: Option<LinkEvent>,
     /// Only the link of an observer has a goal.
     backup_goal: Option<BackupGoal>,
@@ -316,6 +335,10 @@ impl Sender<'_> {
         while let Some(message) = self.link.next_message()? {
             match message {
                 Message::WantFile(id) if self.requests.len() < BATCH_FILES => self.requests.push_back(id),
+                Message::LacksSpace(lacks_space) => {
+                    self.report_joined();
+                    (self.events)(LinkEvent::LacksSpace(lacks_space));
+                }
                 message => newest = Some(self.stream.receive(&message, now)?),
             }
         }
@@ -325,12 +348,16 @@ impl Sender<'_> {
         self.stream.check_timeout(now)
     }
 
+    fn report_joined(&mut self) {
+        if let Some(joined) = self.joined.take() {
+            (self.events)(joined);
+        }
+    }
+
     fn report(&mut self, progress: Progress) {
         match self.backup_goal {
             None => {
-                if let Some(joined) = self.joined.take() {
-                    (self.events)(joined);
-                }
+                self.report_joined();
                 (self.events)(LinkEvent::Acknowledged(progress));
             }
             Some(goal) if progress.lsn >= goal.lsn && goal.set_at.elapsed() >= BACKUP_REPORT_EVERY => {

@@ -6,6 +6,19 @@
 //! ```
 //!
 //! The follower does not trust the primary's choice. It compares the histories itself before it continues or resyncs.
+//!
+//! # When a copy may replace the log
+//!
+//! Outside a cluster, nothing says which of two logs is the right one, and clients may have seen any record of the replica. A copy
+//! therefore replaces a log with records only if that log is merely behind what the primary has retained. No command changes
+//! that. An operator who wants to discard the records starts the replica on an empty directory.
+//!
+//! Two checks show that a log is only behind. The histories must agree, which the follower checks. And the primary must not find
+//! another record at the end of the replica's log, which it reports with [`Refusal::Differs`]. The second check is needed because
+//! a primary that was reverted with its memory continues its epoch. Its history agrees again as soon as its log is the longer one.
+//!
+//! Retention ends that second check, so a log that has differed would later look like one that is behind. A replica therefore
+//! stores that it has been ahead, and connects as an [`AheadReplica`](LinkKind::AheadReplica) until a primary has its last record.
 
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
 use idem_protocol::results::FileId;
@@ -78,7 +91,6 @@ pub struct Follower {
     local: Hello,
     /// The primary's hello, or a copy of `local` until it arrives.
     primary: Hello,
-    may_resync: bool,
     fence: Option<Fence>,
     can_truncate: bool,
     committed: Lsn,
@@ -94,12 +106,11 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// `local` describes the replica's log. `may_resync` allows a new copy from a primary that lacks some of its records.
-    pub fn new(local: Hello, may_resync: bool) -> Follower {
+    /// `local` describes the replica's log.
+    pub fn new(local: Hello) -> Follower {
         Follower {
             primary: local.clone(),
             local,
-            may_resync,
             fence: None,
             can_truncate: false,
             committed: Lsn::ZERO,
@@ -119,7 +130,7 @@ impl Follower {
             fence: Some(fence),
             can_truncate,
             committed,
-            ..Follower::new(local, true)
+            ..Follower::new(local)
         }
     }
 
@@ -128,7 +139,7 @@ impl Follower {
         local.kind = LinkKind::Repair;
         Follower {
             phase: Phase::Repair,
-            ..Follower::new(local, false)
+            ..Follower::new(local)
         }
     }
 
@@ -209,6 +220,11 @@ impl Follower {
                 },
             ) if code == Refusal::NotPrimary as u8 => {
                 return Err(self.redirection(sanitize(&text), &primary_address));
+            }
+            (Phase::Choice, Message::Refuse { code, .. }) if code == Refusal::Differs as u8 => {
+                // The histories may show more exactly what the primary lacks.
+                self.check_resync()?;
+                return Err(LinkError::Differs(self.local.durable));
             }
             (_, Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
             (Phase::Hello, Message::Hello(hello)) if hello.format != FORMAT_VERSION => {
@@ -302,33 +318,30 @@ impl Follower {
         }
     }
 
-    /// Whether the primary leads a cluster in a later epoch. It then has every acknowledged record, even if its bounded
-    /// history no longer lists the local epoch.
-    fn is_cluster_ahead(&self) -> bool {
-        !NodeList::of(&self.primary).is_empty()
-            && newest_epoch(&self.primary).number > newest_epoch(&self.local).number
-    }
-
-    /// An empty, foreign or outdated primary must not replace client data.
+    /// Decides whether a copy may replace the local log. The module's documentation has the reasons.
     fn check_resync(&self) -> Result<(), LinkError> {
-        if !has_client_records(&self.local) {
+        let (local, primary) = (&self.local, &self.primary);
+        if !has_client_records(local) {
             return Ok(());
         }
-        let may_lose_records = self.may_resync || self.is_cluster_ahead();
-        match compare(&self.local, &self.primary) {
+        match compare(local, primary) {
             Relation::OtherCluster => Err(LinkError::OtherCluster {
-                primary: self.primary.cluster,
-                local: self.local.cluster,
+                primary: primary.cluster,
+                local: local.cluster,
             }),
-            _ if may_lose_records => Ok(()),
-            Relation::UnknownEpoch if is_before_history(&self.local, &self.primary) => {
-                Err(LinkError::OldEpoch(newest_epoch(&self.local)))
+            // The register has chosen this primary, and `check_committed` protects the records that clients have seen.
+            _ if self.fence.is_some() => Ok(()),
+            Relation::Prefix if local.kind == LinkKind::AheadReplica => {
+                Err(LinkError::Differs(local.durable))
+            }
+            Relation::Prefix | Relation::Empty => Ok(()),
+            Relation::UnknownEpoch if is_before_history(local, primary) => {
+                Err(LinkError::OldEpoch(newest_epoch(local)))
             }
             Relation::UnknownEpoch | Relation::Ahead(_) => Err(LinkError::Ahead {
-                shared: common_prefix(&self.local, &self.primary).unwrap_or_default(),
-                end: self.local.durable,
+                shared: common_prefix(local, primary).unwrap_or_default(),
+                end: local.durable,
             }),
-            _ => Ok(()),
         }
     }
 

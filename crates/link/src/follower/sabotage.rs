@@ -36,8 +36,8 @@ impl SabotagedFollower {
     }
 
     /// See [`Follower::new`].
-    pub fn new(local: Hello, may_resync: bool) -> SabotagedFollower {
-        SabotagedFollower::wrap(Follower::new(local, may_resync))
+    pub fn new(local: Hello) -> SabotagedFollower {
+        SabotagedFollower::wrap(Follower::new(local))
     }
 
     /// See [`Follower::in_cluster`].
