@@ -41,8 +41,8 @@ pub struct Inputs {
     pub is_stopping: bool,
     /// No failover can undo the local log below this lsn. It is the maximum outside a cluster.
     pub committed: Lsn,
-    /// The node is a member of a cluster, so its primary's replies wait for it.
-    pub is_member: bool,
+    /// The primary's replies wait for this node: it is a member of a cluster, or a replica that `sync-replicas` counts.
+    pub is_awaited: bool,
     /// The node is a replica with a link, so `time` is the time of its primary.
     pub has_primary: bool,
     /// Replicas follow this node.

@@ -36,9 +36,9 @@ impl<L> Turn<'_, L> {
         !(self.node.is_replica() || self.inputs.is_paused || self.inputs.is_stopping)
     }
 
-    /// A member always reads, because its primary's completions wait for it.
+    /// An awaited replica always reads, because its primary's completions wait for it.
     pub(crate) fn may_stop_reading(&self, space: Space) -> bool {
-        space == Space::Short && self.node.is_replica() && !self.inputs.is_member
+        space == Space::Short && self.node.is_replica() && !self.inputs.is_awaited
     }
 
     pub(crate) fn span_has_items(&self) -> bool {

@@ -7,17 +7,17 @@ use idem_protocol::horizon::HorizonCause;
 /// An update of the control file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlChange {
-    /// REPLICAOF. The text is the primary's address with the known voters. Naming a primary also permits a full resync.
+    /// REPLICAOF, or new voters of the followed cluster. The text is the primary's address with the known voters.
     ReplicaOf(Option<String>),
     /// `REPLICAOF NO ONE AT`. Unlike any other promotion, it makes no horizon due.
     LosslessPromotion,
-    /// The voters of the followed cluster have changed. The text has the same form.
-    PrimaryAddress(String),
     /// The node belongs to a cluster.
     ClusterRole,
     /// The node knows of this epoch.
     Epoch(Epoch),
-    /// The replica follows this epoch, which uses up the permission for a full resync.
+    /// The replica has met a primary that lacks some of its records.
+    Ahead,
+    /// The replica follows this epoch, so it is no longer ahead.
     Following {
         /// The primary's epoch.
         epoch: Epoch,
@@ -34,21 +34,21 @@ impl ControlChange {
     /// Changes `control`.
     pub fn apply(&self, control: &mut Control) {
         match self {
-            ControlChange::ReplicaOf(primary) => {
-                if primary.is_none() && control.role == Role::Replica {
+            ControlChange::ReplicaOf(Some(field)) => {
+                control.role = Role::Replica;
+                control.primary_address.clone_from(field);
+            }
+            ControlChange::ReplicaOf(None) => {
+                if control.role == Role::Replica {
                     control.horizon_due = Some(HorizonCause::Promotion);
                 }
-                (control.role, control.pending_change) = match primary {
-                    Some(_) => (Role::Replica, PendingChange::Resync),
-                    None => (Role::Primary, PendingChange::None),
-                };
-                control.primary_address = primary.clone().unwrap_or_default();
+                ControlChange::LosslessPromotion.apply(control);
             }
             ControlChange::LosslessPromotion => {
                 (control.role, control.pending_change) = (Role::Primary, PendingChange::None);
                 control.primary_address.clear();
             }
-            ControlChange::PrimaryAddress(field) => control.primary_address.clone_from(field),
+            ControlChange::Ahead => control.pending_change = PendingChange::Ahead,
             ControlChange::ClusterRole => {
                 control.role = Role::ClusterNode;
                 control.primary_address = String::new();

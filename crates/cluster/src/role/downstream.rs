@@ -1,4 +1,8 @@
 //! The incoming links of a node, and the replicas on them.
+//!
+//! A node id names one directory, so a second link with a replica's id normally means that the first one is half open. But a copy
+//! of the directory has the same id. If each link displaced the other, acknowledged records would be spread over two disks, and
+//! neither could be promoted. A replica therefore keeps its link for as long as it acknowledges.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,6 +13,12 @@ use idem_protocol::{Address, Lsn, NodeId};
 use super::effect::{Effect, Level};
 use super::event::LinkId;
 use super::local::Local;
+
+/// A replica acknowledges ten times a second, also while it is idle. After this much silence, a new link may replace its link.
+const LIVE_FOR: Duration = Duration::from_secs(1);
+
+/// A refused replica tries again every second, so it is gone after this much silence.
+const REFUSED_FOR: Duration = Duration::from_secs(3);
 
 /// One connected replica. Observers such as `walctl fetch` are not replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +33,8 @@ pub struct ConnectedReplica {
     pub durable: Lsn,
     /// The monotonic time of its last ack.
     pub last_contact: Duration,
+    /// Its disk is nearly full. A node of the cluster reports that in its status instead.
+    pub lacks_space: bool,
 }
 
 /// The other end of an incoming link.
@@ -43,6 +55,8 @@ pub(super) struct Link {
     /// Present from the first ack on.
     pub(super) replica: Option<ConnectedReplica>,
     position: Progress,
+    /// The last server that was refused because it has this replica's id, and the time of that refusal.
+    refused_copy: Option<(Address, Duration)>,
 }
 
 #[derive(Debug, Default)]
@@ -50,6 +64,8 @@ pub(super) struct Downstream {
     links: BTreeMap<LinkId, Link>,
     /// The replicas whose links have closed since [`Downstream::take_disconnected`].
     disconnected: Vec<NodeId>,
+    /// A replica has joined in the present epoch.
+    pub(super) has_had_replica: bool,
 }
 
 impl Downstream {
@@ -66,11 +82,31 @@ impl Downstream {
         self.links.values().filter_map(|link| link.replica.as_ref())
     }
 
+    /// A data node of the cluster is not listed. The register knows its id, and each of its links replaces the previous one.
+    pub(super) fn live_replicas(&self, local: &Local) -> impl Iterator<Item = NodeId> {
+        let external = self
+            .links
+            .values()
+            .filter(|link| matches!(link.peer, Peer::External { .. }));
+        external
+            .filter_map(|link| link.replica.as_ref())
+            .filter(|replica| local.since(replica.last_contact) < LIVE_FOR)
+            .map(|replica| replica.node)
+    }
+
+    pub(super) fn refused_copies(&self, local: &Local) -> impl Iterator<Item = (&Address, &Address)> {
+        self.links.values().filter_map(|link| {
+            let (copy, refused_at) = link.refused_copy.as_ref()?;
+            (local.since(*refused_at) < REFUSED_FOR).then_some((&link.replica.as_ref()?.address, copy))
+        })
+    }
+
     pub(super) fn insert(&mut self, id: LinkId, peer: Peer) {
         let link = Link {
             peer,
             replica: None,
             position: Progress::default(),
+            refused_copy: None,
         };
         let replaced = self.links.insert(id, link);
         assert!(replaced.is_none(), "a link id is used once");
@@ -141,9 +177,11 @@ impl Downstream {
                     is_copying,
                     durable: Lsn::ZERO,
                     last_contact: local.inputs.now,
+                    lacks_space: false,
                 };
                 self.join(id, replica, local);
             }
+            LinkEvent::LacksSpace(lacks_space) => link.replica.as_mut()?.lacks_space = lacks_space,
             LinkEvent::Ended(error) => self.end(id, &error, local),
             // A backup affects no role.
             LinkEvent::BackedUp(_) => {}
@@ -154,16 +192,10 @@ impl Downstream {
 
     fn join(&mut self, id: LinkId, replica: ConnectedReplica, local: &mut Local) {
         let node = replica.node;
-        let address = &replica.address;
-        if let Some(twin) = self
-            .replicas()
-            .find(|old| old.node == node && old.address != *address)
-        {
-            let text = format!(
-                "replicas {} and {address} have the same node id; if one is a copy of the other, give it an empty directory",
-                twin.address
-            );
-            local.emit(Effect::LogLink(Level::Warn, text));
+        // The handshake has checked this too, but two servers can connect at the same moment.
+        if self.live_replicas(local).any(|live| live == node) {
+            let address = replica.address;
+            return self.end(id, &LinkError::SameId { node, address }, local);
         }
         // The previous link may be half open, and no disk may count twice.
         self.close("it has connected again", local, |old| {
@@ -174,7 +206,11 @@ impl Downstream {
         } else {
             "continues its log"
         };
-        local.emit(Effect::LogLink(Level::Info, format!("replica {address} {plan}")));
+        local.emit(Effect::LogLink(
+            Level::Info,
+            format!("replica {} {plan}", replica.address),
+        ));
+        self.has_had_replica = true;
         if let Some(link) = self.links.get_mut(&id) {
             link.replica = Some(replica);
         }
@@ -184,7 +220,14 @@ impl Downstream {
         let replica = self.links.remove(&id).and_then(|link| link.replica);
         self.disconnected
             .extend(replica.as_ref().map(|replica| replica.node));
+        if let LinkError::SameId { node, address } = error {
+            let is_original = |link: &&mut Link| link.replica.as_ref().is_some_and(|old| old.node == *node);
+            if let Some(original) = self.links.values_mut().find(is_original) {
+                original.refused_copy = Some((address.clone(), local.inputs.now));
+            }
+        }
         let (level, text) = match (replica, error) {
+            (_, LinkError::SameId { .. }) => (Level::Warn, format!("refusing a replica: {error}")),
             (_, LinkError::Disk(_)) => (
                 Level::Error,
                 format!(

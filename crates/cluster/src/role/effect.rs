@@ -3,7 +3,7 @@
 use idem_link::follower::Follower;
 use idem_link::{Fence, NodeList, Progress, SourceRole};
 use idem_protocol::horizon::HorizonCause;
-use idem_protocol::repl::Hello;
+use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{Address, ClusterId, Lsn, UnixMs};
 
 use super::control_change::ControlChange;
@@ -34,7 +34,7 @@ pub enum Effect {
     },
     /// Reject writes. Replies no longer wait for other nodes.
     Demote,
-    /// Whether the primary rejects all writes except completions, because a member lacks disk space.
+    /// Whether the primary rejects all writes except completions, because a member or a counted replica lacks disk space.
     LimitWrites(bool),
     /// Make the finished copy of this link replace the log at the next start. Then send
     /// [`Event::CopyCommitted`](super::Event::CopyCommitted), or report that the link has ended.
@@ -66,6 +66,8 @@ pub enum Effect {
     /// Let a link to a replica send up to this position, or let the link to the primary acknowledge it.
     /// A data node of a cluster may get any record, so the driver can send to it earlier.
     Advance(LinkId, Progress),
+    /// Tell the primary on this link whether the local disk is nearly full.
+    ReportSpace(LinkId, bool),
     /// Close a link, and discard its waiting records or its copy. It must send no further ack.
     Close(LinkId),
 
@@ -141,8 +143,8 @@ pub enum Announcement {
 pub enum Terms {
     /// A replica that REPLICAOF controls.
     Replica {
-        /// A primary that lacks some of the local records may replace the log.
-        may_resync: bool,
+        /// The replica has met a primary that lacks some of its records, and has followed no primary since.
+        is_ahead: bool,
     },
     /// A cluster node.
     ClusterNode {
@@ -161,7 +163,11 @@ impl Terms {
     /// The follower for the log that `local` describes.
     pub fn follower(self, local: Hello) -> Follower {
         match self {
-            Terms::Replica { may_resync } => Follower::new(local, may_resync),
+            Terms::Replica { is_ahead: false } => Follower::new(local),
+            Terms::Replica { is_ahead: true } => Follower::new(Hello {
+                kind: LinkKind::AheadReplica,
+                ..local
+            }),
             Terms::ClusterNode {
                 fence,
                 can_truncate,

@@ -31,6 +31,8 @@ pub(super) struct Local {
     /// The node has neither followed nor been a primary since its start, so its clock rests on this machine alone.
     pub(super) doubts_clock: bool,
     pub(super) floor: Floor,
+    /// The last [`Effect::LimitWrites`].
+    limits_writes: bool,
     /// The value in the control file.
     clock_offset_ms: i64,
     offset_retry_at: Duration,
@@ -109,6 +111,25 @@ impl Local {
         }
     }
 
+    /// Keeps the remaining disk space of the nodes that replies wait for, the `others`, for completions.
+    pub(super) fn limit_writes(&mut self, limits_writes: bool, others: &str) {
+        if std::mem::replace(&mut self.limits_writes, limits_writes) == limits_writes {
+            return;
+        }
+        self.emit(Effect::LimitWrites(limits_writes));
+        if limits_writes {
+            let text = format!(
+                "too few {others} have free disk space; writes other than COMPLETE, ABORT and a limited number of EXTENDs get MISCONF"
+            );
+            self.log(Level::Error, text);
+        } else {
+            self.log(
+                Level::Info,
+                format!("the {others}' disk space no longer limits writes"),
+            );
+        }
+    }
+
     /// Keeps the stored floor current. No failover can truncate the local log below `committed`.
     pub(super) fn raise_floor(&mut self, committed: Lsn) {
         let lsn = committed.min(self.inputs.log.synced);
@@ -141,7 +162,7 @@ impl Local {
                 self.offset_retry_at = self.inputs.now + OFFSET_RETRY_AFTER;
                 self.log(Level::Error, format!("cannot store the clock offset: {error}; retrying"));
             }
-            (ControlChange::PrimaryAddress(_), Err(error)) => self.log(
+            (ControlChange::ReplicaOf(_), Err(error)) => self.log(
                 Level::Error,
                 format!("cannot store the addresses of the cluster: {error}; repeat REPLICAOF before the next restart"),
             ),

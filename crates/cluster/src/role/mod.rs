@@ -22,6 +22,7 @@ mod announcer;
 mod changes;
 mod cluster_node;
 mod control_change;
+mod discovery;
 mod downstream;
 mod effect;
 mod event;
@@ -45,6 +46,8 @@ pub use self::cluster_node::{
     Access, Admission, ClusterSettings, ClusterState, NodeRow, NodeState, Overview,
 };
 pub use self::control_change::ControlChange;
+pub use self::discovery::Listing;
+use self::discovery::PairDiscovery;
 pub use self::downstream::ConnectedReplica;
 use self::downstream::{Downstream, Peer};
 pub use self::effect::{Announcement, Effect, Level, Stranding, Terms};
@@ -52,7 +55,7 @@ pub use self::event::{Change, Event, Inputs, LinkId};
 use self::local::Local;
 pub use self::queries::LINKS_MAX;
 use self::sync_replicas::SyncReplicas;
-pub use self::upstream::{Ahead, LinkState, Upstream};
+pub use self::upstream::{LinkState, Upstream};
 
 #[derive(Debug)]
 enum Role {
@@ -77,6 +80,7 @@ impl Default for Role {
 pub struct RoleMachine {
     role: Role,
     downstream: Downstream,
+    discovery: Option<PairDiscovery>,
     local: Local,
 }
 
@@ -95,11 +99,11 @@ impl RoleMachine {
             (Some(settings), _) => Role::ClusterNode(Box::new(ClusterNode::new(settings, control, now))),
             (None, control::Role::Replica) => {
                 let (address, nodes) = NodeList::split(&control.primary_address);
-                let may_resync = control.pending_change == PendingChange::Resync;
+                let is_ahead = control.pending_change == PendingChange::Ahead;
                 Role::Replica(Box::new(Upstream::new(
                     address.parse()?,
                     nodes,
-                    Terms::Replica { may_resync },
+                    Terms::Replica { is_ahead },
                     now,
                 )))
             }
@@ -113,6 +117,7 @@ impl RoleMachine {
         Ok(RoleMachine {
             role,
             downstream: Downstream::default(),
+            discovery: None,
             local,
         })
     }
@@ -140,9 +145,7 @@ impl RoleMachine {
             Event::LoginChanged => self.with_upstream(|upstream, _| upstream.retry_now()),
             Event::Stored(change, result) => {
                 self.local.stored(&change, &result);
-                if let ControlChange::Following { .. } = change {
-                    self.with_upstream(|upstream, local| upstream.stored(result, local));
-                }
+                self.with_upstream(|upstream, local| upstream.stored(&change, result, local));
             }
             Event::FloorStored(result) => self.local.floor_stored(result),
             Event::CopyCommitted(end) => {
@@ -254,6 +257,15 @@ impl RoleMachine {
                 horizon_due: local.horizon_due,
             }),
         }
+        if !self.is_cluster_node() {
+            self.update_write_limit();
+            self.tick_discovery();
+        }
+    }
+
+    fn update_write_limit(&mut self) {
+        let lacks_space = self.replicas_lack_space();
+        self.local.limit_writes(lacks_space, "replicas");
     }
 
     /// Puts the option `sync-replicas` into effect. It has no effect on any other role than a primary outside a cluster.
@@ -266,6 +278,7 @@ impl RoleMachine {
         } else if sync.take().is_some() {
             self.local.emit(Effect::ReleaseReplies(Lsn::MAX));
         }
+        self.update_write_limit();
     }
 
     fn epoch_started(&mut self) {
@@ -280,6 +293,7 @@ impl RoleMachine {
         local.horizon_due = None;
         self.downstream
             .close("its hello named the previous epoch", local, |_| true);
+        self.downstream.has_had_replica = false;
         match &mut self.role {
             Role::ClusterNode(node) => node.epoch_started(&mut self.downstream, local),
             _ => {
@@ -290,8 +304,6 @@ impl RoleMachine {
     }
 
     fn set_primary(&mut self, primary: Option<Address>) {
-        let terms = Terms::Replica { may_resync: true };
-        let nodes = primary.as_ref().map(|address| self.nodes_with(address));
         let local = &mut self.local;
         match (primary, &mut self.role) {
             (_, Role::ClusterNode(_)) | (None, Role::Primary(_) | Role::Promoting) => {}
@@ -301,27 +313,26 @@ impl RoleMachine {
                 self.promote();
             }
             (Some(address), Role::Replica(upstream)) if *upstream.address() == address => {
-                if !upstream.is_unchanged_by(&address) {
-                    upstream.set_terms(terms);
-                }
-                upstream.retry_now();
+                upstream.retry_now()
+            }
+            (Some(address), Role::Replica(upstream)) => {
+                log_new_primary(&address, local);
+                upstream.move_to(address, local);
             }
             (Some(address), role) => {
-                let end = local.inputs.log.appended;
-                local.log(
-                    Level::Info,
-                    format!("this node is now a replica of {address}, at lsn {end}"),
-                );
-                match role {
-                    Role::Replica(old) => old.close(local),
-                    Role::Primary(Some(sync)) => sync.drop_waiting_clients(local),
-                    _ => {}
+                log_new_primary(&address, local);
+                if let Role::Primary(Some(sync)) = role {
+                    sync.drop_waiting_clients(local);
                 }
-                let upstream = Upstream::new(address, nodes.unwrap_or_default(), terms, local.inputs.now);
+                let terms = Terms::Replica { is_ahead: false };
+                let upstream = Upstream::new(address, NodeList::default(), terms, local.inputs.now);
                 *role = Role::Replica(Box::new(upstream));
                 self.downstream
                     .close("this node is now a replica", local, |_| true);
                 local.emit(Effect::Demote);
+                if self.discovery.is_some() {
+                    discovery::drop_stranded_clients(Stranding::Replaced, local);
+                }
             }
         }
     }
@@ -376,4 +387,12 @@ impl RoleMachine {
             }
         }
     }
+}
+
+fn log_new_primary(address: &Address, local: &mut Local) {
+    let end = local.inputs.log.appended;
+    local.log(
+        Level::Info,
+        format!("this node is now a replica of {address}, at lsn {end}"),
+    );
 }

@@ -1,6 +1,5 @@
 //! The questions that commands and connections ask the state machine. Only a required read index changes it.
 
-use idem_link::NodeList;
 use idem_protocol::{Address, Epoch, Lsn, NodeId, UnixMs};
 
 use super::cluster_node::WrongClocks;
@@ -67,6 +66,22 @@ impl RoleMachine {
     /// The number of further replicas that this primary needs for `sync-replicas`. Above 0, it refuses data commands.
     pub fn missing_replicas(&self) -> usize {
         self.sync_replicas().map_or(0, SyncReplicas::missing)
+    }
+
+    /// Whether this primary needs the acks of a replica whose disk is nearly full. It then accepts only completions.
+    pub fn replicas_lack_space(&self) -> bool {
+        self.sync_replicas()
+            .is_some_and(|sync| sync.lacks_space(&self.downstream, &self.local))
+    }
+
+    /// Whether the primary's replies may wait for this node, so that it must use its last disk space for completions.
+    ///
+    /// A replica does not know its primary's `sync-replicas`. It relies on its own, because both servers need the same value.
+    pub fn is_awaited(&self) -> bool {
+        match self.cluster() {
+            Some(cluster) => cluster.is_member(),
+            None => self.upstream().is_some() && self.local.inputs.sync_replicas > 0,
+        }
     }
 
     /// Whether a reply that reveals the log up to `end` still waits for `sync-replicas`, and is likely to get its acks.
@@ -141,6 +156,21 @@ impl RoleMachine {
         self.downstream.replicas()
     }
 
+    /// The replicas outside the cluster whose links still work. A second link with one of these ids comes from another server.
+    pub fn live_replicas(&self) -> Vec<NodeId> {
+        self.downstream.live_replicas(&self.local).collect()
+    }
+
+    /// The address of each server that is refused because it has the id of a replica, after the address of that replica.
+    pub fn refused_copies(&self) -> impl Iterator<Item = (&Address, &Address)> {
+        self.downstream.refused_copies(&self.local)
+    }
+
+    /// Whether any replica has connected since this node's start or promotion.
+    pub fn has_had_replica(&self) -> bool {
+        self.downstream.has_had_replica
+    }
+
     /// Whether every replica that follows this node has synced the log up to `lsn`.
     pub fn are_replicas_at(&self, lsn: Lsn) -> bool {
         self.replicas()
@@ -165,19 +195,7 @@ impl RoleMachine {
 
     /// The change that REPLICAOF must store before it replies. [`Event::ReplicaOf`](super::Event::ReplicaOf) follows.
     pub fn replica_of(&self, primary: Option<&Address>) -> ControlChange {
-        let Some(address) = primary else {
-            return ControlChange::ReplicaOf(None);
-        };
-        let field = self.nodes_with(address).join(address);
-        match self.upstream() {
-            Some(upstream) if upstream.is_unchanged_by(address) => ControlChange::PrimaryAddress(field),
-            _ => ControlChange::ReplicaOf(Some(field)),
-        }
-    }
-
-    pub(super) fn nodes_with(&self, address: &Address) -> NodeList {
-        self.upstream()
-            .map(|upstream| upstream.nodes_with(address))
-            .unwrap_or_default()
+        let nodes = |address| self.upstream().map(|upstream| upstream.nodes_with(address));
+        ControlChange::ReplicaOf(primary.map(|address| nodes(address).unwrap_or_default().join(address)))
     }
 }

@@ -18,20 +18,24 @@
 //! * It accepts commands once N replicas reach a goal. A replica that is still far behind therefore does not count.
 //! * It refuses commands as soon as fewer than N replicas are connected, and when a goal times out. Only the timeout closes
 //!   the waiting connections, because a replica whose link has failed may be back in a moment.
+//!
+//! # A full replica
+//!
+//! A replica whose disk is full can acknowledge nothing, so a running operation could not store its result. A replica therefore
+//! reports that its disk is nearly full. A primary that needs its acks then refuses new data, as it does for its own disk.
 
 use std::time::Duration;
 
 use idem_link::Progress;
 use idem_protocol::Lsn;
 
-use super::downstream::Downstream;
+use super::downstream::{ConnectedReplica, Downstream};
 use super::effect::{Effect, Level};
 use super::local::Local;
 
 /// Clients resend a command after NOREPLICAS, so only the check before the execution may reply with it.
 pub(super) const TOO_FEW_REPLICAS: &str = "NOREPLICAS Fewer replicas follow this primary than sync-replicas requires; \
-    the command was not executed. Start a replica, or read its log. \
-    Lower sync-replicas only if no other server has been promoted or is ahead.";
+    the command was not executed. `idemctl status` with the addresses of all servers names the next step.";
 
 /// The state of a primary whose replies wait for replicas.
 #[derive(Debug)]
@@ -73,6 +77,13 @@ impl SyncReplicas {
         self.missing == 0 && self.released < end
     }
 
+    /// Whether the replies depend on a replica whose disk is nearly full.
+    pub(super) fn lacks_space(&self, downstream: &Downstream, local: &Local) -> bool {
+        let counted = || downstream.replicas().filter(|replica| counts(replica, local));
+        let full = counted().filter(|replica| replica.lacks_space).count();
+        full > 0 && counted().count() - full < self.required
+    }
+
     /// Releases the replies that enough replicas have acknowledged, and decides whether commands run.
     pub(super) fn tick(&mut self, downstream: &Downstream, local: &mut Local) {
         let was_serving = self.missing == 0;
@@ -84,11 +95,10 @@ impl SyncReplicas {
 
     fn count_acks(&mut self, downstream: &Downstream, local: &mut Local) {
         let timeout = local.inputs.timeouts.failover;
-        // An idle replica acknowledges every heartbeat, but a dead one can keep its link for much longer than the timeout.
         let acks = || {
             downstream
                 .replicas()
-                .filter(|replica| !replica.is_copying && local.since(replica.last_contact) < timeout)
+                .filter(|replica| counts(replica, local))
                 .map(|replica| replica.durable)
         };
         let count_at = |lsn| acks().filter(|ack| *ack >= lsn).count();
@@ -136,4 +146,9 @@ impl SyncReplicas {
             format!("sync-replicas is {}, and {state}", self.required),
         ));
     }
+}
+
+/// An idle replica acknowledges every heartbeat, but a dead one can keep its link for much longer than the timeout.
+fn counts(replica: &ConnectedReplica, local: &Local) -> bool {
+    !replica.is_copying && local.since(replica.last_contact) < local.inputs.timeouts.failover
 }

@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use idem_link::{LinkError, LinkEvent, NodeList, Progress, reconnect_delay};
+use idem_link::{LinkError, LinkEvent, NodeList, Progress, reconnect_delay, recopy_delay};
 use idem_protocol::clock::Lead;
-use idem_protocol::{Address, Epoch, Lsn, UnixMs};
+use idem_protocol::{Address, Epoch, Lsn, NodeId, UnixMs};
 
 use super::control_change::ControlChange;
 use super::effect::{Effect, Level, Terms};
@@ -22,6 +22,10 @@ const CONFLICT_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// After this many failover timeouts, a cluster has replaced a silent primary. An earlier search could return to it.
 const SEARCH_AFTER_TIMEOUTS: u32 = 2;
 
+/// The next step depends on the primary's log, which only a tool that asks both servers can judge.
+const KEEPS_DATA: &str = ". This replica keeps its data, and does not follow. \
+    `idemctl status` with the addresses of both servers names the next step";
+
 /// The state of a replica's link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
@@ -33,15 +37,6 @@ pub enum LinkState {
     Copying,
     /// The replica follows the primary.
     Up,
-}
-
-/// Why a replica has records that its primary lacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ahead {
-    /// The primary has lost a part of their common log, for example by starting on an old copy.
-    LostRecords,
-    /// The primary has another log, for example because its disk was replaced.
-    OtherLog,
 }
 
 /// A replica's knowledge of its primary.
@@ -57,8 +52,14 @@ pub struct Upstream {
     last_contact: Duration,
     error: String,
     has_diverged: bool,
-    /// The last primary that answered lacks records of the local log. That stays true while the primary is down.
-    ahead: Option<Ahead>,
+    /// The control file says that the replica is ahead.
+    is_ahead_stored: bool,
+    has_other_log: bool,
+    /// The last [`Effect::ReportSpace`] on the present link.
+    lacks_space: bool,
+    /// The id of the primary that the replica has followed last, and the address by which that primary names itself.
+    primary: NodeId,
+    announced: Option<Address>,
     /// The primary lacks committed records of the local log.
     has_conflict: bool,
     /// The first failure since the link last worked. The back-off grows from this time.
@@ -98,15 +99,21 @@ impl Upstream {
         self.has_diverged
     }
 
-    /// `Some` if the replica has stopped following, because it has records that its primary lacks.
-    pub fn ahead(&self) -> Option<Ahead> {
-        self.ahead
+    /// Whether the replica has met a primary of its deployment that lacks some of its records, and has followed none since.
+    pub fn is_ahead(&self) -> bool {
+        self.terms == Terms::Replica { is_ahead: true }
     }
 
-    /// Whether `REPLICAOF address` changes nothing. A script may repeat that command at any time, so it permits the replica to
-    /// discard its records only in answer to a refusal.
-    pub(super) fn is_unchanged_by(&self, address: &Address) -> bool {
-        self.address == *address && self.ahead.is_none() && !self.has_diverged
+    /// Whether the last primary that answered belongs to another deployment, for example because its disk was replaced.
+    pub fn has_other_log(&self) -> bool {
+        self.has_other_log
+    }
+
+    /// The id and the address for clients of the primary, while its heartbeats arrive.
+    pub(super) fn followed(&self, local: &Local) -> Option<(NodeId, &Address)> {
+        let is_heard =
+            self.state == LinkState::Up && local.since(self.last_contact) < local.inputs.timeouts.failover;
+        is_heard.then_some((self.primary, self.announced.as_ref().unwrap_or(&self.address)))
     }
 
     /// The age of the replica's data. `time` is the server's clock, and `log_time` the time of the last record.
@@ -134,7 +141,11 @@ impl Upstream {
             last_contact: now,
             error: String::new(),
             has_diverged: false,
-            ahead: None,
+            is_ahead_stored: terms == Terms::Replica { is_ahead: true },
+            has_other_log: false,
+            lacks_space: false,
+            primary: NodeId::default(),
+            announced: None,
             has_conflict: false,
             failing_since: None,
             retry_at: now,
@@ -143,6 +154,16 @@ impl Upstream {
             lag: Lag::default(),
             lead: Lead::default(),
         }
+    }
+
+    /// REPLICAOF has named another address. That changes nothing about which logs the replica accepts.
+    pub(super) fn move_to(&mut self, address: Address, local: &mut Local) {
+        self.close(local);
+        let nodes = self.nodes_with(&address);
+        *self = Upstream {
+            is_ahead_stored: self.is_ahead_stored,
+            ..Upstream::new(address, nodes, self.terms, local.inputs.now)
+        };
     }
 
     pub(super) fn has_conflict(&self) -> bool {
@@ -200,6 +221,7 @@ impl Upstream {
                 self.link = Some(link);
                 self.state = LinkState::Connecting;
                 self.acknowledged = inputs.log.synced;
+                self.lacks_space = false;
                 local.emit(Effect::Connect {
                     link,
                     address: self.address.clone(),
@@ -208,6 +230,17 @@ impl Upstream {
             }
             _ => {}
         }
+        self.report_space(local);
+    }
+
+    /// A cluster needs no report: its nodes publish their status, and no reply waits for an external replica.
+    fn report_space(&mut self, local: &mut Local) {
+        let lacks_space = local.inputs.log.lacks_space && !self.is_cluster_node() && self.nodes.is_empty();
+        if let Some(link) = self.link
+            && std::mem::replace(&mut self.lacks_space, lacks_space) != lacks_space
+        {
+            local.emit(Effect::ReportSpace(link, lacks_space));
+        }
     }
 
     /// Takes a report of the present link. Returns true if it proves that the primary is working.
@@ -215,7 +248,13 @@ impl Upstream {
         let address = &self.address;
         let appended = local.inputs.log.appended;
         match event {
-            LinkEvent::Following { epoch, end, nodes } => {
+            LinkEvent::Following {
+                node,
+                address: announced,
+                epoch,
+                end,
+                nodes,
+            } => {
                 local.log(
                     Level::Info,
                     format!("following the primary {address} from lsn {appended}; it is in epoch {epoch} at lsn {end}"),
@@ -223,7 +262,10 @@ impl Upstream {
                 self.state = LinkState::Up;
                 self.joining = Some(epoch);
                 self.has_diverged = false;
-                self.ahead = None;
+                self.has_other_log = false;
+                self.set_ahead(false);
+                self.primary = node;
+                self.announced = announced;
                 self.primary_end = end;
                 self.last_contact = local.inputs.now;
                 self.error.clear();
@@ -241,7 +283,7 @@ impl Upstream {
                 }
                 self.state = LinkState::Copying;
                 self.has_diverged = true;
-                self.ahead = None;
+                self.has_other_log = false;
             }
             // The link must not commit the copy itself. It could do so after a promotion, and the next start would then
             // replace acknowledged writes.
@@ -257,7 +299,10 @@ impl Upstream {
                 self.restart(Some(lsn), local);
             }
             LinkEvent::Ended(error) => self.fail(&error, local),
-            LinkEvent::Joined { .. } | LinkEvent::Acknowledged(_) | LinkEvent::BackedUp(_) => {
+            LinkEvent::Joined { .. }
+            | LinkEvent::Acknowledged(_)
+            | LinkEvent::LacksSpace(_)
+            | LinkEvent::BackedUp(_) => {
                 unreachable!("only a link to a replica reports this")
             }
         }
@@ -286,9 +331,12 @@ impl Upstream {
             .clock_offset_ms
             .saturating_add(new.cast_signed() - own.cast_signed());
         local.adopt_time(UnixMs::new(new));
-        let may_resync = self.terms == Terms::Replica { may_resync: true };
-        if may_resync || joining.is_some_and(|epoch| epoch != local.newest_epoch) {
-            let epoch = joining.unwrap_or_default();
+        // A server that was demoted before the first record of its promotion needs no horizon either.
+        let has_outdated_marks =
+            self.is_ahead_stored || (local.horizon_due.is_some() && !self.is_cluster_node());
+        if let Some(epoch) = joining
+            && (epoch != local.newest_epoch || has_outdated_marks)
+        {
             local.emit(Effect::TryStore(ControlChange::Following {
                 epoch,
                 clock_offset_ms,
@@ -301,15 +349,27 @@ impl Upstream {
         joining.is_none()
     }
 
-    /// Takes the result of storing [`ControlChange::Following`].
-    pub(super) fn stored(&mut self, result: Result<(), String>, local: &mut Local) {
-        match (result, &mut self.terms) {
-            (Ok(()), Terms::Replica { may_resync }) => *may_resync = false,
-            (Ok(()), Terms::ClusterNode { .. }) => {}
-            (Err(error), _) => self.fail(
+    /// Takes the result of [`Effect::TryStore`].
+    pub(super) fn stored(&mut self, change: &ControlChange, result: Result<(), String>, local: &mut Local) {
+        match (change, result) {
+            (ControlChange::Following { .. }, Ok(())) => self.is_ahead_stored = false,
+            (ControlChange::Following { .. }, Err(error)) => self.fail(
                 &LinkError::Disk(format!("cannot update the control file: {error}")),
                 local,
             ),
+            (ControlChange::Ahead, Ok(())) => self.is_ahead_stored = true,
+            // The next refusal tries again.
+            (ControlChange::Ahead, Err(error)) => local.emit(Effect::LogLink(
+                Level::Error,
+                format!("cannot store that this replica is ahead: {error}; retrying"),
+            )),
+            _ => {}
+        }
+    }
+
+    fn set_ahead(&mut self, value: bool) {
+        if let Terms::Replica { is_ahead } = &mut self.terms {
+            *is_ahead = value;
         }
     }
 
@@ -317,9 +377,9 @@ impl Upstream {
     fn learn_nodes(&mut self, nodes: &NodeList, local: &mut Local) {
         if !self.is_cluster_node() && self.nodes != *nodes {
             self.nodes.clone_from(nodes);
-            local.emit(Effect::TryStore(ControlChange::PrimaryAddress(
+            local.emit(Effect::TryStore(ControlChange::ReplicaOf(Some(
                 nodes.join(&self.address),
-            )));
+            ))));
         }
     }
 
@@ -347,11 +407,10 @@ impl Upstream {
         self.has_conflict |= matches!(error, LinkError::Conflict { .. });
         let mut down_for = || local.since(*self.failing_since.get_or_insert(now));
         let delay = match self.state {
-            // A failed copy is expensive to repeat, so it keeps the back-off.
-            LinkState::Copying => reconnect_delay(down_for()),
+            LinkState::Copying => recopy_delay(down_for()),
             _ if self.has_conflict => CONFLICT_RETRY_DELAY,
             _ if is_cluster_node => CLUSTER_RECONNECT_DELAY,
-            _ => self.nodes.retry_delay(down_for()),
+            _ => reconnect_delay(down_for()),
         };
         self.retry_at = now + delay;
         self.close(local);
@@ -361,11 +420,14 @@ impl Upstream {
             error,
             LinkError::OtherCluster { .. } | LinkError::OldEpoch(_) | LinkError::Conflict { .. }
         );
-        self.ahead = match error {
-            LinkError::Ahead { .. } => Some(Ahead::LostRecords),
-            LinkError::OtherCluster { .. } if !is_cluster_node => Some(Ahead::OtherLog),
-            _ => self.ahead,
-        };
+        if error.is_ahead() {
+            self.set_ahead(true);
+            self.has_other_log = false;
+            if !self.is_ahead_stored {
+                local.emit(Effect::TryStore(ControlChange::Ahead));
+            }
+        }
+        self.has_other_log |= matches!(error, LinkError::OtherCluster { .. }) && !is_cluster_node;
         self.has_diverged |= needs_operator;
         let text = error.to_string().replace(char::is_control, " ");
         // The steps of a search must neither flood the log nor hide the cause in INFO.
@@ -378,14 +440,12 @@ impl Upstream {
         if text == self.error || (is_search_step && !self.error.is_empty()) {
             return;
         }
-        if let LinkError::Ahead { .. } = error {
-            let advice = advice_when_ahead(&failed, local.inputs.sync_replicas);
+        if needs_operator || error.is_ahead() {
+            let advice = if is_cluster_node { "" } else { KEEPS_DATA };
             local.log(
                 Level::Error,
-                format!("refusing the primary {failed}: {text}. {advice}"),
+                format!("refusing the primary {failed}: {text}{advice}"),
             );
-        } else if needs_operator {
-            local.log(Level::Error, format!("refusing the primary {failed}: {text}"));
         } else {
             local.log(
                 Level::Warn,
@@ -417,20 +477,4 @@ impl Upstream {
             format!("promoting this replica at lsn {end}; {loss}"),
         );
     }
-}
-
-/// A primary with `sync-replicas` refuses a merge while its replica does not follow, so only the promotion helps there.
-fn advice_when_ahead(primary: &Address, sync_replicas: usize) -> String {
-    let mut advice =
-        "Clients may have seen them, so this replica keeps its data, serves reads, and does not follow. \
-        Stop that primary, and promote this replica with REPLICAOF NO ONE"
-            .to_owned();
-    if sync_replicas == 0 {
-        let Address { host, port } = primary;
-        advice += &format!(
-            ". Then merge that primary's directory into this server. Or keep that primary: run `walctl merge DIR --to {primary}` with this replica's directory, \
-             and then send REPLICAOF {host} {port} to this replica"
-        );
-    }
-    advice
 }

@@ -18,18 +18,21 @@ enum RoleAction {
     Follow,
     Copied,
     Fail,
+    /// That link finds that the primary lacks records.
+    Refuse,
     ReplicaConnects,
     ToggleFullDisk,
     Stop,
 }
 
-const STEPS: [RoleAction; 9] = [
+const STEPS: [RoleAction; 10] = [
     RoleAction::ReplicaOf(None),
     RoleAction::ReplicaOf(Some(1)),
     RoleAction::ReplicaOf(Some(2)),
     RoleAction::Follow,
     RoleAction::Copied,
     RoleAction::Fail,
+    RoleAction::Refuse,
     RoleAction::ReplicaConnects,
     RoleAction::ToggleFullDisk,
     RoleAction::Stop,
@@ -45,6 +48,8 @@ struct Driver {
     is_replica: bool,
     is_closing: bool,
     has_followed: bool,
+    /// The replica has refused a primary, and has neither followed one nor been promoted since.
+    is_ahead: bool,
     newest_link: Option<LinkId>,
     outgoing: Option<(LinkId, Address)>,
     serving: BTreeSet<LinkId>,
@@ -83,11 +88,11 @@ impl Driver {
             Effect::Connect { link, address, terms } => {
                 assert!(self.is_replica && !self.is_closing);
                 assert_eq!(address.to_string(), self.control.primary_address);
-                let may_resync = self.control.pending_change == PendingChange::Resync;
+                let is_ahead = self.is_ahead;
                 assert_eq!(
                     terms,
-                    Terms::Replica { may_resync },
-                    "only REPLICAOF permits a resync"
+                    Terms::Replica { is_ahead },
+                    "no address makes a replica forget"
                 );
                 assert!(self.outgoing.replace((link, address)).is_none());
                 self.newest_link = Some(link);
@@ -129,12 +134,16 @@ impl Driver {
                     host: "a".to_owned(),
                     port,
                 });
+                self.is_ahead &= primary.is_some();
                 self.machine.replica_of(primary.as_ref()).apply(&mut self.control);
                 self.drive(Event::ReplicaOf(primary));
             }
             RoleAction::Follow => {
                 self.has_followed |= self.outgoing.is_some();
+                self.is_ahead &= self.outgoing.is_none();
                 self.report(LinkEvent::Following {
+                    node: NodeId::default(),
+                    address: None,
                     epoch: PRIMARY_EPOCH,
                     end: Lsn::ZERO,
                     nodes: NodeList::default(),
@@ -143,6 +152,10 @@ impl Driver {
             }
             RoleAction::Copied => self.report(LinkEvent::Copied),
             RoleAction::Fail => self.report(LinkEvent::Ended(LinkError::Stopped)),
+            RoleAction::Refuse => {
+                self.is_ahead |= self.outgoing.is_some();
+                self.report(LinkEvent::Ended(LinkError::Differs(Lsn::ZERO)));
+            }
             RoleAction::ReplicaConnects => {
                 let (link, peer) = (self.machine.new_link(), Some(NodeId::default()));
                 self.drive(Event::Incoming { link, peer });
@@ -165,6 +178,7 @@ impl Driver {
             "a replica serves no replicas"
         );
         assert!(self.is_replica || !is_stored_replica);
+        assert_eq!(self.control.pending_change == PendingChange::Ahead, self.is_ahead);
         assert_eq!(self.outgoing.is_some(), is_stored_replica && !self.is_closing);
         if let Some((_, address)) = &self.outgoing {
             assert_eq!(address.to_string(), self.control.primary_address);
@@ -210,4 +224,18 @@ fn a_replica_reconnects_within_100_ms_after_a_link_that_has_worked() {
     driver.inputs.now += Duration::from_millis(100);
     driver.drive(Event::Tick);
     assert!(driver.outgoing.is_some());
+}
+
+/// A primary with `sync-replicas` refuses its clients until the replica is back.
+#[test]
+fn a_replica_reconnects_within_a_second_after_an_outage_of_any_length() {
+    let mut driver = Driver::default();
+    driver.take(RoleAction::ReplicaOf(Some(1)));
+    for _ in 0..1000 {
+        driver.report(LinkEvent::Ended(LinkError::Stopped));
+        assert!(driver.outgoing.is_none());
+        driver.inputs.now += Duration::from_secs(1);
+        driver.drive(Event::Tick);
+        assert!(driver.outgoing.is_some());
+    }
 }

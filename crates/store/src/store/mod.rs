@@ -247,7 +247,7 @@ impl Store {
         // The wait alone proves nothing: a large spare takes long on a healthy disk too.
         let is_waiting = turn.log.as_mut().waits_for_spare() || turn.node.waits_for_files();
         let probes = is_waiting
-            && turn.inputs.is_member
+            && turn.inputs.is_awaited
             && !self.lacks_space()
             && turn.node.synced() == turn.node.appended();
         is_idle || ends_file || probes

@@ -87,7 +87,7 @@ impl Store {
         self.room_bytes
     }
 
-    /// Whether a replica must leave the received records unread. A member still reads, because completions wait for it.
+    /// Whether a replica must leave the received records unread. An awaited one still reads, because completions wait for it.
     pub fn stops_reading(&self) -> bool {
         self.stops_reading
     }

@@ -74,7 +74,6 @@ pub(super) struct ClusterNode {
     /// The coordinator's read index restarts in each epoch. Connections count across epochs, from this base.
     read_index_base: u64,
     confirmed_read_index: u64,
-    limits_writes: bool,
     changes: PendingChanges,
     announcer: Announcer,
     time_vote: TimeVote,
@@ -105,7 +104,6 @@ impl ClusterNode {
                 .is_some_and(|entry| entry.node == control.node),
             read_index_base: 0,
             confirmed_read_index: 0,
-            limits_writes: false,
             changes: PendingChanges::default(),
             announcer: Announcer::default(),
             time_vote: TimeVote::default(),

@@ -116,19 +116,4 @@ impl ClusterNode {
         let except = self.changes.clients().collect();
         local.emit(Effect::DropStrandedClients { cause, except });
     }
-
-    pub(super) fn update_write_limit(&mut self, local: &mut Local) {
-        let limits_writes = self.coordinator.members_lack_space();
-        if self.limits_writes == limits_writes {
-            return;
-        }
-        self.limits_writes = limits_writes;
-        local.emit(Effect::LimitWrites(limits_writes));
-        if limits_writes {
-            let text = "too few members have free disk space; writes other than COMPLETE, ABORT and a limited number of EXTENDs get MISCONF";
-            local.log(Level::Error, text);
-        } else {
-            local.log(Level::Info, "the members' disk space no longer limits writes");
-        }
-    }
 }

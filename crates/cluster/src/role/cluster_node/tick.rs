@@ -83,7 +83,7 @@ impl ClusterNode {
             }),
             _ => {}
         }
-        self.update_write_limit(local);
+        local.limit_writes(self.coordinator.members_lack_space(), "members");
         let primary = self.overview(local).living_primary().map(|voter| voter.id);
         self.changes.check(&self.topology, primary, local);
         self.announce(primary, local);
@@ -96,11 +96,9 @@ impl ClusterNode {
     }
 
     fn announce(&mut self, living_primary: Option<NodeId>, local: &mut Local) {
-        self.announcer
-            .check(&self.topology, living_primary.is_some(), local);
-        let is_serving = self.overview(local).is_serving();
-        if self.announcer.is_serving != is_serving {
-            self.announcer.is_serving = is_serving;
+        let primary = self.topology.address_of(self.topology.register.primary);
+        self.announcer.check(primary, living_primary.is_some(), local);
+        if self.announcer.set_serving(self.overview(local).is_serving()) {
             self.drop_stranded_clients(Stranding::ServingChanged, local);
         }
     }

@@ -1,0 +1,164 @@
+//! The answer to a client that asks for the primary, from a cluster node or from a server of a pair.
+//!
+//! # Why a pair may answer
+//!
+//! A pair has no register, so after a promotion both servers can be primaries, and a client may ask either. With `sync-replicas`,
+//! the old one has no replica and can grant nothing. So a primary names itself only while it has its replicas, and a replica names
+//! the primary that it follows. A wrong or an outdated answer then only costs the client a `NOREPLICAS` or a `READONLY`.
+//!
+//! Without the option, both primaries would serve, and a client with both addresses could run an operation on each. The server
+//! therefore enables discovery only if it was *started* with the option. An operator who lowers it later has decided that this
+//! primary is the right one, and the other server cannot return without it.
+
+use std::time::Duration;
+
+use idem_protocol::{Address, Lsn, NodeId};
+
+use super::announcer::Announcer;
+use super::cluster_node::{NodeRow, NodeState};
+use super::effect::{Effect, Stranding};
+use super::local::Local;
+use super::{Role, RoleMachine};
+
+/// The nodes that a server tells its clients about.
+#[derive(Debug)]
+pub struct Listing {
+    /// This node and the others that it knows.
+    pub rows: Vec<NodeRow>,
+    /// The node that clients should use.
+    pub primary: Option<NodeId>,
+    /// The epoch of that primary.
+    pub epoch: u64,
+}
+
+/// The state of a server outside a cluster that answers discovery.
+#[derive(Debug)]
+pub(super) struct PairDiscovery {
+    /// The address by which this server names itself.
+    address: Address,
+    announcer: Announcer,
+    /// The time at which this primary has stopped serving, until it serves again or has closed its clients' connections.
+    refusing_since: Option<Duration>,
+}
+
+impl PairDiscovery {
+    /// `living` is the primary that this server names now.
+    fn announce(&mut self, living: Option<Address>, local: &mut Local) {
+        let is_alive = living.is_some();
+        let primary = living.or_else(|| self.announcer.last().cloned());
+        self.announcer.check(primary, is_alive, local);
+    }
+
+    /// Closes the connections that would keep their clients on a primary that may have been replaced. A replica is often back
+    /// within a moment, so that happens only after the timeout, as in a cluster.
+    fn release_clients(&mut self, is_primary: bool, is_serving: bool, local: &mut Local) {
+        if self.announcer.set_serving(is_serving) {
+            self.refusing_since = (!is_serving).then_some(local.inputs.now);
+            drop_stranded_clients(Stranding::ServingChanged, local);
+        }
+        let has_timed_out = |since: &mut Duration| local.since(*since) >= local.inputs.timeouts.failover;
+        if !is_primary {
+            self.refusing_since = None;
+        } else if self.refusing_since.take_if(has_timed_out).is_some() {
+            drop_stranded_clients(Stranding::TimedOut, local);
+        }
+    }
+}
+
+pub(super) fn drop_stranded_clients(cause: Stranding, local: &mut Local) {
+    let except = Vec::new();
+    local.emit(Effect::DropStrandedClients { cause, except });
+}
+
+impl RoleMachine {
+    /// Lets a server that was started with `sync-replicas` answer discovery. It names itself by `address`.
+    pub fn enable_discovery(&mut self, address: Address) {
+        let last = self.upstream().map_or(&address, |upstream| upstream.address());
+        self.discovery = Some(PairDiscovery {
+            announcer: Announcer::after(last.clone()),
+            address,
+            refusing_since: None,
+        });
+    }
+
+    /// Whether clients can ask this node for the primary.
+    pub fn answers_discovery(&self) -> bool {
+        self.is_cluster_node() || self.discovery.is_some()
+    }
+
+    /// Whether this node answers discovery with its own address.
+    pub fn names_itself(&self) -> bool {
+        match self.cluster() {
+            Some(cluster) => cluster.is_serving(),
+            None => self.discovery.is_some() && self.is_serving_primary(),
+        }
+    }
+
+    /// The answer to discovery, or `None` if this node gives none.
+    pub fn listing(&self) -> Option<Listing> {
+        if let Some(cluster) = self.cluster() {
+            return Some(Listing {
+                rows: cluster.rows(),
+                primary: cluster.living_primary().map(|voter| voter.id),
+                epoch: cluster.topology().register.epoch,
+            });
+        }
+        let own_address = &self.discovery.as_ref()?.address;
+        let own = (self.local.id, own_address);
+        let synced = self.local.inputs.log.synced;
+        let primary = self.pair_primary();
+        let mut rows = Vec::from_iter(primary.map(|primary| row(primary, NodeState::Primary, synced)));
+        if !self.is_serving_primary() {
+            rows.push(row(own, NodeState::Member, synced));
+        }
+        rows.extend(self.replicas().map(|replica| {
+            let state = match replica.is_copying {
+                true => NodeState::Syncing,
+                false => NodeState::Member,
+            };
+            row((replica.node, &replica.address), state, replica.durable)
+        }));
+        Some(Listing {
+            rows,
+            primary: primary.map(|(id, _)| id),
+            epoch: self.local.inputs.epoch.number,
+        })
+    }
+
+    fn is_serving_primary(&self) -> bool {
+        matches!(self.role, Role::Primary(_)) && self.missing_replicas() == 0
+    }
+
+    /// The primary that this server of a pair names.
+    fn pair_primary(&self) -> Option<(NodeId, &Address)> {
+        let own_address = &self.discovery.as_ref()?.address;
+        match self.upstream() {
+            Some(upstream) => upstream.followed(&self.local),
+            None => self.is_serving_primary().then_some((self.local.id, own_address)),
+        }
+    }
+
+    /// Tells the clients of a pair about a change of the primary.
+    pub(super) fn tick_discovery(&mut self) {
+        let living = self.pair_primary().map(|(_, address)| address.clone());
+        let (is_primary, is_serving) = (matches!(self.role, Role::Primary(_)), self.is_serving_primary());
+        if let Some(discovery) = &mut self.discovery {
+            discovery.announce(living, &mut self.local);
+            discovery.release_clients(is_primary, is_serving, &mut self.local);
+        }
+    }
+}
+
+fn row((id, address): (NodeId, &Address), state: NodeState, durable: Lsn) -> NodeRow {
+    NodeRow {
+        id,
+        address: address.clone(),
+        is_witness: false,
+        state,
+        status: None,
+        durable,
+        silent_for: None,
+        removal_reason: None,
+        rejoin_wait: Duration::ZERO,
+    }
+}
