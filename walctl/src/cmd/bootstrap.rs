@@ -104,6 +104,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 upload.map_or(Ok(()), bucket::check_has_no_copy)?;
                 return init::run(
                     &init::Args {
+                        replicaof: None,
                         dir: args.into.clone(),
                     },
                     out,

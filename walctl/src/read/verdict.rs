@@ -80,6 +80,11 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
         );
     }
     match report.verdict {
+        Verdict::New if let Some(primary) = &report.awaited_primary => {
+            format!(
+                "Next: start the server. This directory is prepared as a replica, so it copies {primary}."
+            )
+        }
         Verdict::New => "Next: if you expected a log here, check the path and the mount.".to_owned(),
         Verdict::Clean | Verdict::TornTail if source.is_backup() => {
             format!(

@@ -7,6 +7,10 @@ use idem_protocol::names::RAFT_NAME;
 
 use super::report::{LogReport, Verdict};
 
+/// The first question about a primary's log that cannot be used without a loss.
+pub const ASK_FOR_REPLICA: &str = "Does this server have a replica? With sync-replicas, that replica has every record that a client \
+    has seen, so this log is not needed. Then keep this directory as it is, and run `idemctl status` with both addresses.";
+
 /// Whether other nodes serve this log. A repair that begins a new history would then give a key two owners.
 pub fn has_other_nodes(report: &LogReport, dir: &Path) -> bool {
     match &report.control {
@@ -33,15 +37,21 @@ pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
         "let the node run. It copies the log of a primary, and keeps these files in diverged/. If it exits, start it \
          with an empty directory and --cluster-nodes.\nOnly if the cluster is lost, "
     } else if role == Some(Role::Replica) {
-        "keep this directory, and start the replica with an empty directory and --replicaof.\nOnly if its primary is lost, "
+        "keep this directory. If the primary of this replica runs, `idemctl status` with both addresses names the \
+         steps.\nOnly if that primary is lost, "
     } else if has_other_nodes(report, dir) {
         "keep this directory, and start the node with an empty directory and --cluster-nodes. It copies the \
          cluster's data.\nOnly if the cluster is lost, "
     } else {
         ""
     };
+    // A repair drops the damaged records, which a replica may have.
+    let question = match role {
+        Some(Role::Primary) => format!("{ASK_FOR_REPLICA}\n"),
+        _ => String::new(),
+    };
     format!(
-        "Next: {first}{rejoin}repair the directory. Add --from with the directory of a replica or a backup, if you have one. \
+        "{question}Next: {first}{rejoin}repair the directory. Add --from with the directory of a replica or a backup, if you have one. \
          The command asks before any loss:\n  {}",
         repair_command(report, dir)
     )

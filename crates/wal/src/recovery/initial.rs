@@ -1,20 +1,21 @@
-//! Creates the first log of a deployment, for `walctl init`.
+//! Creates the first log of a deployment, or prepares the directory of a replica, for `walctl init`.
 //!
 //! The log is a restore of nothing: its only record is an EpochStart with the reason `Restore`. That reason tells the server
 //! that an operator has chosen this log, so its node founds a cluster although it has no client records.
 //!
 //! Until that record is written, the directory [is unused](is_unused), so an interrupted creation can be repeated.
 
-use idem_protocol::Lsn;
+use idem_protocol::control::{Control, PendingChange, Role};
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::wal::{EpochReason, SEGMENT_HEADER_BYTES, segment_name};
+use idem_protocol::{Address, Lsn};
 
 use super::epoch::resume_log;
 use super::error::OpenError;
 use super::open::{EMPTY_SEGMENT_BYTES, create_directories, create_log};
 use super::params::OpenParams;
 use super::report::{LogReport, Verdict};
-use crate::control::CONTROL_NAME;
+use crate::control::{CONTROL_NAME, ControlFile};
 use crate::storage::durable::{sync_directory, sync_file, zero_fill};
 use crate::storage::{Dir, Storage, StorageFile};
 
@@ -23,7 +24,7 @@ use crate::storage::{Dir, Storage, StorageFile};
 /// An empty node creates such a log while it waits for its cluster to form. A witness has no record either, but knows an epoch.
 pub fn is_unused(report: &LogReport) -> bool {
     let (Some(control), [_]) = (&report.control, &report.segments[..]) else {
-        return report.verdict == Verdict::New;
+        return report.verdict == Verdict::New && report.awaited_primary.is_none();
     };
     let is_empty =
         report.verdict == Verdict::Clean && report.end_lsn == Lsn::ZERO && report.snapshot.is_none();
@@ -64,4 +65,17 @@ pub fn create_initial_log<S: Storage>(storage: &S, mut params: OpenParams) -> Re
         .map_err(OpenError::control)?;
     let closed = opened.writer.shut_down();
     closed.map_err(|error| OpenError::write("the end of the log", 0, error))
+}
+
+/// Stores the address of `primary` in a locked directory whose verdict is NEW. The verdict stays NEW, and the first copy replaces
+/// this control file.
+pub fn prepare_replica<S: Storage>(storage: &S, primary: &Address) -> Result<(), OpenError> {
+    let control = Control {
+        role: Role::Replica,
+        primary_address: primary.to_string(),
+        pending_change: PendingChange::FirstCopy,
+        ..Control::default()
+    };
+    ControlFile::create(storage.clone(), control).map_err(OpenError::control)?;
+    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use idem_protocol::control::{Control, SLOT_BYTES};
+use idem_protocol::control::{Control, PendingChange, SLOT_BYTES};
 use idem_protocol::wal::{HeaderError, SEGMENT_HEADER_BYTES, SegmentHeader, parse_segment_name};
 use idem_protocol::{ClusterId, Lsn, NodeId};
 
@@ -20,6 +20,18 @@ pub(super) enum ControlStatus {
     OtherFormat(HeaderError),
     Unreadable(io::Error),
     Valid(Box<Control>),
+}
+
+impl ControlStatus {
+    /// The address in a control file that `walctl init --replicaof` has written.
+    pub(super) fn awaited_primary(&self) -> Option<&str> {
+        match self {
+            ControlStatus::Valid(control) if control.pending_change == PendingChange::FirstCopy => {
+                Some(&control.primary_address)
+            }
+            _ => None,
+        }
+    }
 }
 
 /// Reads the control file. Adds a warning to `findings` if only one copy is valid.
@@ -102,15 +114,16 @@ pub(super) fn is_blank<S: Storage>(storage: &S, name: &str) -> io::Result<bool> 
     durable::is_zero_from(&storage.open(Dir::Wal, name)?, SEGMENT_HEADER_BYTES as u64)
 }
 
-/// Whether the directory is empty or its creation was interrupted. It then has no control file, no snapshots or result
-/// files, and at most an empty segment of lsn 0.
+/// Whether the directory is empty or its creation was interrupted. It then has no snapshots or result files, at most
+/// an empty segment of lsn 0, and no control file other than that of a replica before its first copy.
 pub(super) fn is_new<S: Storage>(
     storage: &S,
     control: &ControlStatus,
     segments: &[SegmentFile],
     has_data: bool,
 ) -> io::Result<bool> {
-    if !matches!(control, ControlStatus::Missing) || has_data {
+    let has_no_log = matches!(control, ControlStatus::Missing) || control.awaited_primary().is_some();
+    if !has_no_log || has_data {
         return Ok(false);
     }
     match segments {

@@ -62,7 +62,7 @@ pub use cut::cut_file_time;
 pub use dead_files::remove_dead_files;
 pub use epoch::{Opened, epoch_start_bytes, epoch_start_bytes_max, may_have_client_records};
 pub use error::OpenError;
-pub use initial::{create_initial_log, is_unused, remove_unused_log};
+pub use initial::{create_initial_log, is_unused, prepare_replica, remove_unused_log};
 pub use open::{begin_copy, create_cluster_log, create_development_log, open};
 pub use params::{OpenParams, VerifyOptions};
 pub use report::{Finding, FindingKind, Location, LogEnd, LogReport, SegmentSummary, Verdict};

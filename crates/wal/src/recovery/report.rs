@@ -225,6 +225,8 @@ pub struct LogReport {
     pub segments: Vec<SegmentSummary>,
     /// The control file, when it could be read.
     pub control: Option<Control>,
+    /// With the verdict NEW: the primary that the directory [was prepared](super::prepare_replica) to copy, as `HOST:PORT`.
+    pub awaited_primary: Option<String>,
     /// The base snapshot, from which recovery starts.
     pub snapshot: Option<Snapshot>,
     /// EpochStart records that were read, in order.

@@ -36,8 +36,8 @@ use crate::write::output_guard;
 
 const HELP: &str = "\
 The first run copies the newest snapshot, its result files and the log after it. A later run resumes at the end of DIR. \
-Without --until-lsn, walctl runs until it is killed. It gets only acknowledged records, follows each failover, and waits while \
-the nodes are down. Its user needs +idemrepl. The primary does not count it as a replica, and shows backup_age_ms in INFO.
+Without --until-lsn, walctl runs until it is killed. It follows each failover, and waits while the nodes are down. A cluster sends it \
+only acknowledged records. Any other primary sends each record that it has synced, also one whose reply still waits for a replica. Its user needs +idemrepl. The primary does not count it as a replica, and shows backup_age_ms in INFO.
 
 Every walctl command reads DIR. idemd refuses to start in it; use walctl restore.
 
@@ -46,8 +46,8 @@ shares the intact result files of DIR as hard links. walctl then renames DIR to 
 DIR.previous, and removes the older DIR.previous. It does the same when DIR has fallen behind the primary's retained log, \
 but then follows the primary again before it checks the shared files. Without that option, DIR only grows.
 
-After a restore, a repair, a forced failover or a promotion, DIR may be the only copy of some records. If the new log has the newest \
-epoch of DIR, walctl renames DIR to DIR.until-TIME for walctl merge, and begins a new backup. Any other log may be a wrong or an \
+After a restore, a repair, a forced failover or a promotion, DIR may be the only copy of some records. If the new log has left \
+that of DIR by such an event, walctl renames DIR to DIR.until-TIME for walctl merge, and begins a new backup. Any other log may be a wrong or an \
 old volume, so walctl exits, and prints the --new-log that names it. The flag never moves a backup of the log that it names, so it can stay.
 
 With --upload, walctl also sends the new parts of DIR to a folder named after the cluster id, and marks each copy complete \
@@ -71,7 +71,7 @@ const RECONNECT_AFTER: Duration = Duration::from_millis(100);
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// All nodes of one server, cluster or shard, as HOST:PORT with commas.
+    /// All nodes of one server, pair, cluster or shard, as HOST:PORT with commas.
     #[arg(required = true, value_delimiter = ',')]
     addr: Vec<Address>,
     /// A new directory, or the directory of an earlier fetch.

@@ -1,8 +1,8 @@
 //! Keeps a backup whose log has ended, and makes room for a backup of its successor.
 //!
 //! After a restore, a repair, a forced failover or a promotion, the primary can lack records that the backup has. The backup may
-//! be their only copy, so it is renamed and never removed. The primary's history shows such an event: it has the backup's newest
-//! epoch, and the next one is [marked](idem_protocol::HistoryEntry::is_recovery). `fetch` then begins a new backup by itself.
+//! be their only copy, so it is renamed and never removed. The primary's history shows such an event: the epoch after the last
+//! common one is [marked](idem_protocol::HistoryEntry::is_recovery). `fetch` then begins a new backup by itself.
 //!
 //! Any other log may be a wrong address, a wrong volume, or a primary on an old copy of its directory. That primary has lost
 //! records and cannot know it, so the backup's stop is a single server's only alarm. `fetch` thus refuses until the operator names

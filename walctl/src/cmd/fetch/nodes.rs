@@ -9,7 +9,7 @@ use idem_protocol::{ClusterId, NodeId};
 use idem_replica::follower::{Follower, FollowerStep};
 use idem_replica::history::{Relation, compare, hello};
 use idem_replica::receiver::Receiver;
-use idem_replica::{Address, LinkError, LinkHandle, NodeList};
+use idem_replica::{Address, LinkError, LinkHandle, NodeList, reconnect_delay};
 use idem_transport::Dialer;
 
 use crate::terminal::exit::{Error, Exit, Result};
@@ -153,7 +153,7 @@ impl<'a> Nodes<'a> {
                     "the backup has stopped, because no address leads to its primary".to_owned(),
                 ));
             }
-            std::thread::sleep(self.voters.retry_delay(began.elapsed()));
+            std::thread::sleep(reconnect_delay(began.elapsed()));
         }
     }
 
@@ -177,7 +177,7 @@ impl<'a> Nodes<'a> {
     }
 
     fn connect(&self, address: &Address, local: &Hello) -> Result<(Receiver, LinkHandle), LinkError> {
-        let follower = Follower::new(local.clone(), true);
+        let follower = Follower::new(local.clone());
         let handle = LinkHandle::new()?;
         Ok((
             Receiver::connect(address, &self.dialer, follower, handle.clone())?,
@@ -192,6 +192,11 @@ impl<'a> Nodes<'a> {
                 LinkError::Redirected { primary, .. } => Failure::Redirected(primary, text),
                 // TLS fails with `InvalidData`.
                 LinkError::Network(error) if error.kind() != ErrorKind::InvalidData => Failure::Down(text),
+                LinkError::Ahead { shared, end } => Failure::Rejected(
+                    Exit::Differs,
+                    format!("{address} is missing the backup's records from lsn {shared} to {end}"),
+                ),
+                LinkError::Differs(_) | LinkError::OldEpoch(_) => Failure::Rejected(Exit::Differs, text),
                 _ => Failure::Rejected(Exit::Failed, text),
             }
         };

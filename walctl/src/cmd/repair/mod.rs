@@ -71,7 +71,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     if is_behind && logs.iter().any(old_copy::is_replica) {
         return Err(Error::usage(format!(
             "{} is an old copy or has lost its end, because its replica has later records. \
-             Leave this server stopped, and promote that replica with REPLICAOF NO ONE",
+             Leave this server stopped, and run `idemctl status` with the replica's address",
             args.dir.display()
         )));
     } else if is_behind {
@@ -93,8 +93,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     }
     if has_other_nodes(&report, &args.dir) && !args.new_cluster {
         return Err(Error::usage(format!(
-            "{} cannot be repaired without loss, and other nodes have its data. Start this node with an empty directory. \
-             Only if all other nodes are lost for good, add --new-cluster",
+            "{} cannot be repaired without loss, and other nodes have its data. `idemctl status` with their addresses says \
+             how to start this node empty. Only if all other nodes are lost for good, add --new-cluster",
             args.dir.display()
         )));
     }

@@ -7,7 +7,7 @@ use idem_protocol::ClusterId;
 use idem_protocol::names::RAFT_NAME;
 use idem_protocol::results::ListedFile;
 use idem_wal::control::CONTROL_NAME;
-use idem_wal::recovery::advice::shell_quote;
+use idem_wal::recovery::advice::{ASK_FOR_REPLICA, shell_quote};
 use idem_wal::storage::{Dir, Storage};
 
 use super::args::Args;
@@ -35,6 +35,9 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
         )));
     }
     report::preview(own, &prepared);
+    if !args.new_cluster {
+        note!("{ASK_FOR_REPLICA}");
+    }
     if args.from.is_none() && prepared.loses_keys() {
         note!("with --from BACKUP, the repair may lose nothing");
     }

@@ -49,7 +49,10 @@ impl<S: Storage> Scan<'_, S> {
         let has_data = !starts.is_empty() || !misnamed_snapshots.is_empty() || has_results;
         match inventory::is_new(self.storage, &control, &segments, has_data) {
             Ok(true) if misnamed_segments.is_empty() => {
-                return Outcome::Done(Box::new(self.report(Row::New, None, Lsn::ZERO)));
+                return Outcome::Done(Box::new(LogReport {
+                    awaited_primary: control.awaited_primary().map(String::from),
+                    ..self.report(Row::New, None, Lsn::ZERO)
+                }));
             }
             Ok(_) => {}
             Err(error) => self.read_failed("the only segment", Dir::Wal, &segments[0].name, &error),
@@ -185,6 +188,7 @@ impl<S: Storage> Scan<'_, S> {
             findings,
             segments: self.segments,
             control: None,
+            awaited_primary: None,
             snapshot: None,
             epochs: self.epochs,
             end,
