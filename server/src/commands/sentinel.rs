@@ -1,4 +1,4 @@
-//! The `SENTINEL` subcommands with which clients find the primary of a cluster.
+//! The `SENTINEL` subcommands with which clients find the primary of a cluster or a pair.
 //!
 //! A node answers only for `cluster-name`. Clients would otherwise follow another cluster that reuses an address.
 //!
@@ -11,7 +11,7 @@
 //! | redis-py | `MASTERS` | a list without its name | an error |
 //! | redis-rs | `ROLE`, then `MASTERS` | an error | a list without its name |
 
-use idem_cluster::role::{NodeRow, NodeState};
+use idem_cluster::role::{Listing, NodeRow, NodeState};
 use idem_engine::{Node, Request};
 use idem_protocol::command::SubcommandId;
 use idem_protocol::resp::encode::Reply;
@@ -20,10 +20,10 @@ use super::context::Context;
 use super::reply::{CommandResult, text};
 use crate::core::figures::replication_offset;
 
-const NO_PRIMARY: &str = "MASTERDOWN This node sees no working primary; ask another node of the cluster.";
+const NO_PRIMARY: &str = "MASTERDOWN This node sees no working primary; ask another node.";
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node: &Node) -> CommandResult<'a> {
-    let overview = context.cluster()?;
+    let Listing { rows, primary, epoch } = listing(context)?;
     let options = context.state.config.options();
     let name = options.cluster_name();
     // Both replies are Sentinel's. The error does not name this cluster, because a client would have no use for it.
@@ -33,20 +33,17 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
         Some(SubcommandId::SentinelGetMasterAddrByName) => return Ok(Reply::NullArray),
         _ => return Err("ERR No such master with that name".into()),
     }
-    let rows = overview.rows();
-    let primary = overview
-        .living_primary()
-        .and_then(|voter| rows.iter().find(|row| row.id == voter.id));
+    let primary = rows.iter().find(|row| Some(row.id) == primary);
     let replicas = || {
         rows.iter()
             .filter(|row| !row.is_witness && row.state != NodeState::Primary)
     };
-    let others = || rows.iter().filter(|row| row.id != overview.own_id());
+    let others = || rows.iter().filter(|row| row.id != context.state.role.node_id());
     let master = |primary| {
         let details = vec![
             ("down-after-milliseconds", text(options.member_timeout_ms)),
             ("role-reported", text("master")),
-            ("config-epoch", text(overview.topology().register.epoch)),
+            ("config-epoch", text(epoch)),
             ("num-slaves", text(replicas().count())),
             ("num-other-sentinels", text(others().count())),
             ("quorum", text(rows.len() / 2 + 1)),
@@ -73,13 +70,21 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
     Ok(Reply::Array(items))
 }
 
+fn listing(context: &Context<'_>) -> Result<Listing, String> {
+    context.state.role.listing().ok_or_else(|| {
+        let reason = context.state.config.pair_address().err();
+        let reason = reason.unwrap_or("it is loading its data");
+        format!("ERR This server does not name a primary: {reason}")
+    })
+}
+
 /// The reply to ROLE if redis-rs is checking a Sentinel.
 ///
 /// redis-rs begins each such connection with ROLE and requires `sentinel`. It checks the primary with the same bytes and
 /// requires `master`. Only the nodes other than the primary can therefore be its Sentinels.
 pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Option<Reply<'a>> {
     let is_first_command = context.client.state.borrow().last_command == Some("client|setinfo");
-    (context.state.role.is_cluster_node() && node.is_replica() && is_first_command && is_redis_rs(context))
+    (context.state.role.answers_discovery() && node.is_replica() && is_first_command && is_redis_rs(context))
         .then(|| {
             let name = context.state.config.options().cluster_name();
             Reply::Array(vec![text("sentinel"), Reply::Array(vec![text(name)])])

@@ -1,4 +1,4 @@
-//! The addresses and the name of a cluster node, and the checks of its options.
+//! The addresses and the name of a cluster node or a server of a pair, and the checks of its options.
 
 use std::net::IpAddr;
 
@@ -35,7 +35,7 @@ impl Options {
     }
 
     /// The client port that a cluster node listens on and announces.
-    fn cluster_port(&self) -> u16 {
+    pub(super) fn cluster_port(&self) -> u16 {
         if self.announces_tls() {
             self.tls_port
         } else {
@@ -59,6 +59,26 @@ impl Options {
         NodeAddress::new(client, peer_port).map_err(|error| ConfigError::new(format!("announce: {error}")))
     }
 
+    /// See [`Configuration::pair_address`](super::Configuration::pair_address). The server listens on `port`.
+    pub(super) fn pair_address(&self, port: u16) -> Result<Address, &'static str> {
+        let address = match &self.announce {
+            Some(Announced(address, _)) => address.clone(),
+            None => Address {
+                host: self.bind.to_string(),
+                port,
+            },
+        };
+        if self.sync_replicas == 0 {
+            Err("it is not a cluster node, and was started without sync-replicas")
+        } else if address.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
+            Err("it listens on all addresses, so it needs the option announce")
+        } else if self.given_cluster_name.is_empty() && !is_loopback(&address) {
+            Err("it is not on loopback, so it needs the option cluster-name")
+        } else {
+            Ok(address)
+        }
+    }
+
     /// The peer port to listen on, for the node that announces `own`. Behind a proxy, that address has other ports.
     ///
     /// # Errors
@@ -77,7 +97,7 @@ impl Options {
         })
     }
 
-    /// The only name that a cluster node answers Sentinel clients for.
+    /// The only name that the server answers Sentinel clients for.
     pub fn cluster_name(&self) -> &str {
         match self.given_cluster_name.as_str() {
             "" => LOOPBACK_NAME,

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use idem_protocol::command::errors::Text;
-use idem_transport::{Dialer, Tls};
+use idem_transport::{Address, Dialer, Tls};
 
 use super::Options;
 use super::cluster::check_cluster_node;
@@ -30,6 +30,8 @@ pub struct Configuration {
     /// The file of `--config`.
     file: Option<PathBuf>,
     is_cluster_node: bool,
+    /// The options at the start decide this, so CONFIG SET does not change it.
+    pair_address: Result<Address, &'static str>,
     tls: Option<Tls>,
     dialer: Dialer,
 }
@@ -39,6 +41,7 @@ impl Configuration {
     pub fn new(options: Options, file: Option<PathBuf>) -> Configuration {
         Configuration {
             dialer: Dialer::new(None, options.link_login()),
+            pair_address: options.pair_address(options.cluster_port()),
             options: Rc::new(options),
             file,
             is_cluster_node: false,
@@ -52,6 +55,21 @@ impl Configuration {
         let for_links = tls.clone().filter(|_| self.options.tls_replication);
         let dialer = Dialer::new(for_links, self.options.link_login());
         Configuration { tls, dialer, ..self }
+    }
+
+    /// Adds the client port that the server has bound, which the options leave open with port 0.
+    #[must_use]
+    pub fn with_port(self, port: u16) -> Configuration {
+        let pair_address = self.options.pair_address(port);
+        Configuration { pair_address, ..self }
+    }
+
+    /// The address by which a server of a pair names itself to clients.
+    ///
+    /// # Errors
+    /// The reason why the server answers no discovery, unless it is a cluster node.
+    pub fn pair_address(&self) -> Result<&Address, &'static str> {
+        self.pair_address.as_ref().map_err(|reason| *reason)
     }
 
     /// The certificates, if the server uses TLS.

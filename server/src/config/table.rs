@@ -67,7 +67,7 @@ options! {
             => dir: PathBuf as Path(not_empty);
 
         /// Let an empty directory begin a new log. With no, it only joins a cluster or follows a primary, so a volume that is
-        /// not mounted cannot pass for a new deployment; `walctl init` then begins the first log
+        /// not mounted cannot pass for a new deployment; `walctl init` then begins the first log, or prepares a replica
         "auto-init" "YES|NO", default "yes", IMMUTABLE
             => auto_init: bool as Switch;
 
@@ -136,12 +136,12 @@ options! {
         "cluster-nodes" "HOST:PORT,...", default "", IMMUTABLE
             => cluster_nodes: Vec<NodeAddress> as List(parse_nodes);
 
-        /// The name that clients ask the cluster for. Required unless all nodes are on loopback, where it is idem
+        /// The name that clients ask a cluster or a pair for. Required unless all nodes are on loopback, where it is idem
         "cluster-name" "NAME", default "", IMMUTABLE
             => given_cluster_name: String as Text(parse_name);
 
-        /// This node's entry in cluster-nodes. Clients and the other nodes connect to it. Without it, the node uses bind
-        /// and port
+        /// This node's entry in cluster-nodes, or the address by which a server of a pair names itself. Clients and the other
+        /// nodes connect to it. Without it, the node uses bind and port
         "announce" "HOST:PORT", default "", IMMUTABLE
             => announce: Option<Announced> as Or("", Text(Announced::parse));
 
@@ -183,13 +183,14 @@ options! {
     }
 
     group "Replicas without a cluster" {
-        /// Create a new data directory as a replica of this primary. The directory of a replica keeps its stored primary,
-        /// and that of a primary refuses to start
+        /// For a quick trial: create a new data directory as a replica of this primary. After a promotion, the server refuses
+        /// to start with this option, so a lasting pair uses `walctl init --replicaof` instead
         "replicaof" "HOST:PORT", default "", IMMUTABLE
             => replicaof: Option<Address> as Or("", Text(address));
 
         /// On a primary, each reply waits until this many replicas have synced what it reveals (0 to 10). With fewer,
-        /// data commands get NOREPLICAS. Give all servers the number of replicas
+        /// data commands get NOREPLICAS. Give all servers the number of replicas. A server that starts with it also
+        /// names the primary to clients, as a cluster does
         "sync-replicas" "COUNT", default "0", MUTABLE
             => sync_replicas: usize as Number(0, LINKS_MAX);
 

@@ -63,5 +63,6 @@ pub(crate) fn hides_role(state: &State, client: &Client) -> bool {
         .borrow()
         .library_name
         .starts_with(STACKEXCHANGE_REDIS)
-        && state.role.cluster().is_some_and(|cluster| !cluster.is_serving())
+        && state.role.answers_discovery()
+        && !state.role.names_itself()
 }

@@ -134,6 +134,7 @@ impl Serving<'_> {
             Effect::Connect { link, address, terms } => return self.connect(link, &address, terms),
             Effect::Serve { link, role, cluster } => return self.serve(link, role, cluster),
             Effect::Advance(link, position) => self.backend.links.advance(link, position),
+            Effect::ReportSpace(link, lacks_space) => self.backend.links.report_space(link, lacks_space),
             Effect::Close(link) => self.backend.links.close(link),
 
             Effect::HoldReplies => self.node.await_replicas(),
@@ -179,7 +180,7 @@ impl Serving<'_> {
         }
         if self.state.config.options().replicaof.is_some() {
             tracing::warn!(
-                "remove --replicaof from this server's flags or configuration file; a primary does not start with it"
+                "this primary was started with replicaof, so its next start would be refused; `idemctl status` names the next step"
             );
         }
         true
@@ -220,6 +221,9 @@ impl Serving<'_> {
         if let Some(((voters, id), overview)) = cluster.zip(self.state.role.cluster()) {
             hello.address = voters.join(overview.own_address());
             hello.cluster = id;
+        } else if let Ok(address) = self.state.config.pair_address() {
+            // The replica passes this address on to clients.
+            hello.address = address.to_string();
         }
         let events = self.backend.events.clone();
         let source = Source {
@@ -231,6 +235,7 @@ impl Serving<'_> {
                 SourceRole::ClusterPrimary => self.state.store.repairable_files(self.node),
                 _ => [].into(),
             },
+            live_replicas: self.state.role.live_replicas(),
             role,
             // A send fails only after the run has ended.
             on_damage: Box::new(move |id| {

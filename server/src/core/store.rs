@@ -47,7 +47,7 @@ impl Serving<'_> {
             is_paused: role.is_paused() || self.state.pause.left_ms(time) > 0,
             is_stopping: !self.timers.is_ticking(),
             committed: cluster.map_or(Lsn::MAX, Overview::floor),
-            is_member: cluster.is_some_and(Overview::is_member),
+            is_awaited: role.is_awaited(),
             has_primary: role.upstream().is_some_and(|link| link.state() == LinkState::Up),
             has_replicas: role.has_incoming_links(),
             peer_needs_seal: cluster.is_some_and(Overview::peer_needs_seal),

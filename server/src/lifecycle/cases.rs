@@ -24,8 +24,8 @@
 //! | [`StartAction`] | letter | found | the server |
 //! |---|---|---|---|
 //! | `ReadAgain` | G | a cluster node has just got an empty log | begins again with row A |
-//! | `RefuseEmpty` | H | no log, and `first_log.rs` forbids a new one | exits with 3 |
-//! | `CopyPrimary` | I | no log, with `replicaof` | copies that primary |
+//! | `CopyPrimary` | H | no log, and `walctl init --replicaof` or else the option `replicaof` names a primary | copies that primary |
+//! | `RefuseEmpty` | I | no log, and `first_log.rs` forbids a new one | exits with 3 |
 //! | `WarnAndOpen` | J | no log, in a directory that existed before | warns, and begins a log |
 //! | `Open` | K | a log, or a directory that this process has created | opens or begins the log |
 //!
@@ -116,7 +116,8 @@ pub(super) struct StartFacts {
     pub(super) has_log: bool,
     /// The options allow a start without a log.
     pub(super) may_be_empty: bool,
-    pub(super) has_replicaof: bool,
+    /// The directory or the options name a primary to copy.
+    pub(super) has_primary: bool,
     /// The directory existed before this process.
     pub(super) existed: bool,
 }
@@ -125,8 +126,8 @@ pub(super) struct StartFacts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StartAction {
     ReadAgain,
-    RefuseEmpty,
     CopyPrimary,
+    RefuseEmpty,
     WarnAndOpen,
     Open,
 }
@@ -136,10 +137,10 @@ impl StartFacts {
     pub(super) fn next(self) -> StartAction {
         if self.has_started_empty {
             StartAction::ReadAgain
+        } else if !self.has_log && self.has_primary {
+            StartAction::CopyPrimary
         } else if !self.has_log && !self.may_be_empty {
             StartAction::RefuseEmpty
-        } else if !self.has_log && self.has_replicaof {
-            StartAction::CopyPrimary
         } else if !self.has_log && self.existed {
             StartAction::WarnAndOpen
         } else {
@@ -193,7 +194,7 @@ mod tests {
             has_started_empty: bits & 1 != 0,
             has_log: bits & 2 != 0,
             may_be_empty: bits & 4 != 0,
-            has_replicaof: bits & 8 != 0,
+            has_primary: bits & 8 != 0,
             existed: bits & 16 != 0,
         })
     }
@@ -236,9 +237,9 @@ mod tests {
         if accepted.has_log {
             return StartAction::Open;
         }
-        match (accepted.may_be_empty, accepted.has_replicaof, accepted.existed) {
-            (false, _, _) => StartAction::RefuseEmpty,
-            (true, true, _) => StartAction::CopyPrimary,
+        match (accepted.may_be_empty, accepted.has_primary, accepted.existed) {
+            (_, true, _) => StartAction::CopyPrimary,
+            (false, false, _) => StartAction::RefuseEmpty,
             (true, false, true) => StartAction::WarnAndOpen,
             (true, false, false) => StartAction::Open,
         }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::Lsn;
 use idem_protocol::repl::LinkKind;
 use idem_replica::install::Keep;
-use idem_replica::{Address, LinkError, NodeList, first_copy, install};
+use idem_replica::{Address, LinkError, NodeList, first_copy, install, reconnect_delay, recopy_delay};
 use idem_transport::Dialer;
 use idem_wal::recovery::{OpenError, rewind};
 use idem_wal::segment::NEW_SEGMENT_TEMPORARY;
@@ -168,6 +168,11 @@ pub(super) fn make_first(
             tracing::warn!("cannot copy the primary {primary}: {error}; retrying");
         }
         primary = nodes.next_after(&primary, &error);
-        std::thread::sleep(nodes.retry_delay(began.elapsed()));
+        std::thread::sleep(match error {
+            LinkError::Network(_) | LinkError::Redirected { .. } | LinkError::Refused(_) => {
+                reconnect_delay(began.elapsed())
+            }
+            _ => recopy_delay(began.elapsed()),
+        });
     }
 }

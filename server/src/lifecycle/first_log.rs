@@ -2,7 +2,7 @@
 //!
 //! An empty directory is either a new deployment or a volume that is not mounted, and only the operator knows which. In
 //! the second case, a new log would take operations that the mounted volume later lacks. With `auto-init` off, only
-//! `walctl init` therefore begins a log. `idem_raft::Config::auto_init` is the same rule for a cluster.
+//! `walctl init` therefore gives a directory its role. `idem_raft::Config::auto_init` is the same rule for a cluster.
 
 use super::error::StartError;
 use crate::config::Options;
@@ -21,7 +21,9 @@ pub(super) fn refuse_empty(options: &Options) -> StartError {
         exit: Exit::Refused,
         message: format!(
             "refused: {dir} has no log, and auto-init is off; nothing was changed.\n\
-             Next, take one of these ways, and start the server again (see restore.md):\n  \
+             If this server belongs to a pair, run `idemctl status` with both addresses first, because the other server may have \
+             the data.\n\
+             Otherwise take one of these ways, and start the server again (see restore.md):\n  \
              if the data exists, mount its volume, or correct the option dir\n  \
              if the data is lost: walctl restore BACKUP --into {dir}\n  \
              only for a new deployment: walctl init {dir}"

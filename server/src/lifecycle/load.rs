@@ -64,6 +64,8 @@ pub(super) struct Loader {
     voter: Option<Voter>,
     /// Present on a shard of one node, from the first load on.
     single_shard: Option<(PeerPort, NodeAddress)>,
+    /// An earlier load has found that there is no voter or peer port to start.
+    has_no_peers: bool,
     previous: Option<PreviousRun>,
     /// The filters of a run that ends for a truncation. A month of results has gigabytes of them.
     reused_index: Option<Index>,
@@ -139,6 +141,7 @@ impl Loader {
             port: state.stats.identity().tcp_port,
             voter: None,
             single_shard: None,
+            has_no_peers: false,
             previous: None,
             reused_index: None,
         }
@@ -250,7 +253,8 @@ impl Loader {
         let options = &self.options;
         let found = DirectoryFacts {
             fault: checked.as_ref().err().map(|(fault, _)| *fault),
-            role: report.control.as_ref().map(|control| control.role),
+            role: (report.control.as_ref().map(|control| control.role))
+                .or(report.awaited_primary.as_ref().map(|_| Role::Replica)),
             is_data_node: self.is_data_node(),
             has_ownership: rebuild.has_ownership,
             is_cluster_enabled: options.cluster_enabled,
@@ -267,7 +271,10 @@ impl Loader {
             Judgement::FailedCheck => Err(checked.err().expect("the row needs a fault")),
             Judgement::ShardWithoutOption => Err(stored_role::refuse_shard_without_option(options)),
             Judgement::ReplicaAsShard => Err(stored_role::refuse_replica_as_shard(options)),
-            Judgement::PrimaryWithReplicaof => Err(stored_role::refuse_primary_with_replicaof(options)),
+            Judgement::PrimaryWithReplicaof => {
+                let control = report.control.expect("the row needs a control file");
+                Err(stored_role::refuse_primary_with_replicaof(&control, options))
+            }
             Judgement::Accepted => {
                 let files = checked.expect("an earlier row takes each fault");
                 let clock = clock::start(&storage, &rebuild, &report, options)?;
@@ -324,18 +331,19 @@ impl Loader {
     fn accept(&mut self, recovered: Recovered) -> Result<Recovery, StartError> {
         let has_started_empty = self.start_peers(&recovered)?;
         let options = &self.options;
+        let primary = stored_role::primary_to_copy(&recovered.report, options)?;
         let accepted = StartFacts {
             has_started_empty,
             has_log: recovered.report.verdict != Verdict::New,
             may_be_empty: first_log::may_be_empty(options),
-            has_replicaof: options.replicaof.is_some(),
+            has_primary: primary.is_some(),
             existed: self.existed,
         };
         match accepted.next() {
             StartAction::ReadAgain => return Ok(Recovery::Again),
             StartAction::RefuseEmpty => return Err(first_log::refuse_empty(options)),
             StartAction::CopyPrimary => {
-                let primary = options.replicaof.clone().expect("the row needs the option");
+                let primary = primary.expect("the row needs a primary");
                 return Ok(Recovery::NeedsCopy(Source::Primary(primary)));
             }
             StartAction::WarnAndOpen => directory::warn_empty_log(&options.dir),
@@ -350,7 +358,8 @@ impl Loader {
     /// Starts a cluster node that does not vote yet, or the peer port of a shard of one node. Returns whether the cluster
     /// node has got an empty log.
     fn start_peers(&mut self, recovered: &Recovered) -> Result<bool, StartError> {
-        if self.voter.is_some() {
+        // A restart inside the process keeps the kind of server, although CONFIG SET may have lowered `sync-replicas`.
+        if self.voter.is_some() || self.has_no_peers {
             return Ok(false);
         }
         let was_restored = recovered.rebuild.was_restored;
@@ -358,7 +367,7 @@ impl Loader {
             Start::NoCluster if self.options.cluster_enabled && self.single_shard.is_none() => {
                 self.single_shard = Some(peer::open_for_single_node(self.port, self.links())?);
             }
-            Start::NoCluster => {}
+            Start::NoCluster => self.has_no_peers = true,
             Start::Started(voter) => self.voter = Some(voter),
             Start::StartedEmpty(voter) => {
                 self.voter = Some(voter);

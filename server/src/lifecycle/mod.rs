@@ -85,7 +85,14 @@ pub async fn run(mut options: Options, settings: Settings) -> Result<Exit, Start
         ..Identity::default()
     };
     let listeners = bound.listen(tls.as_ref())?;
-    let config = Configuration::new(options, settings.config_file.clone()).with_tls(tls);
+    let config = Configuration::new(options, settings.config_file.clone())
+        .with_tls(tls)
+        .with_port(identity.tcp_port);
+    if let Err(reason) = config.pair_address()
+        && config.options().sync_replicas > 0
+    {
+        tracing::warn!("clients cannot ask this server for the primary: {reason}");
+    }
     let mut state = State::new(Phase::Loading, config, acl, identity);
     state.levels = settings.levels.clone();
     let loader = Loader::new(lock, existed, &state, settings.clone());

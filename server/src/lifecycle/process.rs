@@ -169,10 +169,13 @@ impl Process {
             None if control.role != control::Role::Replica => "primary",
             _ => "replica",
         };
-        let role = RoleMachine::new(&control, cluster, boot_time()).map_err(|error| {
+        let mut role = RoleMachine::new(&control, cluster, boot_time()).map_err(|error| {
             StartError::usage(format!("cannot use the role that is stored in {dir}: {error}"))
         })?;
         stored_role::warn_of_other_primary(&role, &options);
+        if let Ok(address) = core.state.config.pair_address() {
+            role.enable_discovery(address.clone());
+        }
         let ready = Ready {
             address: self.addresses.first(),
             tls: self.addresses.tls,

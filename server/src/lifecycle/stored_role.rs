@@ -3,10 +3,13 @@
 //! The stored role normally wins over `replicaof`, because REPLICAOF and a promotion change it while the option stays. But a
 //! primary's directory with the option has two possible histories. The server may be a promoted replica whose configuration
 //! is old. Or it may be the replaced primary, which an operator wants to return as a replica. In the first case, following
-//! would discard the only primary; in the second, serving would run operations twice. The disk cannot tell, so the server
-//! refuses.
+//! would leave the pair without a primary; in the second, serving would run operations twice. The disk cannot tell, so the
+//! server refuses. A start with `sync-replicas 1` is safe in both cases, and lets `idemctl status` compare the two logs.
 
 use idem_cluster::role::RoleMachine;
+use idem_protocol::Address;
+use idem_protocol::control::Control;
+use idem_wal::recovery::LogReport;
 use idem_wal::recovery::advice::shell_quote;
 
 use super::error::StartError;
@@ -21,31 +24,50 @@ pub(super) fn refuse_shard_without_option(options: &Options) -> StartError {
 
 /// The error for the directory of a replica, with `cluster-enabled` outside a cluster.
 pub(super) fn refuse_replica_as_shard(options: &Options) -> StartError {
-    let advice = "start it without the option, and promote it with REPLICAOF NO ONE";
+    let advice = "start it without the option. Only the directory of a primary can become a shard";
     let dir = options.dir.display();
     StartError::usage(format!("cluster-enabled: {dir} belongs to a replica; {advice}"))
 }
 
 /// The error for the directory of a primary, with `replicaof`.
-pub(super) fn refuse_primary_with_replicaof(options: &Options) -> StartError {
+pub(super) fn refuse_primary_with_replicaof(control: &Control, options: &Options) -> StartError {
     let other = options
         .replicaof
         .as_ref()
         .expect("the option causes this refusal");
     let dir = shell_quote(&options.dir);
-    // The merge comes last, because a primary with `sync-replicas` accepts it only once it has its replica.
+    let has_copied = control.history.iter().any(|entry| entry.node != control.node);
+    let past = match (has_copied, control.ancestors.is_empty()) {
+        (false, _) => "was never promoted",
+        (true, true) => "was promoted",
+        // A restore gives the directory a new node id too.
+        (true, false) => "was promoted, or comes from a restore or a repair",
+    };
     StartError {
         exit: Exit::Refused,
         message: format!(
             "refused: {dir} belongs to a primary, but replicaof is set; nothing was changed. \
-             The directory cannot tell whether another server was promoted meanwhile.\n\
-             Next, take one of these ways:\n  \
-             if this is the only primary: remove --replicaof from the flags or the configuration file, and start the server again\n  \
-             if {other} is the primary now: move the contents of {dir} to a new directory OLD, \
-             start the server again with the empty one, and add the records that only OLD has:\n    \
-             walctl merge OLD --to {other}"
+             This directory {past}. It cannot tell whether another server was promoted later, so keep it as it is.\n\
+             Next: start the server without replicaof and with sync-replicas 1. It then serves only if a replica follows it. \
+             Then run this command, which names any further step:\n  \
+             idemctl status THIS_SERVER,{other}"
         ),
     }
+}
+
+/// The primary that a directory without a log copies.
+pub(super) fn primary_to_copy(report: &LogReport, options: &Options) -> Result<Option<Address>, StartError> {
+    let Some(stored) = &report.awaited_primary else {
+        return Ok(options.replicaof.clone());
+    };
+    let dir = options.dir.display();
+    let stored = stored.parse().map_err(|error| {
+        StartError::usage(format!("cannot use the role that is stored in {dir}: {error}"))
+    })?;
+    if let Some(option) = options.replicaof.as_ref().filter(|option| **option != stored) {
+        tracing::warn!("replicaof is {option}, but the directory stores the primary {stored}, which wins");
+    }
+    Ok(Some(stored))
 }
 
 /// Warns if a replica follows another primary than the option names.

@@ -12,16 +12,24 @@ pub(crate) fn announced_address(options: &Options, port: u16) -> String {
 }
 
 fn announced(options: &Options, port: u16) -> Address {
-    let host = match options.replica_announce_ip.as_str() {
-        "" if !options.bind.is_unspecified() => options.bind.to_string(),
-        host => host.to_owned(),
+    let mut address = match &options.announce {
+        Some(announced) => announced.0.clone(),
+        None if options.bind.is_unspecified() => Address {
+            host: String::new(),
+            port,
+        },
+        None => Address {
+            host: options.bind.to_string(),
+            port,
+        },
     };
-    let port = if options.replica_announce_port == 0 {
-        port
-    } else {
-        options.replica_announce_port
-    };
-    Address { host, port }
+    if !options.replica_announce_ip.is_empty() {
+        address.host.clone_from(&options.replica_announce_ip);
+    }
+    if options.replica_announce_port != 0 {
+        address.port = options.replica_announce_port;
+    }
+    address
 }
 
 /// Whether `address` names the server that listens on `port`. The check resolves no names, because DNS would block all

@@ -143,6 +143,13 @@ impl Links {
         self.open.entry(link).and_modify(|(_, old)| *old = position);
     }
 
+    /// Takes effect with the next ack.
+    pub(crate) fn report_space(&self, link: LinkId, lacks_space: bool) {
+        if let Some((handle, _)) = self.open.get(&link) {
+            handle.report_space(lacks_space);
+        }
+    }
+
     /// Sends a group of a cluster's primary before its write.
     pub(crate) fn send_group(&mut self, group: &mut Group, written: Lsn, time: UnixMs) {
         self.backlog.push(group);

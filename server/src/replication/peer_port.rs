@@ -210,7 +210,7 @@ impl PeerPort {
                     self.report(PeerEvent::Link(Box::new((stream, input, hello))));
                 }
             }
-            LinkKind::Observer => {}
+            LinkKind::Observer | LinkKind::AheadReplica => {}
         }
     }
 

@@ -79,6 +79,7 @@ pub struct Stats {
     /// The newest epochs of the log, oldest first.
     epochs: Vec<HistoryEntry>,
     recovered_epoch: Option<Epoch>,
+    promotions: Vec<Epoch>,
     ancestors: Vec<ClusterId>,
     has_disk_error: bool,
     write_wait: Duration,
@@ -104,6 +105,7 @@ impl Stats {
             log_bytes: 0,
             epochs: Vec::new(),
             recovered_epoch: None,
+            promotions: Vec::new(),
             ancestors: Vec::new(),
             has_disk_error: false,
             write_wait: Duration::ZERO,
@@ -220,7 +222,16 @@ impl Stats {
                 .windows(2)
                 .rfind(begins_recovery)
                 .map(|pair| pair[0].epoch);
+            // The mark of a recovery would miss a planned switch, and would include the repair of a primary's own log.
+            let is_promotion = |pair: &&[HistoryEntry]| pair[0].node != pair[1].node;
+            let promotions = history.windows(2).filter(is_promotion).map(|pair| pair[1].epoch);
+            self.promotions = promotions.rev().take(EPOCHS_MAX).collect();
         }
+    }
+
+    /// The recent epochs in which another server has taken over, the newest first.
+    pub(crate) fn promotions(&self) -> &[Epoch] {
+        &self.promotions
     }
 
     /// The epoch that the log has left by its last [recovery](HistoryEntry::is_recovery).

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use idem_engine::Node;
 use idem_engine::counters::IdemMetric;
-use idem_protocol::{ClusterId, UnixMs};
+use idem_protocol::UnixMs;
 use idem_wal::storage::Dir;
 
 use crate::core::State;
@@ -237,6 +237,8 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
     page.lazy("wal_recovered_epoch", || {
         state.stats.recovered_epoch().unwrap_or_default().to_string()
     });
+    // `idemctl status` concludes from this which of two logs to keep.
+    page.lazy("wal_promotions", || with_commas(state.stats.promotions()));
     // These two lists are the sources that `walctl merge` accepts besides the node's own log.
     page.lazy("wal_ancestors", || with_commas(state.stats.ancestors()));
     if let Some(ownership) = node.keyspace().ownership() {
@@ -260,8 +262,8 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
     }
 }
 
-fn with_commas<'a>(ids: impl IntoIterator<Item = &'a ClusterId>) -> String {
-    Vec::from_iter(ids.into_iter().map(ClusterId::to_string)).join(",")
+fn with_commas(ids: impl IntoIterator<Item = impl ToString>) -> String {
+    Vec::from_iter(ids.into_iter().map(|id| id.to_string())).join(",")
 }
 
 pub(super) fn results(page: &mut Page, state: &State, node: &Node) {

@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use idem_cluster::failover::RemovalReason;
 use idem_cluster::register::{Problem, Register};
-use idem_cluster::role::{
-    Ahead, ClusterState, LinkState, NodeRow, NodeState, Overview, RoleMachine, Upstream,
-};
+use idem_cluster::role::{ClusterState, LinkState, NodeRow, NodeState, Overview, RoleMachine, Upstream};
 use idem_engine::Node;
 use idem_protocol::Lsn;
 use idem_replica::Address;
 
 use crate::config::Options;
-use crate::core::State;
+use crate::core::{Phase, State};
 use crate::os::clock::boot_time;
 use crate::stats::{Metric, Page};
 
@@ -90,7 +88,15 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
         let options = state.config.options();
         page.field("sync_replicas", options.sync_replicas);
         page.field("sync_replicas_missing", machine.missing_replicas());
+        page.field(
+            "sync_replicas_lack_space",
+            u8::from(machine.replicas_lack_space()),
+        );
+        page.field("has_had_replica", u8::from(machine.has_had_replica()));
         page.field("replicaof_is_set", u8::from(options.replicaof.is_some()));
+    }
+    if machine.answers_discovery() {
+        page.field("cluster_name", state.config.options().cluster_name());
     }
     let progress = machine.is_paused().then_some("failover-in-progress");
     page.field("master_failover_state", progress.unwrap_or("no-failover"));
@@ -103,7 +109,6 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
     page.field("repl_backlog_active", 0);
     if let Some(overview) = machine.cluster() {
         state.stats.write_elections(page);
-        page.field("cluster_name", state.config.options().cluster_name());
         cluster_node(page, overview);
         if overview.state() == ClusterState::Forming {
             forming_node(page, state.config.options());
@@ -138,11 +143,10 @@ fn own_role(page: &mut Page, state: &State, node: &Node) {
             "idem_replica_link_up",
             "1 while this replica follows its primary.",
         );
-        page.value(state.role.upstream().and_then(Upstream::ahead).is_some())
-            .gauge(
-                "idem_replica_ahead",
-                "1 while this replica does not follow, because its primary has lost records.",
-            );
+        page.value(state.role.upstream().is_some_and(is_ahead)).gauge(
+            "idem_replica_ahead",
+            "1 while this replica does not follow, because it has records that its primary lacks.",
+        );
     }
 }
 
@@ -161,7 +165,8 @@ fn replica(page: &mut Page, state: &State, offset: u64) {
         Some(link) => (link.state() != LinkState::Up).then_some(link.error()),
     };
     let silent_seconds = upstream.map_or(-1, |link| i128::from(link.silent_for(boot_time()).as_secs()));
-    let is_copying = upstream.is_some_and(|link| link.state() == LinkState::Copying);
+    let is_copying =
+        state.phase == Phase::Copying || upstream.is_some_and(|link| link.state() == LinkState::Copying);
     page.field("master_host", primary.host);
     page.field("master_port", primary.port);
     page.field("master_link_status", error.map_or("up", |_| "down"));
@@ -178,14 +183,24 @@ fn replica(page: &mut Page, state: &State, offset: u64) {
         && upstream.is_some_and(|link| !link.has_diverged() && !role.is_replica_unwritable());
     page.field("slave_priority", if is_candidate { 100 } else { 0 });
     page.field("slave_read_only", 1);
-    let ahead = upstream.and_then(Upstream::ahead);
-    page.field("replica_is_ahead", u8::from(ahead.is_some()));
-    page.field("primary_has_other_log", u8::from(ahead == Some(Ahead::OtherLog)));
+    page.field("replica_is_ahead", u8::from(upstream.is_some_and(is_ahead)));
+    page.field(
+        "primary_has_other_log",
+        u8::from(upstream.is_some_and(Upstream::has_other_log)),
+    );
+}
+
+fn is_ahead(upstream: &Upstream) -> bool {
+    upstream.is_ahead() || upstream.has_other_log()
 }
 
 fn replicas(page: &mut Page, machine: &RoleMachine, node: &Node) {
     page.field("connected_slaves", machine.replicas().count())
         .gauge("idem_replicas", "Connected replicas.");
+    page.lazy("replica_copies_refused", || {
+        let copies = machine.refused_copies();
+        Vec::from_iter(copies.map(|(replica, copy)| format!("{replica}={copy}"))).join(",")
+    });
     let lags = Metric::gauge(
         "idem_replica_lag_bytes",
         "Log that a replica has not acknowledged.",
