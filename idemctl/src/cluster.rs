@@ -40,7 +40,7 @@ pub(crate) async fn cluster_with_primary(deployment: &mut Deployment, node: Opti
     }
     if !survey.require_primary()?.1.is_cluster_node() {
         return Err(Error::new(
-            "the server is not a cluster node; outside a cluster, REPLICAOF adds a replica. With shards, ADDR must be a node of the shard in question",
+            "the server is not a cluster node; outside a cluster, `walctl init --replicaof` prepares a replica. With shards, ADDR must be a node of the shard in question",
         ));
     }
     Ok(survey)

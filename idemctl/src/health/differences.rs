@@ -18,8 +18,11 @@ pub(crate) fn between_nodes(surveys: &[&Survey]) -> Vec<Problem> {
         &Vec::from_iter(all.iter().copied().filter(is_data_node)),
         "data_option_",
     );
-    for survey in surveys.iter().filter(|survey| survey.cluster.is_some()) {
-        problems.extend(options(&compared(survey), "voter_option_"));
+    for survey in surveys {
+        match survey.cluster {
+            Some(_) => problems.extend(options(&compared(survey), "voter_option_")),
+            None => problems.extend(names(&compared(survey))),
+        }
     }
     problems.extend(users(&all));
     problems
@@ -37,14 +40,30 @@ fn options(nodes: &[Answered<'_>], prefix: &str) -> Vec<Problem> {
     let names = BTreeSet::from_iter(nodes.iter().flat_map(|(_, info)| info.names_after(prefix)));
     let differing = names.into_iter().filter_map(|name| {
         let groups = groups(nodes, &format!("{prefix}{name}"))?;
-        let values = Vec::from_iter(groups.iter().map(|(value, nodes)| format!("{value} on {}", nodes.join(", "))));
-        let cause = format!("The option {name} differs: {}.", values.join("; "));
+        let cause = differs(name, &groups);
         let next = format!(
             "Give {name} one value on all nodes, with CONFIG SET or a restart, and save it in their configuration files."
         );
         Some(problem(Warning, Kind::Options, cause, &next).on(minority(&groups)))
     });
     differing.collect()
+}
+
+/// Clients ask both servers of a pair for one name, so they would not find the primary after a failover.
+fn names(nodes: &[Answered<'_>]) -> Option<Problem> {
+    let groups = groups(nodes, "cluster_name")?;
+    let next = "Restart one server with the cluster-name that the clients use.";
+    Some(problem(Warning, Kind::Options, differs("cluster-name", &groups), next).on(minority(&groups)))
+}
+
+fn differs(option: &str, groups: &Groups<'_>) -> String {
+    let values = groups
+        .iter()
+        .map(|(value, nodes)| format!("{value} on {}", nodes.join(", ")));
+    format!(
+        "The option {option} differs: {}.",
+        Vec::from_iter(values).join("; ")
+    )
 }
 
 fn users(nodes: &[Answered<'_>]) -> Option<Problem> {

@@ -52,7 +52,12 @@ pub(super) fn of_primary(address: &str, primary: &Info) -> Vec<Problem> {
             "The {event} {} ago may have lost the last records before it.",
             duration(horizon.age_ms)
         );
-        let next = format!("Unless that is done, merge {source}. See restore.md.");
+        let unless =
+            match horizon.cause == HorizonCause::Promotion.word() && primary.number("sync_replicas") > 0 {
+                true => "Unless sync-replicas was always on, or that is done",
+                false => "Unless that is done",
+            };
+        let next = format!("{unless}, pause the workers, and merge {source}. See restore.md.");
         problems.push(notice(cause, horizon.horizon_ms, &next, ""));
     }
     problems

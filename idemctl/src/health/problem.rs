@@ -33,6 +33,7 @@ pub(crate) enum Kind {
     Electing,
     Empty,
     Expired,
+    ExtraReplica,
     FewVoters,
     Foreign,
     Forming,
@@ -56,6 +57,7 @@ pub(crate) enum Kind {
     Removed,
     Replaced,
     Replicaof,
+    SameId,
     SeveralPrimaries,
     ShardDown,
     ShardLink,
@@ -118,12 +120,15 @@ impl Problem {
                 | Clock
                 | Conflict
                 | Empty
+                | ExtraReplica
                 | FewVoters
                 | Foreign
                 | NoSlots
                 | Options
                 | Removed
                 | Replaced
+                | Replicaof
+                | SameId
                 | SeveralPrimaries
                 | ShardsUnknown
                 | Ttl

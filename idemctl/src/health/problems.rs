@@ -23,7 +23,8 @@ pub(super) fn find(survey: &Survey, arguments: &str) -> Vec<Problem> {
     for node in &survey.nodes {
         for mut new in of_node(node, survey, arguments) {
             let is_same = |old: &&mut Problem| {
-                (old.kind, &old.cause, &old.commands) == (new.kind, &new.cause, &new.commands)
+                (old.kind, &old.cause, &old.next, &old.commands)
+                    == (new.kind, &new.cause, &new.next, &new.commands)
             };
             match problems.iter_mut().find(is_same) {
                 Some(old) => old.nodes.push(node.address.clone()),
@@ -57,32 +58,25 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
                 let kind = node.info.as_ref().err().map(|failure| failure.kind);
                 matches!(kind, Some(FailureKind::Unverified | FailureKind::AtMaxclients))
             };
-            let next = if survey.nodes.iter().any(is_hidden) {
-                "Fix the problems of the nodes. The primary may be a node that rejects idemctl, so promote no other."
+            let cause = "No node acts as the primary, so clients cannot begin or complete operations.";
+            vec![if survey.nodes.iter().any(is_hidden) {
+                let next = "Fix the problems of the nodes. The primary may be a node that rejects idemctl, so promote no other.";
+                problem(Critical, Kind::NoPrimary, cause, next)
             } else if survey.cluster.is_some() {
-                "Fix the problems of the nodes. A primary needs a majority of the voters, including a member. If those are lost for good, see repair.md."
-            } else if survey.answering().any(|(_, info)| info.is_demoted()) {
-                "If `idemctl failover` was interrupted, run it again with the same --to. Otherwise start the primary, or promote a replica with REPLICAOF NO ONE if it is lost for good."
+                let next = "Fix the problems of the nodes. A primary needs a majority of the voters, including a member. If those are lost for good, see repair.md.";
+                problem(Critical, Kind::NoPrimary, cause, next)
             } else {
-                "Start the primary, or wait until it has loaded. If it is lost for good, promote a replica with REPLICAOF NO ONE, or `walctl restore` the backup. See restore.md."
-            };
-            vec![problem(
-                Critical,
-                Kind::NoPrimary,
-                "No node acts as the primary, so clients cannot begin or complete operations.",
-                next,
-            )]
+                pair::of_no_primary(survey, arguments, cause)
+            }]
         }
+        several if survey.cluster.is_none() => vec![pair::of_several_primaries(several)],
         several => {
             let addresses: Vec<&str> = several.iter().map(|(node, _)| &*node.address).collect();
-            let mut cause = format!(
+            let cause = format!(
                 "{} are all primaries, so an operation can run on each.",
                 addresses.join(" and ")
             );
-            if let Some(node) = promoted_last(several) {
-                cause += &format!(" {} was promoted last.", node.address);
-            }
-            let next = "Check that ADDR names one deployment. If it does, stop the old primary, and `walctl merge` its directory into the new one. See \"Two primaries\" in replication.md.";
+            let next = "Check that ADDR names one deployment. If it does, pause the workers, stop the old primary, and `walctl merge` its directory into the new one. See restore.md.";
             vec![problem(Critical, Kind::SeveralPrimaries, cause, next)]
         }
     };
@@ -100,21 +94,6 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
         problems.push(few.with_command(format!("idemctl nodes add {arguments} HOST:PORT")));
     }
     problems
-}
-
-/// The primary whose last promotion has ended a later epoch than that of every other one.
-///
-/// The present epochs do not show which primary is old, because each start begins one. Nor does the horizon, which a merge changes.
-fn promoted_last<'a>(primaries: &[(&'a Node, &Info)]) -> Option<&'a Node> {
-    let ended_epoch = |info: &Info| {
-        let (number, _) = info.get("wal_recovered_epoch")?.split_once('/')?;
-        number.parse::<u64>().ok()
-    };
-    let latest = primaries.iter().map(|(_, info)| ended_epoch(info)).max()?;
-    match Vec::from_iter(primaries.iter().filter(|(_, info)| ended_epoch(info) == latest))[..] {
-        [(node, _)] => Some(node),
-        _ => None,
-    }
 }
 
 /// Clients may be well, so this is not critical.
@@ -178,7 +157,7 @@ fn of_abandoned(primary: &Info, may_lack_records: bool, arguments: &str) -> Opti
             " For {forgotten} of them, the record of an earlier attempt may be lost, and that attempt may have completed."
         );
         if may_lack_records {
-            next = "First run the `walctl merge` below, which brings lost records back. Then ask the other system whether each \
+            next = "First pause the workers, and run the `walctl merge` below, which brings lost records back. Then ask the other system whether each \
                     remaining operation took effect, and resolve it.".to_owned();
         }
     }
@@ -265,10 +244,9 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
             let mut failed = of_failure(failure, reported.is_some(), can_rejoin);
             // idemctl reads nothing from another deployment, so it cannot see whether that node is the other half of a pair.
             if failed.kind == Kind::Foreign && survey.cluster.is_none() {
-                failed.next = format!(
-                    "First check whether these servers are a primary and its replica. {OTHER_LOG_ADVICE} Otherwise: {}",
-                    failed.next
-                );
+                failed.next = format!("{OTHER_LOG_ADVICE} If they are no pair: {}", failed.next);
+            } else if failed.kind == Kind::Down && survey.cluster.is_none() && survey.shard_node().is_none() {
+                failed = pair::of_silent_server(failed, &node.address, survey);
             }
             return vec![failed];
         }
@@ -291,7 +269,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
         ];
     }
     if let Some(name) = info
-        .get("cluster_name")
+        .cluster_name()
         .filter(|name| Some(*name) != survey.cluster.as_deref())
     {
         let cause = format!(
@@ -316,8 +294,8 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     problems.extend(removal);
     problems.extend(health.and_then(of_health));
     problems.extend(of_clock(node, survey));
-    problems.extend(pair::of_primary(info));
-    problems.extend(pair::of_replica(info, survey.primary().map(|(_, info)| info)));
+    problems.extend(pair::of_primary((node, info), survey));
+    problems.extend(pair::of_replica((node, info), survey));
     problems.extend(after_restart(info));
     for problem in of_resources(info) {
         if !problems.iter().any(|known| known.kind == problem.kind) {

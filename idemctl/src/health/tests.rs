@@ -18,6 +18,10 @@ const PRIMARY: &str =
     "role:master slave0:ip=b,port=1,state=online,offset=9000 slave1:ip=c,port=1,state=online,offset=6952";
 const WITHOUT_C: &str = "role:master slave0:ip=b,port=1,state=online,offset=9000";
 const REPLICA: &str = "master_host:a master_port:1";
+/// A log that has left epoch 1 at lsn 500, and has only the record of a start since.
+const RESTARTED: &str = "wal_epoch_ends:1/a=500,2/b=565";
+const AHEAD: &str =
+    "master_host:a master_port:1 master_link_error:ahead replica_is_ahead:1 wal_epoch_ends:1/a=900";
 /// Neither the cluster nor idemctl hears the node.
 const DOWN: &str = "down";
 /// Only idemctl does not hear it.
@@ -235,14 +239,51 @@ fn cases() -> Vec<(String, Status)> {
                 &[HIDDEN, &format!("{REPLICA} master_link_status:up"), HIDDEN],
             ),
         ),
+        (
+            "replica-loading",
+            status("", &[DOWN, &format!("{REPLICA} loading:1")]),
+        ),
+        (
+            "replica-without-copy",
+            status(
+                "",
+                &[DOWN, &format!("{REPLICA} loading:1 master_sync_in_progress:1")],
+            ),
+        ),
+        (
+            "replica-ahead",
+            status("", &[&format!("role:master {RESTARTED}"), AHEAD]),
+        ),
+        (
+            "replica-ahead-of-a-refusing-primary",
+            status(
+                "",
+                &[
+                    &format!("role:master {RESTARTED} sync_replicas:1 sync_replicas_missing:1"),
+                    AHEAD,
+                ],
+            ),
+        ),
+        (
+            "replica-ahead-of-a-promoted-primary",
+            status(
+                "",
+                &[&format!("role:master {RESTARTED} wal_promotions:2/b"), AHEAD],
+            ),
+        ),
+        ("replica-ahead-alone", status("", &[DOWN, AHEAD])),
+        (
+            "replicas-diverged",
+            status("", &[&format!("master_host:b master_port:1 {RESTARTED}"), AHEAD]),
+        ),
         ("two-primaries", status("", &["role:master", "role:master"])),
         (
             "two-primaries-both-promoted",
             status(
                 "",
                 &[
-                    "role:master wal_recovered_epoch:9/a1 idem_horizon_ms:1799000000000 idem_horizon_cause:promotion",
-                    "role:master wal_recovered_epoch:10/b2 idem_horizon_ms:1799999000000 idem_horizon_cause:merge",
+                    "role:master wal_promotions:9/a1 idem_horizon_ms:1799000000000 idem_horizon_cause:promotion",
+                    "role:master wal_promotions:10/b2 idem_horizon_ms:1799999000000 idem_horizon_cause:merge",
                 ],
             ),
         ),

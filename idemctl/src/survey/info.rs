@@ -47,6 +47,12 @@ impl Info {
         self.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
     }
 
+    /// The entries of a field such as `a,b`.
+    pub(crate) fn list(&self, name: &str) -> impl Iterator<Item = &str> {
+        let entries = self.get(name).unwrap_or_default().split(',');
+        entries.filter(|entry| !entry.is_empty())
+    }
+
     /// The parts of a field such as `keys=1,expires=0`.
     pub(crate) fn parts(&self, name: &str) -> Option<Info> {
         let parts = self.get(name)?.split(',').filter_map(|part| part.split_once('='));
@@ -73,6 +79,11 @@ impl Info {
 
     pub(crate) fn is_cluster_node(&self) -> bool {
         self.get("cluster_state").is_some()
+    }
+
+    /// The name of this node's cluster. A pair reports a name too, but is no cluster.
+    pub(crate) fn cluster_name(&self) -> Option<&str> {
+        self.get("cluster_name").filter(|_| self.is_cluster_node())
     }
 
     /// Whether the node acts as a primary.
@@ -111,8 +122,7 @@ impl Info {
 
     /// The `cluster-nodes` of a node that is forming.
     pub(crate) fn listed_nodes(&self) -> impl Iterator<Item = &str> {
-        let list = self.get("cluster_listed_nodes").unwrap_or_default();
-        list.split(',').filter(|address| !address.is_empty())
+        self.list("cluster_listed_nodes")
     }
 
     /// Whether this replica was the last primary that its log knows of.

@@ -159,10 +159,10 @@ impl Survey {
                 .filter_map(|answer| Some((answer.info.as_ref().ok()?, &answer.voters)))
         };
         let cluster = answered()
-            .find_map(|(info, _)| info.get("cluster_name"))
+            .find_map(|(info, _)| info.cluster_name())
             .map(String::from);
         let views = answered()
-            .filter(|(info, voters)| !voters.is_empty() && info.get("cluster_name") == cluster.as_deref());
+            .filter(|(info, voters)| !voters.is_empty() && info.cluster_name() == cluster.as_deref());
         let best = views.max_by_key(|(info, _)| (info.number("cluster_version"), info.is_serving()));
         // A node that is forming lists only itself.
         let voters = best

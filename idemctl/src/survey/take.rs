@@ -58,7 +58,7 @@ fn is_listed_by_mistake(address: &str, info: &Info, earlier: &[Answer]) -> bool 
     let mut earlier = earlier.iter().filter_map(|answer| answer.info.as_ref().ok());
     let lister = earlier.find(|other| other.listed_nodes().any(|listed| listed == address));
     // A loading node has no cluster-name yet, and takes no command.
-    !info.is_loading() && lister.is_some_and(|lister| lister.get("cluster_name") != info.get("cluster_name"))
+    !info.is_loading() && lister.is_some_and(|lister| lister.cluster_name() != info.cluster_name())
 }
 
 /// Asks again the nodes that have answered.

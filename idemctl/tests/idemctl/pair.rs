@@ -271,7 +271,7 @@ fn an_unfinished_switch_admits_no_other_successor() {
     let status = run(shell(old.dir.path())
         .env("REDISCLI_AUTH", "CHANGE-operator")
         .arg(status));
-    check(&status, 2, "If `idemctl failover` was interrupted");
+    check(&status, 2, "A planned switch was interrupted");
     assert!(servers.primaries().is_empty());
 
     // The stopped promotion arrives after a switch to its server, and one back.

@@ -45,7 +45,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
                 "the server is not a cluster node, so name its replica with --to HOST:PORT; `idemctl status` lists the replicas",
             )),
             (_, true) => Err(Error::new(
-                "--force needs a cluster; if a replica's primary is lost, follow \"Promote a replica\" in replication.md",
+                "--force needs a cluster; if the primary of a pair is lost, `idemctl status` with both addresses names the steps",
             )),
         };
     }

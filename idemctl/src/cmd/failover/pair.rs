@@ -64,6 +64,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const USUAL_WAIT: Duration = Duration::from_millis(500);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
+const SEE_STATUS: &str = "`idemctl status` with both addresses names the next step";
+
 pub(super) async fn switch(deployment: &mut Deployment, to: &str, out: Output) -> Result<Exit> {
     let to = normalize(to, "--to")?;
     let successor: Address = to.parse().map_err(Error::context("--to must be HOST:PORT"))?;
@@ -85,13 +87,14 @@ pub(super) async fn switch(deployment: &mut Deployment, to: &str, out: Output) -
         &json!({ "primary": to, "epoch": epoch }),
         format!("{to} is the primary of epoch {epoch}"),
     )?;
-    note(format!(
-        "point the clients and the backup at {to}, and send `REPLICAOF {} {}` to any other replica",
-        successor.host, successor.port
-    ));
+    if new.info.get("cluster_name").is_none() {
+        note(format!(
+            "{to} does not name itself as the primary to clients, so give them its address"
+        ));
+    }
     if new.info.is("replicaof_is_set", "1") {
         note(format!(
-            "remove --replicaof from the flags or the configuration file of {to}; a primary does not start with it"
+            "{to} was started with replicaof, so its next start would be refused; {SEE_STATUS}"
         ));
     }
     if let Some(old) = &mut old {
@@ -129,7 +132,7 @@ async fn check_successor(deployment: &Deployment, old: &Server, new: &mut Server
         .map_err(|error| error.and("Nothing was changed"))?;
     if new.info.is_demoted() {
         return Err(Error::unresolved(format!(
-            "{} has the node id of its primary, because its directory is a copy; restart it with an empty directory",
+            "{} has the node id of its primary, because its directory is a copy; start it empty, as in replication.md",
             new.address
         )));
     }
@@ -216,7 +219,6 @@ async fn promote(deployment: &Deployment, old: &mut Server, new: &mut Server) ->
 
 /// The proof for step 4. The error continues a sentence about A.
 fn final_position<'a>(old: &'a Info, new: &Info, to: &str) -> std::result::Result<&'a str, String> {
-    const BY_HAND: &str = "follow \"Promote a replica\" in replication.md";
     let (Some(successor), Some(position)) = (old.upstream(), old.get("wal_position")) else {
         return Err("is not demoted; run the command again".to_owned());
     };
@@ -226,11 +228,11 @@ fn final_position<'a>(old: &'a Info, new: &Info, to: &str) -> std::result::Resul
         ))
     } else if !old.is_demoted() || new.is_demoted() {
         Err(format!(
-            "was not the last primary; pass --to with its address to finish a switch to it, or else {BY_HAND}"
+            "was not the last primary; pass --to with its address to finish a switch to it, or else {SEE_STATUS}"
         ))
     } else if new.get("wal_position") != Some(position) {
         Err(format!(
-            "has another log, so a promotion could lose writes; {BY_HAND}"
+            "has another log, so a promotion could lose writes; {SEE_STATUS}"
         ))
     } else {
         Ok(position)
@@ -280,7 +282,7 @@ impl Server {
         let connected = deployment.connect(address, RESPONSE_TIMEOUT).await;
         let (connection, info) = connected.map_err(|error| {
             Error::new(format!(
-                "{address}: {}. A switch needs both servers. If the primary cannot return, follow \"Promote a replica\" in replication.md",
+                "{address}: {}. A switch needs both servers; {SEE_STATUS}",
                 describe(&error)
             ))
         })?;

@@ -1,0 +1,106 @@
+//! Compares the logs of two servers by their INFO.
+//!
+//! A log is a series of epochs, and two logs are equal up to the end of the last epoch that both have. INFO lists only the recent
+//! epochs, so a comparison can fail. Each answer then errs towards a merge, which costs time but loses nothing.
+
+use idem_protocol::wal::{EpochReason, Record};
+use idem_protocol::{Epoch, NodeId};
+
+use crate::survey::{Info, Node};
+
+/// A server that has answered, and has loaded its log.
+#[derive(Clone, Copy)]
+pub(super) struct Server<'a> {
+    pub(super) address: &'a str,
+    pub(super) info: &'a Info,
+}
+
+impl<'a> Server<'a> {
+    pub(super) fn new((node, info): (&'a Node, &'a Info)) -> Server<'a> {
+        let address = &node.address;
+        Server { address, info }
+    }
+
+    /// Whether this replica has found that a primary of its own deployment lacks some of its records.
+    pub(super) fn is_ahead(self) -> bool {
+        self.info.is("replica_is_ahead", "1") && !self.info.is("primary_has_other_log", "1")
+    }
+
+    /// Whether this primary answers NOREPLICAS.
+    pub(super) fn lacks_replicas(self) -> bool {
+        self.info.number("sync_replicas_missing") > 0
+    }
+
+    /// The recent epochs, the oldest first, each with the lsn of its end.
+    fn epochs(self) -> Vec<(&'a str, u64)> {
+        let entries = self.info.list("wal_epoch_ends");
+        let parse = |entry: &'a str| {
+            let (epoch, end) = entry.split_once('=')?;
+            Some((epoch, end.parse().ok()?))
+        };
+        entries.filter_map(parse).collect()
+    }
+
+    fn end_of(self, epoch: &str) -> Option<u64> {
+        let found = self.epochs().into_iter().find(|(own, _)| *own == epoch);
+        found.map(|(_, end)| end)
+    }
+
+    /// The epoch of the log's last promotion or planned switch.
+    fn last_promotion(self) -> Option<&'a str> {
+        self.info.list("wal_promotions").next()
+    }
+
+    /// Orders servers by their last promotion. Their present epochs do not show which log is old, because each start begins one.
+    pub(super) fn promotion_number(self) -> Option<u64> {
+        self.last_promotion()?.split_once('/')?.0.parse().ok()
+    }
+
+    /// Whether this log has a promotion that `other` lacks. A log that has the last promotion also has all earlier ones.
+    pub(super) fn was_promoted_after(self, other: Server<'_>) -> bool {
+        self.last_promotion()
+            .is_some_and(|last| other.info.list("wal_promotions").all(|epoch| epoch != last))
+    }
+
+    /// Whether this primary has had no replica since its promotion, and has not restarted.
+    pub(super) fn was_just_promoted(self) -> bool {
+        let present = self.epochs().last().map(|(epoch, _)| *epoch);
+        present.is_some() && present == self.last_promotion() && self.info.is("has_had_replica", "0")
+    }
+
+    /// Whether this log has every record of the replica `other`.
+    pub(super) fn contains(self, other: Server<'_>) -> bool {
+        let has = |(epoch, end): &(&str, u64)| self.end_of(epoch).is_some_and(|own| own >= *end);
+        // The epochs do not show that two logs differ within one epoch, but a replica that has seen it says so.
+        !other.is_ahead() && other.epochs().last().is_some_and(has)
+    }
+
+    /// Whether this primary may have given clients records that `other` lacks.
+    ///
+    /// A primary that has only started since the logs parted has not. But one that was reverted with its memory writes other
+    /// records into a common epoch, so the answer is no only while it also refuses its clients.
+    pub(super) fn may_have_served_without(self, other: Server<'_>) -> bool {
+        let epochs = self.epochs();
+        let common = epochs
+            .iter()
+            .rev()
+            .enumerate()
+            .find_map(|(later, (epoch, end))| Some((later, other.end_of(epoch)?.min(*end))));
+        let (Some((later_epochs, common_end)), Some((_, end))) = (common, epochs.last()) else {
+            return true;
+        };
+        !self.lacks_replicas() || end.saturating_sub(common_end) > later_epochs as u64 * start_bytes()
+    }
+}
+
+/// The length of the one record that an ordinary start writes.
+fn start_bytes() -> u64 {
+    let record = Record::EpochStart {
+        epoch: Epoch::default(),
+        node: NodeId::default(),
+        previous: Epoch::default(),
+        reason: EpochReason::Start,
+        horizon: None,
+    };
+    record.encoded_len()
+}
