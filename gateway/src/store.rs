@@ -210,7 +210,7 @@ pub(crate) async fn wait_until_usable(store: &ReloadableStore, options: &Options
         let advice = match error.kind() {
             ErrorKind::Denied => &login,
             ErrorKind::NotWritable if options.cluster_name.is_none() && !options.store_shards => {
-                "; if this lasts, set --cluster-name for a cluster, or --store-shards for shards"
+                "; if this lasts, set --cluster-name for a pair or a cluster, or --store-shards for shards"
             }
             ErrorKind::InvalidArgument if options.retention > RETENTION_MAX => {
                 "; the server's idem-max-ttl-ms must allow --retention-ms"

@@ -13,7 +13,7 @@ const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTE
 const ADVICE = [
   [/^NOTLS /, "; use rediss://"],
   [/^NOPERM /, "; give the user this command, and a key pattern that matches the prefix"],
-  [/^READONLY /, "; unless a failover is running, use the primary's address, or the option clusterName for a cluster"],
+  [/^READONLY /, "; unless a failover is running, use the primary's address, or the option clusterName for a pair or a cluster"],
   [/^MOVED /, "; for shards, use the option shards"],
 ];
 

@@ -1,4 +1,4 @@
-//! Finds the primary of an idemd cluster.
+//! Finds the primary of an idemd cluster or pair.
 //!
 //! Each listed node begins its own [`Search`] again and again, so that a silent node delays no repeat. A node counts only if
 //! it confirms that it serves commands.
@@ -55,7 +55,7 @@ pub(crate) async fn find_primary(
     }
     let addresses = Vec::from_iter(nodes.iter().map(|node| address(node).to_string()));
     let mut text = format!(
-        "found no primary that accepts commands in the cluster `{}` at {}; check the addresses, and NODES on a node",
+        "found no primary that accepts commands in the cluster `{}` at {}; check the addresses, and run `idemctl status`",
         wanted.name,
         addresses.join(", ")
     );
@@ -124,18 +124,23 @@ async fn ask(wanted: Wanted<'_>, node: &Client) -> Result<Primary, Error> {
         return Ok(Primary::Unknown);
     }
     // Independent servers would each admit the same operation.
-    let Some(state) = info.get::<String>("cluster_state") else {
-        let text = "a listed server is not a cluster node; connect to a single server without a cluster name";
+    let Some(other) = info.get::<String>("cluster_name") else {
+        let text = "a listed server is not a cluster node, and not a server of a pair that names its primary; \
+                    connect to a single server without a cluster name";
         return Err(Error::invalid(text));
     };
-    if let Some(other) = info.get::<String>("cluster_name").filter(|other| other != name) {
+    if other != name {
         let text = format!("the node belongs to the cluster `{other}`, not to `{name}`");
         return Err(other_deployment(text));
     }
     // The name comes first, so that a node of another cluster is not pinned.
     identity.check(&mut connection).await?;
     if info.get::<String>("role").as_deref() == Some("master") {
-        return Ok(if is_working(&state) {
+        let can_serve = match info.get::<String>("cluster_state") {
+            Some(state) => is_working(&state),
+            None => info.get("sync_replicas_missing") == Some(0),
+        };
+        return Ok(if can_serve {
             Primary::This(Box::new(node.clone()))
         } else {
             Primary::Unknown

@@ -249,7 +249,7 @@ class Store:
         if _is_redirect(error) and not self._router:
             return " (MOVED); for shards, pass shards=True to Store"
         if isinstance(error, ReadOnlyError) and not self.is_cluster:
-            return "; use the primary's address, or for a cluster, a list of its nodes"
+            return "; use the primary's address, or for a pair or a cluster, a list of its nodes"
         if isinstance(error, NoPermissionError):
             return "; give the user +idem and a key pattern that matches the prefix (for HTTP, idem:http: by default)"
         return ""
@@ -309,7 +309,7 @@ class Store:
         try:
             return self._lookups.search([Lookup(node, partial(ask, node)) for node in self._nodes])()
         except StoreError as error:
-            message = f"cannot reach the primary of the cluster: {error}"
+            message = f"cannot reach the primary: {error}"
             raise StoreError(message, unavailable=error.unavailable) from None
 
 
