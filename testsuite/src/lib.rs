@@ -30,6 +30,6 @@ pub mod trace;
 pub mod transactions;
 
 pub use idem_harness::{
-    callers, certificates, clients, cluster, contract, docs, env, files, http, ledger, model, nodes, process,
-    progress, require, rng, shards, site, testdir, wait, walctl,
+    callers, certificates, clients, cluster, contract, docs, env, files, http, ledger, model, nodes, pair,
+    process, progress, require, rng, shards, site, testdir, wait, walctl,
 };

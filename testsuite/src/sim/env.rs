@@ -13,7 +13,7 @@ use idem_wal::storage::sim::{SimDisk, SimStorage};
 
 use super::mix::{EAGER, MACHINES, Mix, Slowness, timeouts};
 use super::network::{Network, Packet, Plane};
-use super::rule::Rule;
+use super::rule::{PairRule, Rule};
 use crate::model::{Action, Call, Command};
 use crate::rng::Rng;
 
@@ -134,6 +134,10 @@ pub(super) struct Env<'a> {
     pub(super) shard: Option<usize>,
     /// The option `sync-replicas`, if the nodes are a pair instead of a cluster.
     pub(super) pair: Option<usize>,
+    /// The rule that a pair runs without.
+    pub(super) pair_without: Option<PairRule>,
+    /// The machine whose next start draws its nonce from this seed. Two starts of one copy then write into the same epoch.
+    pub(super) next_start: Option<(usize, u64)>,
     pub(super) network: Network,
     pub(super) timeouts: Timeouts,
     pub(super) slow_disks: [Slowness; MACHINES],
@@ -195,6 +199,8 @@ impl<'a> Env<'a> {
             without,
             shard,
             pair: None,
+            pair_without: None,
+            next_start: None,
             network: Network::default(),
             timeouts: timeouts(seed),
             slow_disks: Default::default(),
@@ -220,6 +226,10 @@ impl<'a> Env<'a> {
 
     pub(super) fn lacks(&self, rule: Rule) -> bool {
         self.without == Some(rule)
+    }
+
+    pub(super) fn pair_lacks(&self, rule: PairRule) -> bool {
+        self.pair_without == Some(rule)
     }
 
     pub(super) fn note(&mut self, text: fmt::Arguments<'_>) {

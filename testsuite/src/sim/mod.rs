@@ -72,7 +72,7 @@ use env::Env;
 pub use invariants::Violation;
 pub use mix::EAGER;
 pub use pair::{PairCoverage, simulate_pair};
-pub use rule::Rule;
+pub use rule::{PairRule, Rule};
 pub use single::Single;
 
 /// The inputs of one simulation. It displays as the command that repeats it.

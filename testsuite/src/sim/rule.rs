@@ -105,3 +105,20 @@ impl fmt::Display for Rule {
         f.write_str(self.to_possible_value().expect("no rule is hidden").get_name())
     }
 }
+
+/// A necessary rule of a primary and its replica outside a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum PairRule {
+    /// REPLICAOF only changes an address.
+    KeepOnReplicaOf,
+    /// A replica takes no copy from a primary whose history lacks its records.
+    CompareHistories,
+    /// A primary offers no copy if it has another record in the place of the replica's last one.
+    CompareLastRecord,
+    /// A replica that has been ahead takes no copy from a primary that can no longer compare that record.
+    StayAhead,
+    /// A replica remembers across a restart that it has been ahead.
+    StoreAhead,
+    /// The operator keeps a primary whose log has a promotion that the replica's log lacks.
+    KeepPromotedLog,
+}

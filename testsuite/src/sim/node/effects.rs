@@ -134,6 +134,7 @@ impl Process {
             Effect::Log(_, text) | Effect::LogLink(_, text) => self.note(env, format_args!("logs: {text}")),
             // The simulated clients poll their replies, use no library, and ignore the outcome of FAILOVER.
             Effect::ReadIndexConfirmed
+            | Effect::ReportSpace(..)
             | Effect::DropStrandedClients { .. }
             | Effect::Announce(_)
             | Effect::Answer { .. } => {}

@@ -206,7 +206,12 @@ impl Sink for Replay {
 }
 
 pub(super) fn open_params(env: &mut Env<'_>) -> OpenParams {
-    let mut rng = Rng::new(env.rng.next());
+    let seed = env.rng.next();
+    seeded_open_params(env, seed)
+}
+
+pub(super) fn seeded_open_params(env: &Env<'_>, seed: u64) -> OpenParams {
+    let mut rng = Rng::new(seed);
     OpenParams {
         now: env.wall_time(0),
         segment_bytes: SEGMENT_BYTES,

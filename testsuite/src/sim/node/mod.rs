@@ -29,7 +29,7 @@ use idem_cluster::register::NodeStatus;
 use idem_cluster::role::{Change, ClusterSettings, Event, LinkId, Overview, RoleMachine};
 use idem_engine::Node;
 use idem_protocol::repl::{Hello, LinkKind};
-use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
+use idem_protocol::{ClusterId, HistoryEntry, Lsn, NodeId, UnixMs};
 use idem_replica::{Backlog, history};
 use idem_server::os::clock::Clock;
 use idem_wal::storage::sim::SimDisk;
@@ -44,7 +44,8 @@ use super::env::{Actor, Env};
 use super::mix::{MACHINES, address, name};
 use super::network::Packet;
 use super::proposal::Proposal;
-use super::rule::Rule;
+use super::rule::{PairRule, Rule};
+use idem_protocol::control::PendingChange;
 
 pub(super) const TICK_MS: u64 = TICK_EVERY.subsec_millis() as u64;
 
@@ -100,6 +101,8 @@ pub(super) struct Process {
     backlog: Backlog,
     senders: BTreeMap<LinkId, Sender>,
     receiver: Option<Receiver>,
+    /// A run without a [`PairRule`] lets the next links replace the log.
+    may_discard: bool,
     /// A received copy, and the time at which it is synced.
     finished_copy: Option<(u64, SimDisk)>,
     timer_at: u64,
@@ -122,6 +125,9 @@ impl Process {
         // before it sends it.
         if env.lacks(Rule::StoreEpoch) {
             control.newest_epoch.number = 0;
+        }
+        if env.pair_lacks(PairRule::StoreAhead) {
+            control.pending_change = PendingChange::None;
         }
         let settings = ClusterSettings {
             address: address(machine),
@@ -159,6 +165,7 @@ impl Process {
             backlog: small_backlog(),
             senders: BTreeMap::new(),
             receiver: None,
+            may_discard: false,
             finished_copy: None,
             timer_at: 0,
             disk_at: None,
@@ -176,6 +183,7 @@ impl Process {
     /// The command REPLICAOF. `None` promotes the node.
     pub(super) fn replica_of(&mut self, env: &mut Env<'_>, primary: Option<usize>) -> DiskResult {
         let primary = primary.map(address);
+        self.may_discard = env.pair_lacks(PairRule::KeepOnReplicaOf);
         self.log.store(&self.role.replica_of(primary.as_ref()))?;
         self.drive(env, Event::ReplicaOf(primary))?;
         self.work(env)
@@ -366,6 +374,10 @@ impl Process {
 
     fn time(&self, env: &Env<'_>) -> UnixMs {
         self.clock.at(env.boot_time())
+    }
+
+    pub(super) fn history(&self) -> &[HistoryEntry] {
+        self.log.tail.batch.history()
     }
 
     fn hello(&self) -> Hello {

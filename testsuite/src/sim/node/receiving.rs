@@ -19,7 +19,7 @@ use super::{Process, Restart};
 use crate::sim::env::Env;
 use crate::sim::mix::{HEALED_AT, machine_at};
 use crate::sim::network::Packet;
-use crate::sim::rule::Rule;
+use crate::sim::rule::{PairRule, Rule};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -60,15 +60,23 @@ impl Process {
                 primary: old.register.primary,
             };
         }
-        let (hello, connection, mut out) = (self.hello(), env.rng.next(), Vec::new());
-        repl::encode(&Message::Hello(hello.clone()), &mut out);
+        if self.may_discard || env.pair_lacks(PairRule::StayAhead) {
+            terms = Terms::Replica { is_ahead: false };
+        }
+        let (mut hello, connection, mut out) = (self.hello(), env.rng.next(), Vec::new());
+        if self.may_discard {
+            hello.history.clear();
+            hello.durable = Lsn::ZERO;
+        }
+        let follower = terms.follower(hello);
+        repl::encode(&Message::Hello(follower.local().clone()), &mut out);
         env.send(self.machine, machine, Packet::Open(connection, out));
         let receiver = Receiver {
             link,
             machine,
             connection,
-            position: hello.durable,
-            follower: terms.follower(hello),
+            position: follower.local().durable,
+            follower,
             phase: Phase::Connecting,
             heard_at: env.boot_time(),
             last_ack: None,
@@ -102,7 +110,14 @@ impl Process {
             match receiver.follower.receive(&mut bytes) {
                 Ok(None) => break,
                 Ok(Some(step)) => self.take_step(env, step)?,
-                Err(error @ (LinkError::Fenced(_) | LinkError::Diverged(_) | LinkError::Ahead { .. })) => {
+                Err(
+                    error @ (LinkError::Fenced(_)
+                    | LinkError::Diverged(_)
+                    | LinkError::Ahead { .. }
+                    | LinkError::Differs(_)),
+                ) => {
+                    self.may_discard |= env.pair_lacks(PairRule::CompareHistories)
+                        && matches!(error, LinkError::Ahead { .. });
                     return self.report(env, LinkEvent::Ended(error));
                 }
                 // No simulated fault damages a message.

@@ -9,9 +9,9 @@ use idem_protocol::results::FileId;
 use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
 use idem_replica::history::newest_epoch;
-use idem_replica::log_stream::{LogStream, Socket, WaitsFor, choose_start};
+use idem_replica::log_stream::{LogStream, Socket, Start, WaitsFor, choose_start};
 use idem_replica::sender::SourceRole;
-use idem_replica::{Backlog, LinkEvent, Progress};
+use idem_replica::{Backlog, LinkEvent, Progress, Refusal};
 use idem_wal::results;
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimStorage;
@@ -20,6 +20,7 @@ use super::log::{DiskResult, read_file};
 use super::socket::SimSocket;
 use crate::sim::env::Env;
 use crate::sim::mix::address;
+use crate::sim::rule::PairRule;
 
 /// Small messages split records.
 const CHUNK_BYTES: usize = 100;
@@ -56,6 +57,8 @@ pub(super) struct Sender {
     pub(super) position: Progress,
     /// Present once the position has reached the end that `hello` names.
     pub(super) stream: Option<LogStream<SimStorage>>,
+    /// The sender has refused the replica, because their logs differ.
+    pub(super) differs: bool,
     /// Reported with the first ack.
     pub(super) joined: Option<LinkEvent>,
     /// The result files that a copy has found missing. The store must repair them, or every attempt fails.
@@ -107,7 +110,7 @@ impl Sender {
             lsn: self.position.lsn.min(log.written),
             ..self.position
         };
-        if self.stream.is_none() && position.lsn >= self.hello.durable {
+        if self.stream.is_none() && !self.differs && position.lsn >= self.hello.durable {
             self.begin_stream(env, log.storage)?;
         }
         let Some(stream) = &mut self.stream else {
@@ -153,7 +156,22 @@ impl Sender {
             // The primary sends a copy to a replica that seems to have no log.
             self.replica.history.clear();
         }
-        let (tail, full_resync) = choose_start(&self.replica, &self.hello, storage, self.snapshot)?;
+        // A cluster's primary offers a copy where the records differ.
+        let role = match env.pair_lacks(PairRule::CompareLastRecord) {
+            true => &SourceRole::ClusterPrimary,
+            false => &self.role,
+        };
+        let start = choose_start(&self.replica, &self.hello, role, storage, self.snapshot)?;
+        let Start::Stream { tail, full_resync } = start else {
+            self.socket.queue(&Message::Refuse {
+                code: Refusal::Differs as u8,
+                text: String::new(),
+                primary_address: String::new(),
+            });
+            self.socket.flush()?;
+            self.differs = true;
+            return Ok(());
+        };
         self.joined = Some(LinkEvent::Joined {
             node: self.replica.node,
             address: address(self.socket.to),

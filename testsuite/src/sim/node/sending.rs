@@ -36,6 +36,7 @@ impl Process {
             role: SourceRole::Replica(None),
             position: Progress::default(),
             stream: None,
+            differs: false,
             joined: None,
             missing: Vec::new(),
         };
@@ -97,7 +98,7 @@ impl Process {
                 overtaken.contains(&sender.socket.connection)
             })?;
         }
-        self.end_senders(env, "refused", Sender::is_refused)
+        self.end_senders(env, "refused", |sender| sender.is_refused() || sender.differs)
     }
 
     pub(super) fn receive_ack(

@@ -9,7 +9,7 @@ use idem_store::disk;
 use idem_wal::recovery::{self, rewind};
 use idem_wal::storage::sim::SimDisk;
 
-use super::log::{DiskResult, Replay, SimLog, open_params};
+use super::log::{DiskResult, Replay, SimLog, open_params, seeded_open_params};
 use super::workers::{Index, Workers};
 use crate::sim::env::Env;
 use crate::sim::rule::Rule;
@@ -43,7 +43,11 @@ pub(in crate::sim) fn open(
     };
     let checked = disk::check(&storage, &report, params, reused_index.as_deref()).map_err(Refused)?;
     env.coverage.snapshot_starts += u64::from(report.snapshot.is_some());
-    let opened = recovery::open(&storage, report, open_params(env))?;
+    let params = match env.next_start.take_if(|(next, _)| *next == machine) {
+        Some((_, seed)) => seeded_open_params(env, seed),
+        None => open_params(env),
+    };
+    let opened = recovery::open(&storage, report, params)?;
     let (mut replay, limit_bytes) = (
         checked.open(&mut node)?,
         mix.settings[machine].result_memory_bytes,

@@ -18,7 +18,7 @@ impl Process {
             is_paused: role.is_paused(),
             is_stopping: self.restart.is_some() || matches!(self.shutdown, Some(Shutdown::Stopping(_))),
             committed: cluster.map_or(Lsn::MAX, Overview::floor),
-            is_member: cluster.is_some_and(Overview::is_member),
+            is_awaited: self.role.is_awaited(),
             has_primary: role.upstream().is_some_and(|link| link.state() == LinkState::Up),
             has_replicas: role.has_incoming_links(),
             peer_needs_seal: cluster.is_some_and(Overview::peer_needs_seal),

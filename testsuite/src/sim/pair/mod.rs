@@ -1,30 +1,36 @@
 //! A primary and one replica outside a cluster, with the same nodes, links and disks as a cluster's simulation.
 //!
-//! Processes die, machines lose power, and links are cut. The primary also starts on old copies, loses the end of its log,
-//! and is replaced while it still runs. An operator promotes the replica, and later attaches the old primary to it.
+//! Processes die, machines lose power, and links are cut. The primary also starts on old copies, is reverted within its
+//! epoch, loses the end of its log, and is replaced while it still runs. An operator follows the rules of `idemctl status`.
 //! Clients send each BEGIN and COMPLETE to either machine. The invariants are:
 //!
 //! * A crash never makes a start fail. The stored floor covers every record that is two seconds old, and a start accepts a
 //!   damaged log only if it has those records.
-//! * A replica gives up no record, unless the operator has sent it REPLICAOF.
-//! * With `sync-replicas 1`, both disks have every record that a reply reveals, and no key is acquired twice.
+//! * A replica gives up no record, unless the operator has emptied its directory. The one exception cannot be detected: a primary
+//!   is reverted within its epoch, and retention passes the replica's end before that replica has ever compared the logs.
+//! * With `sync-replicas 1`, both disks have every record that a reply reveals, each reply comes from a log that has all records of
+//!   the earlier replies, and no key is acquired twice.
+
+mod faults;
+mod operator;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use idem_cluster::role::LinkState;
 use idem_engine::Session;
+use idem_protocol::Lsn;
 use idem_protocol::control::Role;
-use idem_protocol::wal::{SEGMENT_HEADER_BYTES, parse_segment_name};
+use idem_protocol::wal::{Record, scan};
 use idem_wal::storage::Dir;
-use idem_wal::storage::sim::{Image, SimDisk};
+use idem_wal::storage::durable::list_lsns;
+use idem_wal::storage::sim::Image;
 
 use super::clients::{Reply, Request};
 use super::env::{Actor, Coverage, Env};
 use super::machine::Machine;
 use super::mix::{HEALED_AT, Noise, address};
-use super::network::Plane;
 use super::node::Process;
-use super::node::log::{Replay, new_disk};
+use super::node::log::new_disk;
+use super::rule::PairRule;
 use crate::model::{Action, Attempt, Begin, Command, Payload};
 use crate::nodes::text;
 
@@ -32,8 +38,6 @@ use crate::nodes::text;
 const FAULTS_END_AT: u64 = 2 * HEALED_AT;
 /// The pair must serve again within this time after the faults.
 const RECOVERY_MS: u64 = 60_000;
-/// The stored floor must cover each record of this age. The promise says five seconds, which leaves time for a slow disk.
-const FLOOR_AGE_MS: u64 = 2000;
 /// No key expires during a run.
 const TTL_MS: u64 = 600_000;
 
@@ -46,6 +50,10 @@ pub struct PairCoverage {
     pub second_grants: u64,
     /// Promotions of a replica that was ahead of its primary.
     pub replicas_ahead: u64,
+    /// Old primaries that were ahead as replicas, and were emptied.
+    pub old_primaries_ahead: u64,
+    /// Primaries that have continued their epoch from an earlier lsn.
+    pub reverts: u64,
     /// Promotions beside a running primary.
     pub mistaken_promotions: u64,
     /// Damaged logs that a start refuses.
@@ -56,12 +64,13 @@ pub struct PairCoverage {
 pub fn simulate_pair(
     seed: u64,
     sync_replicas: usize,
+    without: Option<PairRule>,
     coverage: &mut PairCoverage,
     trace: Option<&mut dyn FnMut(&str)>,
 ) -> Result<(), String> {
     let uncounted = &mut Coverage::default();
     let mut env = Env::new(seed, None, None, uncounted, trace.map(|trace| trace as _));
-    env.pair = Some(sync_replicas);
+    (env.pair, env.pair_without) = (Some(sync_replicas), without);
     // Full disks, damaged results and wrong clocks have their own simulations.
     (env.mix.noise, env.mix.store.capacities) = (Noise::default(), None);
     (env.mix.has_jobs, env.mix.fast_clock) = (false, None);
@@ -87,7 +96,14 @@ struct Pair<'a, 'c> {
     commands: VecDeque<(u64, usize, Option<usize>)>,
     /// The replica has caught up since the last promotion. Only then may the operator promote it, or the primary lose records.
     is_protected: bool,
-    old_copy: Option<Image>,
+    /// The time at which the operator notices that the replica is ahead.
+    noticed_at: Option<u64>,
+    /// A copy of the primary's disk, and the seed of the start that has followed it, if any.
+    old_copy: Option<(Image, Option<u64>)>,
+    /// A primary was reverted within its epoch, and this machine has not compared the logs as a replica since.
+    is_revert_unseen: [bool; 2],
+    /// The longest log that a reply has revealed.
+    revealed: Vec<u8>,
     /// The times at which the primary's synced log had these lengths.
     lengths: Vec<(u64, usize)>,
     /// The number of grants of each key.
@@ -110,7 +126,10 @@ impl<'a, 'c> Pair<'a, 'c> {
             primary: 0,
             commands: VecDeque::new(),
             is_protected: false,
+            noticed_at: None,
             old_copy: None,
+            is_revert_unseen: [false; 2],
+            revealed: Vec::new(),
             lengths: Vec::new(),
             grants: BTreeMap::new(),
             granted_at: 0,
@@ -123,6 +142,8 @@ impl<'a, 'c> Pair<'a, 'c> {
     }
 
     fn give_empty_disk(&mut self, index: usize, role: Role) {
+        self.machines[index].kill(&mut self.env, 0);
+        self.synced[index].clear();
         let node = self.machines[index].id;
         self.machines[index].disk = new_disk(&mut self.env, |control| {
             (control.node, control.role) = (node, role);
@@ -151,8 +172,9 @@ impl<'a, 'c> Pair<'a, 'c> {
     }
 
     fn step_machine(&mut self, index: usize) -> Result<(), String> {
+        let was_down = self.machines[index].process.is_none();
+        let must_keep = was_down && index != self.primary && self.has_protected_records(index);
         let machine = &mut self.machines[index];
-        let was_down = machine.process.is_none();
         let result = machine.step(&mut self.env);
         result.map_err(|error| format!("machine {index} has failed: {error}"))?;
         self.env.executed.clear();
@@ -161,10 +183,18 @@ impl<'a, 'c> Pair<'a, 'c> {
         };
         let (known, synced) = (&mut self.synced[index], process.log.synced_bytes());
         if was_down {
-            if index != self.primary && self.is_protected && !synced.starts_with(known) {
+            if must_keep && !synced.starts_with(known) {
                 return Err("the replica has given up records".to_owned());
             }
             known.clear();
+        }
+        let is_ahead = process
+            .role
+            .upstream()
+            .is_some_and(|upstream| upstream.is_ahead());
+        self.is_revert_unseen[index] &= !is_ahead;
+        if process.role.replicas().any(|replica| !replica.is_copying) {
+            self.is_revert_unseen = [false; 2];
         }
         if synced.len() > known.len() {
             known.extend(&synced[known.len()..]);
@@ -175,6 +205,16 @@ impl<'a, 'c> Pair<'a, 'c> {
         replies
             .iter()
             .try_for_each(|reply| self.check_reply(index, reply))
+    }
+
+    /// Whether the replica on this machine has records of clients, and can know whether a copy would lose them.
+    fn has_protected_records(&self, index: usize) -> bool {
+        let log = &self.synced[index];
+        let segments = list_lsns(&self.machines[1 - index].disk.storage(), Dir::Wal).unwrap_or_default();
+        let is_comparable = segments.first() < Some(&Lsn::new(log.len() as u64));
+        let has_records =
+            scan::records(log).any(|(_, raw)| !matches!(raw.decode(), Ok(Record::EpochStart { .. })));
+        has_records && (is_comparable || !self.is_revert_unseen[index])
     }
 
     fn check_reply(&mut self, index: usize, reply: &Reply) -> Result<(), String> {
@@ -190,6 +230,13 @@ impl<'a, 'c> Pair<'a, 'c> {
                 "the reply to {command:?} reveals a record that only one disk has"
             ));
         }
+        let common = revealed.len().min(self.revealed.len());
+        if is_synchronous && revealed[..common] != self.revealed[..common] {
+            return Err(format!(
+                "the reply to {command:?} comes from a log that has lost revealed records"
+            ));
+        }
+        self.revealed.extend(&revealed[common..]);
         let Action::Begin(attempt, _) = &command.action else {
             return Ok(());
         };
@@ -240,131 +287,5 @@ impl<'a, 'c> Pair<'a, 'c> {
             });
             env.wake_in(Actor::Machine(index), 0, 0);
         }
-    }
-
-    /// The operator sends a due command, or reads the state of the replica.
-    fn operate(&mut self) -> Result<(), String> {
-        if let Some(&(at, index, primary)) = self.commands.front() {
-            if self.env.now >= at && self.process(index).is_some() {
-                self.commands.pop_front();
-                self.env
-                    .note(format_args!("machine {index} gets REPLICAOF {primary:?}"));
-                let process = self.machines[index].process.as_mut().expect("the machine runs");
-                process
-                    .replica_of(&mut self.env, primary)
-                    .map_err(|error| error.to_string())?;
-            }
-            return Ok(());
-        }
-        let (Some(primary), Some(replica)) = (self.process(self.primary), self.process(1 - self.primary))
-        else {
-            return Ok(());
-        };
-        let upstream = replica.role.upstream().expect("the replica has a primary");
-        let is_counted = upstream.state() == LinkState::Up
-            && primary.role.missing_replicas() == 0
-            && primary.role.replicas().any(|replica| !replica.is_copying);
-        if upstream.ahead().is_some() && self.is_protected {
-            self.coverage.replicas_ahead += 1;
-            self.promote(true);
-        } else {
-            self.is_protected |= is_counted;
-        }
-        Ok(())
-    }
-
-    /// The old primary `returns` with its directory, and keeps its role for a while.
-    fn promote(&mut self, returns: bool) {
-        let (old, now) = (self.primary, self.env.now);
-        (self.primary, self.is_protected, self.old_copy) = (1 - old, false, None);
-        self.lengths.clear();
-        self.commands.push_back((now, self.primary, None));
-        let later = now + self.env.rng.below(3000);
-        self.commands
-            .extend(returns.then_some((later, old, Some(self.primary))));
-    }
-
-    fn inject_fault(&mut self) -> Result<(), String> {
-        let env = &mut self.env;
-        env.wake_in(Actor::Faults, 1, 3000);
-        let (index, until) = (env.rng.index(2), env.now + env.rng.pick(&[0, 100, 3000]));
-        let fault = env.rng.below(if self.is_protected { 8 } else { 3 });
-        env.note(format_args!(
-            "FAULT {fault} on machine {index} or the primary, until {until}"
-        ));
-        match fault {
-            0 => self.machines[index].kill(env, until),
-            1 => self.machines[index].lose_power(env, until),
-            2 => env.network.channel(Plane::Data, index, 1 - index).cut_until = until,
-            3 => {
-                self.coverage.mistaken_promotions += 1;
-                self.promote(true);
-            }
-            4 | 5 => self.copy_or_roll_back(until),
-            _ => self.damage_log(until)?,
-        }
-        Ok(())
-    }
-
-    fn copy_or_roll_back(&mut self, until: u64) {
-        let machine = &mut self.machines[self.primary];
-        let Some(copy) = self.old_copy.take() else {
-            self.old_copy = Some(machine.disk.image());
-            return;
-        };
-        machine.kill(&mut self.env, until);
-        machine.disk = SimDisk::from_image(&copy);
-        self.lengths.clear();
-    }
-
-    /// Cuts the primary's newest segment, or overwrites its end with zeros.
-    fn damage_log(&mut self, until: u64) -> Result<(), String> {
-        let (env, old) = (&mut self.env, self.primary);
-        let machine = &mut self.machines[old];
-        // A machine that is down stores no floor.
-        if machine.process.is_none() {
-            return Ok(());
-        }
-        machine.lose_power(env, until);
-        let disk = &machine.disk;
-        let segments = disk
-            .names(Dir::Wal)
-            .into_iter()
-            .filter(|name| parse_segment_name(name).is_some());
-        let newest = segments.max().expect("a log has a segment");
-        disk.change(Dir::Wal, &newest, |bytes| {
-            let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-            let at = SEGMENT_HEADER_BYTES + env.rng.index(used.saturating_sub(SEGMENT_HEADER_BYTES) + 1);
-            if env.rng.chance(30) {
-                bytes.truncate(at);
-            } else {
-                bytes[at..].fill(0);
-            }
-        });
-        let (replay, report) = Replay::read(env, disk).map_err(|error| error.to_string())?;
-        let old_records = self.lengths.iter().rfind(|(at, _)| at + FLOOR_AGE_MS <= env.now);
-        let old_bytes = old_records.map_or(0, |(_, length)| *length);
-        // Simulated segments are short, so the damage alone would rarely reach a record that only the floor protects.
-        let floor = report
-            .control
-            .as_ref()
-            .map_or(0, |control| control.committed.get());
-        if floor < old_bytes as u64 {
-            return Err(format!("the stored floor is {floor}, but lsn {old_bytes} is old"));
-        }
-        if !report.verdict.starts() {
-            self.coverage.refused_logs += 1;
-            self.promote(false);
-            self.give_empty_disk(old, Role::Replica);
-            return Ok(());
-        }
-        if replay.bytes.len() < old_bytes {
-            return Err(format!(
-                "a start accepts a log that has lost old records at lsn {}",
-                report.end_lsn
-            ));
-        }
-        self.lengths.retain(|(_, length)| *length <= replay.bytes.len());
-        Ok(())
     }
 }
