@@ -282,8 +282,14 @@ fn known_damage_outlasts_a_restart_and_keeps_the_other_nodes_in_the_cluster() {
     cluster[damaged].kill_and_start();
     cluster[damaged].wait_for("cluster_state", "damaged");
     assert_eq!(cluster[damaged].info("cluster_health"), "damaged");
+    // Until the new process reports, the primary shows the old one's health, and counts the node as down.
     wait_until("the primary knows of it", || {
-        cluster[primary].ask("NODES").contains("damaged")
+        let (nodes, address) = (
+            cluster[primary].ask("NODES"),
+            cluster[damaged].address.to_string(),
+        );
+        let row = nodes.split("] [").find(|row| row.contains(&address)).unwrap();
+        row.contains("health damaged") && !row.contains("state down")
     });
     let refusal = cluster[primary].ask(&format!(
         "NODES REMOVE {}",
