@@ -225,7 +225,7 @@ fn a_start_stores_the_floor_before_it_serves() {
 
 /// A new log would make the replica useless, although it has every record.
 #[test]
-fn a_repair_of_an_old_copy_advises_promoting_its_replica() {
+fn a_repair_of_an_old_copy_leaves_the_next_step_to_status() {
     let mut primary = Node::primary(options());
     let replica = Node::replica(primary.address, options());
     primary.stop();
@@ -237,7 +237,7 @@ fn a_repair_of_an_old_copy_advises_promoting_its_replica() {
     files::restore(&primary.data, &old_copy);
     let refusal = repair(&primary, Some(&replica), &["--yes"]);
     assert!(
-        refusal.code == 1 && refusal.stderr.contains("REPLICAOF NO ONE"),
+        refusal.code == 1 && refusal.stderr.contains("run `idemctl status`"),
         "{refusal:?}"
     );
     assert!(files::tree(&primary.data) == old_copy);

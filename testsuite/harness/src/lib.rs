@@ -25,6 +25,7 @@ pub mod http;
 pub mod ledger;
 pub mod model;
 pub mod nodes;
+pub mod pair;
 pub mod process;
 pub mod progress;
 pub mod require;

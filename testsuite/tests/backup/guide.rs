@@ -4,7 +4,6 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, channel};
 
-use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::wait::wait_until;
 
 use super::machines::{Machines, assert_prints, block};
@@ -373,24 +372,6 @@ fn the_last_directory_begins_a_new_cluster_and_gets_a_lost_file_from_the_backup(
     recover(&mut machines, &[2, 3, 1], &variables, &repair);
     let inspect = "idemctl status $A:6380 $login --wait; idemctl inspect $A:6380 $login op";
     assert!(operate(&mut machines, inspect).contains("receipt"));
-}
-
-#[test]
-#[ignore = "needs Redis"]
-fn a_replica_is_promoted() {
-    idem_testsuite::require::program("redis-cli");
-    let primary = Node::primary(options());
-    let [new, other] = [(); 2].map(|()| Node::replica(primary.address, options()));
-    primary.ask("IDEM op BEGIN f o 600000; IDEM op COMPLETE f o receipt");
-    new.catch_up(&primary);
-    primary.kill();
-    // `Machines` would replace the address 127.0.0.1.
-    let [new_port, other_port] = [&new, &other].map(|node| node.address.port());
-    let variables = format!("NEW=127.0.0.1':'{new_port} OTHER=127.0.0.1':'{other_port}\n");
-    Machines::new(1).on(1, &(variables + &block("promote")));
-    assert!(new.ask("IDEM op BEGIN f retry 600000").contains("receipt"));
-    assert_eq!(new.ask("SET after 1"), "OK");
-    other.catch_up(&new);
 }
 
 /// Only the packaging tier runs that script, so a change of the guides could break it unnoticed.

@@ -30,7 +30,6 @@ pub(super) fn block(name: &str) -> String {
         "guides/repair.md",
         "guides/restore.md",
         "guides/undo-a-deletion.md",
-        "guides/replication.md",
     ];
     let found = pages.iter().find_map(|page| {
         let text = fs::read_to_string(format!("{REPOSITORY}/docs/{page}")).unwrap();

@@ -256,3 +256,18 @@ fn a_kill_before_any_rename_loses_no_generation() {
         }
     }
 }
+
+/// The backup cannot know that a primary has been replaced, so it also takes the epoch of that server's next start.
+#[test]
+fn a_backup_that_has_followed_a_replaced_primary_gives_way_to_the_promoted_one() {
+    let mut old = server_with("first");
+    let new = Node::replica(old.address, options());
+    new.catch_up(&old);
+    new.promote();
+    old.kill_and_start();
+    let dir = old.dir.path().join("current");
+    assert_eq!(fetch(&old, &dir, "").code, 0);
+    old.kill();
+    Fetch::start(&[old.address, new.address], &dir, "").assert_follows(&new);
+    assert_eq!(set_aside(&dir).len(), 1);
+}

@@ -6,6 +6,7 @@ use std::process::Command;
 use idem_testsuite::callers::{Callers, Program};
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::pair::Pair;
 use idem_testsuite::process::program;
 use idem_testsuite::site::Site;
 
@@ -58,6 +59,12 @@ fn check(name: &'static str) {
     for node in cluster.nodes.iter().chain([&node]) {
         assert_eq!(node.ask("ACL LOG"), "[]");
     }
+    drop((cluster, node));
+
+    let mut pair = Pair::start(options().busy());
+    let callers = Callers::start(Program::Built(name).command(&pair.addresses()).unwrap(), 2);
+    pair.replace_primaries(|| callers.wait_for_progress());
+    callers.check(&[&pair.primary]);
 }
 
 fn each_reply_has_its_outcome(mut command: Command, node: &Node) {

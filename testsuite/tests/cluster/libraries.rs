@@ -5,6 +5,7 @@ use std::time::Instant;
 use idem_testsuite::clients::Settings;
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::options;
+use idem_testsuite::pair::Pair;
 
 use crate::cluster::sentinel_writers::{NAMES, Writers};
 
@@ -43,6 +44,26 @@ fn no_library_follows_another_cluster_at_the_address_of_its_primary() {
         [&other[0], &cluster[new]].map(|primary| primary.ask("DBSIZE")),
         [":0", ":12"]
     );
+}
+
+#[test]
+#[ignore = "needs testsuite/clients/install"]
+fn libraries_continue_through_a_switch_and_a_promotion_of_a_pair() {
+    let mut pair = Pair::start(options().busy());
+    let ports = pair.addresses().map(|address| address.port());
+    let mut writers = Writers::start(&ports, Settings::Default, pair.primary.dir.path());
+    writers.set("start");
+    pair.switch();
+    writers.set("switch");
+    pair.primary.kill();
+    write_during(&mut writers, "kill", || {
+        pair.promote();
+        pair.start_replica_empty();
+    });
+    // The libraries are still connected to the old primary, which answers NOREPLICAS.
+    pair.promote();
+    write_during(&mut writers, "replaced", || pair.start_replica_empty());
+    assert_eq!(pair.primary.ask("DBSIZE"), format!(":{}", 4 * NAMES.len()));
 }
 
 fn check(settings: Settings) {

@@ -79,7 +79,7 @@ fn a_user_with_all_rights_can_neither_vote_nor_acknowledge() {
     };
     let dialer = Dialer::new(None, login);
     let connect = |hello| {
-        let follower = Follower::new(hello, false);
+        let follower = Follower::new(hello);
         Receiver::connect(
             &address(primary.address),
             &dialer,

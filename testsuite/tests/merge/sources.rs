@@ -6,7 +6,6 @@ use std::path::Path;
 
 use idem_testsuite::nodes::{Node, contents, options, outrun_the_log, write_kib};
 use idem_testsuite::process::IdemdOptions;
-use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
 use super::support::{
@@ -65,7 +64,7 @@ fn an_older_copy_of_the_same_history_sets_no_horizon() {
 }
 
 #[test]
-fn the_log_that_a_promotion_has_dropped_is_merged_from_diverged() {
+fn the_log_that_a_promotion_has_dropped_is_merged_from_the_old_directory() {
     let mut old = Node::primary(options());
     let mut new = Node::replica(old.address, options());
     fill(&old, 0..20);
@@ -78,13 +77,11 @@ fn the_log_that_a_promotion_has_dropped_is_merged_from_diverged() {
     new.start();
     new.promote();
     assert_eq!(new.ask("IDEM op:39 BEGIN f second 600000"), "[acquired]");
-    old.start();
-    old.follow(new.address);
-    wait_until("the old primary has saved its log", || !old.diverged().is_empty());
+    let saved = old.start_empty(new.address);
     old.catch_up(&new);
 
     // The tool finds the primary through its replica.
-    let report = merge(&old.diverged()[0], &old, "");
+    let report = merge(&saved, &old, "");
     assert_stored(&report, LISTED, 21, 0);
     assert_eq!(listed(&report), BTreeSet::from(["op:39".to_owned()]));
     assert_replays(&new, 0..40);

@@ -11,7 +11,9 @@ use idem_testsuite::process::{Client, Strace};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::replication::fixture::{Node, is_loading, options, quick_or_long, receive, send, text};
+use crate::replication::fixture::{
+    Node, is_loading, leave_behind, options, quick_or_long, receive, send, text,
+};
 
 const REPLICA_FIELDS: [&str; 3] = ["loading:1", "role:slave", "slave_priority:0"];
 
@@ -84,7 +86,7 @@ fn hold_a_snapshot(node: &Node) -> Strace {
     strace
 }
 
-/// Makes `replica` copy `primary`, and waits until its old run has closed the log.
+/// Makes `replica`, which was [left behind](leave_behind), copy `primary`, and waits until its old run has closed the log.
 fn begin_resync(replica: &Node, primary: &Node) {
     let stops = || replica.server().stderr().matches("the log is clean").count();
     let before = stops();
@@ -178,35 +180,28 @@ fn a_replica_replies_loading_during_its_first_copy() {
     check_loading(&replica, &REPLICA_FIELDS, || primary.start());
 }
 
-/// Two primaries with diverged logs. A replica that changes between them needs a full resync.
-fn rivals(first: Node) -> [Node; 2] {
-    let second = Node::replica(first.address, options());
-    second.catch_up(&first);
-    second.promote();
-    first.ask("SET diverged 1");
-    [first, second]
-}
-
 #[test]
 #[ignore = "needs strace"]
 fn a_replica_replies_loading_during_a_restart_inside_the_process() {
-    let [first, second] = rivals(Node::primary(options()));
-    second.ask("SELECT 5; SET k v");
+    let primary = Node::primary(options());
     let mut replica = node_with_login();
     replica.options = replica
         .options
         .clone()
-        .option("replicaof", first.address.to_string());
+        .option("replicaof", primary.address.to_string());
     replica.start();
+    leave_behind(&replica, &primary);
+    primary.ask("SELECT 5; SET k v");
     let snapshot = hold_a_snapshot(&replica);
     let client_id = || replica.client().ask("CLIENT ID").as_int().unwrap();
     let old_id = client_id();
-    begin_resync(&replica, &second);
+    begin_resync(&replica, &primary);
     assert!(client_id() > old_id);
     check_loading(&replica, &REPLICA_FIELDS, || drop(snapshot));
 
+    leave_behind(&replica, &primary);
     let snapshot = hold_a_snapshot(&replica);
-    begin_resync(&replica, &first);
+    begin_resync(&replica, &primary);
     let mut client = replica.client();
     send(&mut client, "SHUTDOWN");
     wait_until("the server abandons the load", || {
@@ -245,12 +240,12 @@ fn write_mib(primary: &Node, mib: u64) {
 #[ignore = "needs strace"]
 fn ten_full_resyncs_leave_the_resident_memory_flat() {
     let mib = quick_or_long(6, 200);
-    let first = Node::primary(options());
-    write_mib(&first, mib);
-    let primaries = rivals(first);
-    let replica = Node::replica(primaries[0].address, options());
+    let primary = &Node::primary(options());
+    write_mib(primary, mib);
+    let replica = Node::replica(primary.address, options());
     let mut series = vec![replica.number("used_memory_rss") >> 20];
-    for primary in primaries.iter().cycle().skip(1).take(10) {
+    for _ in 0..10 {
+        leave_behind(&replica, primary);
         let snapshot = hold_a_snapshot(&replica);
         let mut half_sent = replica.client();
         half_sent.send_raw(b"*2\r\n$3\r\nGET\r\n$100\r\nhalf").unwrap();
@@ -258,9 +253,6 @@ fn ten_full_resyncs_leave_the_resident_memory_flat() {
         drop(snapshot);
         replica.catch_up(primary);
         series.push(replica.number("used_memory_rss") >> 20);
-        for old in replica.diverged() {
-            fs::remove_dir_all(old).unwrap();
-        }
     }
     let peak = replica.number("used_memory_rss_peak") >> 20;
     println!("resident MiB: {series:?}, peak {peak}");

@@ -12,6 +12,7 @@ mod epochs;
 mod fetch;
 mod fixture;
 mod kills;
+mod lasting_pair;
 mod loading;
 mod outages;
 mod payments;

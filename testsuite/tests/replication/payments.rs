@@ -4,15 +4,13 @@
 //! orders again, also to a primary that should not serve. The operator does only what the programs' messages say.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::process::Command;
 
 use idem_testsuite::nodes::{Node, options, send, stop_and_compare};
-use idem_testsuite::process::{binaries, tear};
+use idem_testsuite::pair::Pair;
+use idem_testsuite::process::tear;
 use idem_testsuite::{files, walctl};
 
-use crate::replication::fixture::pair_with;
-use crate::replication::sync_replicas::synchronous;
+use crate::replication::fixture::{Report, pair_with};
 
 const BATCH: usize = 20;
 
@@ -57,42 +55,21 @@ fn complete(order: usize) -> String {
     format!("IDEM order:{order} COMPLETE print attempt-0 receipt-{order}")
 }
 
-/// The next step that `idemctl status` gives for the problem `kind`.
-#[track_caller]
-fn advice(nodes: [&Node; 2], kind: &str) -> String {
-    let addresses = format!("{},{}", nodes[0].address, nodes[1].address);
-    let status = walctl::output(Command::new(binaries::idemctl()).args(["status", &addresses, "--json"]));
-    let problems = status.last()["problems"].as_array().unwrap();
-    let problem = problems.iter().find(|problem| problem["kind"] == kind);
-    let problem = problem.unwrap_or_else(|| panic!("no problem {kind}: {problems:?}"));
-    problem["next"].as_str().unwrap().to_owned()
-}
-
-/// The old primary returns as a replica of `primary`, in the way that its refusal describes.
+/// Starts the stopped server `old` empty, and merges its directory into `primary`.
 fn return_as_replica(old: &mut Node, primary: &Node) {
-    old.options = old
-        .options
-        .clone()
-        .option("replicaof", primary.address.to_string());
-    let refusal = old.refused_start().stderr;
-    assert!(refusal.contains(&format!("walctl merge OLD --to {}", primary.address)));
-    let saved = tempfile::tempdir_in(old.dir.path()).unwrap();
-    fs::rename(&old.data, saved.path()).unwrap();
-    old.start();
+    let saved = old.start_empty(primary.address);
     primary.wait_for("sync_replicas_missing", "0");
-    let merged = walctl::run(
-        "merge",
-        saved.path(),
-        &["--to", &primary.address.to_string(), "--yes"],
-    );
+    let merged = walctl::run("merge", saved, &["--to", &primary.address.to_string(), "--yes"]);
     assert_eq!(merged.code, 0, "{merged:?}");
 }
 
 #[test]
 fn a_synchronous_pair_charges_no_order_twice() {
     let mut shop = Shop::default();
-    let mut a = Node::primary(synchronous().spilling());
-    let mut b = Node::replica(a.address, synchronous().spilling());
+    let Pair {
+        primary: mut a,
+        replica: mut b,
+    } = Pair::start(options().spilling());
     shop.work(&a);
 
     println!("the primary is killed in a write");
@@ -120,6 +97,9 @@ fn a_synchronous_pair_charges_no_order_twice() {
     let used_bytes = tear::next_frame_offset(walctl::verify(&a.data).last());
     files::truncate(&files::segments(&a.data).pop().unwrap(), used_bytes - 2000);
     let refusal = a.refused_start().stderr;
+    assert!(
+        refusal.find("Does this server have a replica?").unwrap() < refusal.find("walctl repair").unwrap()
+    );
     assert!(refusal.contains("Add --from with the directory of a replica"));
     let repaired = walctl::run("repair", &a.data, &["--from", b.data.to_str().unwrap(), "--yes"]);
     assert_eq!(repaired.code, 0, "{repaired:?}");
@@ -133,13 +113,12 @@ fn a_synchronous_pair_charges_no_order_twice() {
     a.start();
     b.wait_for("replica_is_ahead", "1");
     shop.deliver_again(&a);
-    let next = advice([&a, &b], "ahead");
-    assert!(next.contains("promote") && !next.contains("merge"), "{next}");
+    let next = Report::of([&a, &b]).steps("ahead");
+    assert!(next.contains(&format!("Promote {}", b.address)), "{next}");
+    assert!(!a.ask("GET k").contains("Start a replica"));
     a.stop();
     b.promote();
-    assert!(advice([&a, &b], "replicaof").contains("Remove --replicaof"));
-    b.remove_replicaof();
-    assert!(advice([&a, &b], "noreplicas").contains("empty directory"));
+    Report::of([&a, &b]).assert_steps("down", &["was promoted", "empty"]);
     return_as_replica(&mut a, &b);
     shop.work(&b);
 
@@ -147,22 +126,25 @@ fn a_synchronous_pair_charges_no_order_twice() {
     b.kill();
     let lost_disk = files::tree(&b.data);
     b.wipe();
-    assert!(advice([&a, &b], "no-primary").contains("promote a replica"));
+    let promote = format!("Promote {}", a.address);
+    Report::of([&a, &b]).assert_steps("no-primary", &[&promote, "empty"]);
+    // The operator takes the server for a new one.
+    assert_eq!(walctl::run("init", &b.data, &[]).code, 0);
     b.start();
     a.wait_for("replica_is_ahead", "1");
     // The first address decides which server idemctl takes for the foreign one.
-    assert!(advice([&a, &b], "ahead").contains("promote the replica"));
-    assert!(advice([&b, &a], "foreign").contains("promote the replica"));
+    Report::of([&a, &b]).assert_steps("ahead", &["has begun a new log", "stop that server"]);
+    Report::of([&b, &a]).assert_steps("foreign", &["has begun a new log", "stop that server"]);
     shop.deliver_again(&b);
     b.stop();
+    Report::of([&a, &b]).assert_steps("no-primary", &[&promote]);
     a.promote();
-    a.remove_replicaof();
 
     println!("the old primary returns after the promotion");
     files::restore(&b.data, &lost_disk);
     b.start();
     shop.deliver(&b, 0..shop.0.len() + BATCH);
-    assert!(advice([&a, &b], "several-primaries").contains("stop the old primary"));
+    Report::of([&a, &b]).assert_steps("several-primaries", &[&format!("stop {}", b.address)]);
     b.stop();
     return_as_replica(&mut b, &a);
     shop.work(&a);
@@ -174,7 +156,7 @@ fn a_synchronous_pair_charges_no_order_twice() {
 #[test]
 fn an_asynchronous_replica_keeps_what_it_had_and_a_merge_returns_it() {
     let mut shop = Shop::default();
-    let (mut primary, replica) = pair_with(options().spilling());
+    let (mut primary, mut replica) = pair_with(options().spilling());
     shop.work(&primary);
     primary.pause();
     let old_copy = files::tree(&primary.data);
@@ -186,11 +168,15 @@ fn an_asynchronous_replica_keeps_what_it_had_and_a_merge_returns_it() {
     primary.start();
 
     replica.wait_for("replica_is_ahead", "1");
-    let address = primary.address.to_string();
-    assert!(advice([&primary, &replica], "ahead").contains(&format!("walctl merge DIR --to {address}")));
-    let merged = walctl::run("merge", &replica.data, &["--to", &address, "--yes"]);
-    assert_eq!(merged.code, 0, "{merged:?}");
-    replica.follow(primary.address);
-    shop.work(&primary);
-    stop_and_compare(&primary, &replica);
+    // The outdated primary serves a new order, which the promotion must not lose.
+    let order = shop.0.len();
+    shop.deliver(&primary, order..order + 1);
+    let steps = ["Pause the workers", "Stop", "Promote", "empty", "merge OLD"];
+    Report::of([&primary, &replica]).assert_steps("ahead", &steps);
+    primary.stop();
+    replica.promote();
+    replica.remove_replicaof();
+    return_as_replica(&mut primary, &replica);
+    shop.work(&replica);
+    stop_and_compare(&replica, &primary);
 }

@@ -42,12 +42,8 @@ fn a_promoted_replica_with_a_fast_clock_ends_no_record_early() {
             assert_eq!(new.server().ready().role, "primary");
         }
 
-        old.start();
-        old.follow(new.address);
+        let saved = &old.start_empty(new.address);
         stop_and_compare(&new, &old);
-        let [saved] = &old.diverged()[..] else {
-            panic!("{:?}", old.diverged())
-        };
         assert_eq!(walctl::dump(saved, &["--key", "extra"]).lines.len(), 1);
         assert_eq!(digest(saved, old_lsn), old_digest);
     }

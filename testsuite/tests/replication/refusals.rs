@@ -1,6 +1,6 @@
 //! A replica keeps its data when the wrong server answers at its primary's address.
 
-use idem_testsuite::{files, walctl};
+use idem_testsuite::files;
 
 use crate::replication::fixture::{Node, options, pair, stop_and_compare, write_kib};
 
@@ -45,7 +45,7 @@ fn a_node_without_client_records_joins_another_cluster() {
 
 /// Both logs reach the same lsn in epochs with the same number. Only the nonces and the contents differ.
 #[test]
-fn a_primary_from_an_old_backup_is_followed_only_after_replicaof() {
+fn a_primary_from_an_old_backup_is_not_followed() {
     let (mut primary, mut replica) = pair();
     primary.stop();
     let backup = files::tree(&primary.data);
@@ -61,27 +61,9 @@ fn a_primary_from_an_old_backup_is_followed_only_after_replicaof() {
         replica.info("slave_repl_offset")
     );
     replica.wait_for_link_error("is ahead");
-    // The option `--replicaof` is not a permission.
     replica.kill_and_start();
     replica.wait_for_link_error("is ahead");
     assert_eq!(replica.ask("GET k"), "old");
-
-    // The permission survives a restart.
-    primary.stop();
-    replica.follow(primary.address);
-    replica.kill();
-    primary.start();
-    replica.start();
-    stop_and_compare(&primary, &replica);
-    let old = walctl::dump(&replica.diverged()[0], &["--key", "k", "--values"]);
-    assert_eq!(old.last()["value"], "old");
-
-    // The permission is valid only once.
-    files::restore(&primary.data, &backup);
-    primary.start();
-    replica.start();
-    replica.wait_for_link_error("is ahead");
-    assert_eq!(replica.ask("GET k"), "new");
 }
 
 #[test]

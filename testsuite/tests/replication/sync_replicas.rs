@@ -248,7 +248,7 @@ fn neither_a_demotion_nor_a_shutdown_releases_a_waiting_reply() {
 
 #[test]
 fn a_promotion_under_load_loses_no_acknowledged_write() {
-    let (old, new) = pair_with(options().spilling());
+    let (mut old, new) = pair_with(options().spilling());
     assert_eq!(old.ask(REQUIRE_REPLICA), "OK");
     let mut ledger = Ledger::default();
     let mut client = old.client();
@@ -262,5 +262,6 @@ fn a_promotion_under_load_loses_no_acknowledged_write() {
         writer.join().unwrap().unwrap_err();
     });
     ledger.check(&mut new.client());
+    old.start_empty(new.address);
     stop_and_compare(&new, &old);
 }

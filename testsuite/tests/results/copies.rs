@@ -1,5 +1,7 @@
 //! A full copy includes the result files, pins its source, and continues after a broken link.
 
+use std::path::{Path, PathBuf};
+
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::env::{is_long, quick_or_long};
 use idem_testsuite::files;
@@ -91,23 +93,25 @@ fn a_copy_keeps_its_result_files_across_a_restart() {
     stop_and_compare(&primary, &replica);
 }
 
+/// Gives the next start on `data` the log of `old` in `diverged/`, where a cluster node keeps a log that a copy has replaced.
+fn keep_in_diverged(old: &Node, data: &Path) -> PathBuf {
+    old.stop();
+    let saved = data.join("diverged/1-100");
+    std::fs::create_dir(data.join("diverged")).unwrap();
+    files::copy(&old.data, &saved);
+    saved
+}
+
 #[test]
 fn old_result_files_leave_diverged_after_their_deadline() {
-    let primary = Node::primary(all_on_disk());
-    let mut replica = Node::replica(primary.address, all_on_disk());
-    replica.promote();
-    complete(&mut replica.client(), 0..10, 2000);
-    fill_file(&replica, 10..20);
-    replica.save();
-    fill(&primary, 20..30);
-    replica.follow(primary.address);
-    wait_until("the old log has moved", || {
-        replica.try_ask("EXISTS op:20").as_deref() == Some(":1")
-    });
-    let old = replica.diverged().remove(0);
+    let [earlier, mut node] = [(); 2].map(|()| Node::primary(all_on_disk()));
+    complete(&mut earlier.client(), 0..10, 2000);
+    fill_file(&earlier, 10..20);
+    earlier.save();
+    let old = keep_in_diverged(&earlier, &node.data);
     wait_until("only the file of an hour is left", || {
         // A start looks at once, and a running server every two seconds.
-        replica.kill_and_start();
+        node.kill_and_start();
         result_files(&old).len() == 1
     });
     assert!(
@@ -119,16 +123,14 @@ fn old_result_files_leave_diverged_after_their_deadline() {
 #[test]
 fn a_failed_write_on_a_disk_with_space_keeps_the_result_files_in_diverged() {
     let primary = Node::primary(all_on_disk());
-    let replica = Node::replica(primary.address, all_on_disk());
-    replica.promote();
-    fill_file(&replica, 0..10);
-    replica.save();
+    let mut replica = Node::replica(primary.address, all_on_disk());
+    let earlier = Node::primary(all_on_disk());
+    fill_file(&earlier, 0..10);
+    earlier.save();
+    let old = keep_in_diverged(&earlier, &replica.data);
+    replica.kill_and_start();
     fill(&primary, 10..20);
-    replica.follow(primary.address);
-    wait_until("the old log has moved", || {
-        replica.try_ask("EXISTS op:10").as_deref() == Some(":1")
-    });
-    let old = replica.diverged().remove(0);
+    replica.catch_up(&primary);
     let before = result_files(&old);
     assert!(!before.is_empty());
 
@@ -180,44 +182,23 @@ fn a_replica_with_a_disk_that_is_80_percent_full_receives_only_the_files_that_it
     let data = disk.host_path().join("data");
     replica.start();
     fill_to_80_percent(&primary, &replica, &disk, disk_mib);
-    for (has_diverged, missed) in [(false, 0..300), (true, 300..600)] {
+    for missed in [0..300, 300..600] {
         let (before, copies, sent) = (
             inodes(&data),
             primary.number("sync_full"),
             proxy.forwarded_bytes(),
         );
-        if has_diverged {
-            replica.promote();
-            assert_eq!(replica.ask("SET lost write"), "OK");
-        } else {
-            replica.stop();
-        }
+        replica.stop();
         fill(&primary, missed);
         outrun_the_log(&primary);
-        if has_diverged {
-            replica.follow(proxy.address);
-        } else {
-            replica.start();
-        }
+        replica.start();
         replica.catch_up(&primary);
         assert_eq!(primary.number("sync_full"), copies + 1);
         assert!(before.is_subset(&inodes(&data)) && proxy.forwarded_bytes() - sent < 1 << 20);
-        assert_eq!(data.join("diverged").exists(), has_diverged);
+        assert!(!data.join("diverged").exists());
         replica.wait_for("result_disk_full", "0");
         assert_eq!(replica.ask("DBSIZE"), primary.ask("DBSIZE"));
     }
-    let old = data
-        .join("diverged")
-        .read_dir()
-        .unwrap()
-        .next()
-        .unwrap()
-        .unwrap()
-        .path();
-    assert_eq!(
-        idem_testsuite::walctl::dump(&old, &["--key", "lost"]).lines.len(),
-        1
-    );
     replica.promote();
     assert_replays(&replica, 0..600);
 }
@@ -245,30 +226,13 @@ fn a_cluster_node_with_a_disk_that_is_80_percent_full_rejoins_and_can_lead() {
 #[test]
 #[ignore = "needs a mount namespace"]
 fn the_result_files_of_a_diverged_log_yield_to_a_short_disk() {
-    let (primary, mut replica) = (Node::primary(all_on_disk()), Node::new("replica", all_on_disk()));
-    replica.options = replica
-        .options
-        .clone()
-        .option("replicaof", primary.address.to_string());
-    let disk = shrink_disk(&mut replica, 48);
-    replica.start();
-    replica.promote();
-    fill(&replica, 0..100);
-    replica.settle_with_new_snapshots();
-    fill(&primary, 100..110);
-    replica.follow(primary.address);
-    wait_until("the old log has moved", || {
-        replica.try_ask("EXISTS op:100").as_deref() == Some(":1")
-    });
-    let old = disk
-        .host_path()
-        .join("data/diverged")
-        .read_dir()
-        .unwrap()
-        .next()
-        .unwrap()
-        .unwrap()
-        .path();
+    let (earlier, mut node) = (Node::primary(all_on_disk()), Node::new("node", all_on_disk()));
+    let disk = shrink_disk(&mut node, 48);
+    node.start();
+    fill(&earlier, 0..100);
+    earlier.settle_with_new_snapshots();
+    let old = keep_in_diverged(&earlier, &disk.host_path().join("data"));
+    node.kill_and_start();
     assert!(!result_files(&old).is_empty());
     disk.leave(10 << 20);
     wait_until("the old result files are gone", || result_files(&old).is_empty());

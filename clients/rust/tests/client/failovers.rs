@@ -13,6 +13,7 @@ use idem_client::{
 };
 use idem_harness::cluster::{Cluster, Traffic};
 use idem_harness::nodes::{Node, options, reserve_port};
+use idem_harness::pair::Pair;
 use idem_harness::process::Timeouts;
 use idem_harness::wait::{TIMEOUT, wait_until};
 use tokio::task::JoinHandle;
@@ -155,6 +156,25 @@ async fn callers_see_no_error_and_no_second_run_through_failovers() {
         let record = store.inspect(format!("once:{key}").as_bytes()).await.unwrap();
         assert_eq!(record.unwrap().state, State::Completed, "{key}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_store_with_both_addresses_of_a_pair_finds_each_new_primary() {
+    let mut pair = Pair::start(options());
+    let once = IdempotentExecutor::builder(store_for(&pair.addresses()), "once:").retry_for(TIMEOUT);
+    let once = once.build().unwrap();
+    let run = async |key: &str, value: u32| {
+        let work = async || Ok::<_, Infallible>(value);
+        once.call(key, None).run_once(work).await.unwrap()
+    };
+    assert_eq!(run("first", 1).await, 1);
+    pair.switch();
+    assert_eq!([run("first", 2).await, run("second", 2).await], [1, 2]);
+    // The old primary still runs, and has the store's connection.
+    pair.promote();
+    assert_eq!(pair.primary.ask("CONFIG SET sync-replicas 0"), "OK");
+    pair.replica.wait_for("sync_replicas_missing", "1");
+    assert_eq!([run("second", 3).await, run("third", 3).await], [2, 3]);
 }
 
 /// A paused member holds the reply back until the primary is dead. A resend would wait for the next primary instead of failing.

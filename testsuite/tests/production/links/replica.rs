@@ -1,9 +1,12 @@
 //! The link of a replica.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use idem_testsuite::certificates::{Authority, Identity};
-use idem_testsuite::nodes::{Node, options, reserve_port, stop_and_compare, text, write_kib};
+use idem_testsuite::nodes::{
+    Node, leave_behind, options, outrun_the_log, reserve_port, stop_and_compare, text, write_kib,
+};
 use idem_testsuite::rng::Rng;
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::wait_until;
@@ -192,62 +195,65 @@ fn stall_a_copy(replica: &Node, source: &Node, bytes: usize) -> Proxy {
     proxy
 }
 
-/// A replica needs a full copy to change between two primaries. The first cuts hit the transfer of that copy. The later
+/// A replica that is far behind needs a full copy. The first cuts hit the transfer of that copy. The later
 /// ones come at random times, so they can also hit the handshake and the installation.
 #[test]
 fn links_can_end_at_any_moment_of_a_full_copy() {
     let site = Site::create();
     let first = Node::primary(site.options());
-    write_kib(&first, 256);
-    assert_eq!(first.ask("SAVE"), "OK");
     let [mut second, replica] = [(); 2].map(|()| Node::replica(first.address, site.options()));
+    assert_eq!(first.ask("SET k v"), "OK");
+    [&second, &replica].iter().for_each(|node| node.catch_up(&first));
+    // The first primary stays at the replica's position, and the second one leaves it behind.
     second.promote();
     second.remove_replicaof();
-    let (mut primaries, mut rng) = ([first, second], Rng::new(site.dir.seed()));
-    primaries.iter().for_each(|primary| write_kib(primary, 256));
-    replica.catch_up(&primaries[0]);
+    outrun_the_log(&second);
 
     // A copy begins with 256 KiB of snapshot, and the log follows. The keys of `write_kib` and this one have 512 KiB
     // together, so no later snapshot can make the copy shorter than that.
     let filler = vec![b'x'; 256 << 10];
-    let reply = primaries[1].client().call(&[b"SET", b"filler", &filler]);
+    let reply = second.client().call(&[b"SET", b"filler", &filler]);
     assert_eq!(text(&reply.unwrap()), "OK");
     for kib in [32, 200, 300, 500] {
         for is_ended_by_replica in [true, false] {
-            let proxy = stall_a_copy(&replica, &primaries[1], kib << 10);
+            let proxy = stall_a_copy(&replica, &second, kib << 10);
             if !is_ended_by_replica {
                 drop(proxy);
                 wait_until("the link has failed", || {
                     !replica.info("master_link_error").is_empty()
                 });
             }
-            replica.follow(primaries[0].address);
-            replica.catch_up(&primaries[0]);
-            // A complete copy would have moved the replica's log aside.
-            assert!(
-                replica.diverged().is_empty(),
+            replica.follow(first.address);
+            replica.catch_up(&first);
+            assert_eq!(
+                replica.ask("DBSIZE"),
+                ":1",
                 "the cut after {kib} KiB has missed the copy"
             );
         }
     }
 
-    let follow = |primary: &Node| {
-        let command = format!("REPLICAOF 127.0.0.1 {}", primary.address.port());
+    let follow = |address: SocketAddr| {
+        let command = format!("REPLICAOF 127.0.0.1 {}", address.port());
         wait_until("the replica accepts REPLICAOF", || {
             replica
                 .try_ask(&command)
                 .is_some_and(|reply| reply.starts_with("OK"))
         });
     };
+    let ((_reservation, nowhere), mut rng) = (reserve_port(), Rng::new(site.dir.seed()));
     let is_long = idem_testsuite::env::is_long();
-    for round in 0..if is_long { 1000 } else { 8 } {
-        let primary = &mut primaries[round % 2];
-        follow(primary);
+    for _ in 0..if is_long { 1000 } else { 8 } {
+        follow(second.address);
         std::thread::sleep(Duration::from_millis(rng.below(60)));
         if rng.chance(25) {
-            primary.kill_and_start();
+            second.kill_and_start();
         }
+        follow(nowhere);
+        follow(second.address);
+        leave_behind(&replica, &second);
     }
-    follow(&primaries[0]);
-    stop_and_compare(&primaries[0], &replica);
+    assert_eq!(second.ask("SET last v"), "OK");
+    follow(second.address);
+    stop_and_compare(&second, &replica);
 }

@@ -1,7 +1,7 @@
 //! The endpoints answer while the server cannot serve clients.
 
 use idem_testsuite::faults::Fixture;
-use idem_testsuite::nodes::{self, Node, reserve_port, send};
+use idem_testsuite::nodes::{self, Node, outrun_the_log, reserve_port, send};
 use idem_testsuite::process::{Client, Strace};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 
@@ -61,14 +61,14 @@ fn the_port_outlives_a_restart_and_reports_a_shutdown() {
     let primary = Node::replica(node.address, options());
     primary.catch_up(&node);
     primary.promote();
-    node.ask("SET diverged v");
+    outrun_the_log(&primary);
     let probe = Probe::of(&node);
     let client = slow_reader(&node);
     node.follow(primary.address);
     expect_healthy_but(probe, "restarting");
     drop(client);
     probe.wait_for("/readyz", "200 ok: replica");
-    assert_eq!(probe.value("idem_keys"), 1.0);
+    assert_eq!(format!(":{}", probe.value("idem_keys")), primary.ask("DBSIZE"));
 
     let client = slow_reader(&node);
     node.server().sigterm();
