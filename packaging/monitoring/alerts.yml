@@ -197,11 +197,11 @@ groups:
             journalctl --unit idemd --lines 20
             ```
 
-            Correct that cause, and run `systemctl start idemd`. Do not start a former primary whose replica has been promoted
-            meanwhile, because you would have two primaries.
+            Correct that cause, and run `systemctl start idemd`. For a server of a pair, first run `idemctl status` with both addresses,
+            which names the steps.
           procedure: |
-            [The server does not start](docs/guides/troubleshooting.md#the-server-does-not-start) explains the messages. If a primary's
-            machine is lost, [promote its replica](docs/guides/replication.md#promote-a-replica).
+            [The server does not start](docs/guides/troubleshooting.md#the-server-does-not-start) explains the messages, and
+            [When the primary fails](docs/guides/replication.md#when-the-primary-fails) shows the failover of a pair.
           docs: docs/guides/alerts.md#idemdown
 
       - alert: IdemNoPrimary
@@ -219,7 +219,7 @@ groups:
               Workers get errors, and begin no work, so payments are delayed but not repeated. A worker that has already charged a card
               keeps trying to store its result, so do not restart the workers.
             action: |
-              Ask all nodes what is missing, and bring those nodes back with their data:
+              Ask all nodes what is missing, and follow the lines `Next:` in the answer:
 
               ```sh
               idemctl status 10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379
@@ -228,7 +228,8 @@ groups:
               If the cause is `slots` and every shard is healthy, the shards cannot reach each other, so check their peer ports and their
               secret.
             procedure: |
-              If the nodes cannot return, [promote the replica](docs/guides/replication.md#promote-a-replica) of a pair,
+              For a pair, see [When the primary fails](docs/guides/replication.md#when-the-primary-fails) and
+              [Serve without the replica](docs/guides/runbook.md#serve-without-the-replica). If the nodes of a cluster cannot return,
               [form a new cluster](docs/guides/repair.md#the-last-directory-of-a-cluster) from the last node, or
               [replace the lost shard](docs/guides/restore.md#a-shard-is-lost).
             docs: docs/guides/alerts.md#idemnoprimary
@@ -257,51 +258,37 @@ groups:
             Neither server sees the other's records, so each can let a worker charge the same order. Each may also have records that the
             other is missing, so **do not delete either data directory, and do not make either server a replica yet.**
           action: |
-            Stop the old primary, and copy its records into the promoted server:
+            Pause the workers, for example by pausing your application's job queue. Then ask both servers. idemctl compares their logs, and
+            its line `Next:` says which server to keep, and how to save the other's records:
 
-            1. Run `idemctl status 10.0.0.1:6379,10.0.0.2:6379` with both addresses. It reports `several-primaries`, with a sentence
-               such as `10.0.0.2:6379 was promoted last`. That server stays, and the other one is the old primary. If it names neither,
-               or not the server that you have promoted, keep the one that you have promoted.
-            2. Let the workers finish their running operations, and give them no new ones, for example by pausing your application's job queue. Then run
-               `systemctl disable --now idemd` on the old primary's machine, so that it also stays stopped after a reboot.
-            3. On that machine, run `walctl merge /var/lib/idemd --to 10.0.0.2:6379` with the address of the promoted server. It shows a
-               preview, asks you to confirm, and adds the records that only the old primary has. Until then, a retry of those operations would run again.
-               The merge is complete if its report shows 0 for both `unreadable_parts` and `omissions`. Otherwise keep the workers paused until you
-               have [done what the end of its output says](docs/guides/undo-a-deletion.md#if-the-merge-does-not-exit-with-0).
-            4. Check each key that the merge lists as `may have run twice` with the payment provider, and refund any second charge.
-            5. Give all workers the address of the promoted server, and let them resume. If the command `walctl fetch` keeps a
-               [backup](docs/guides/backup.md#after-a-restore-or-a-promotion) of your data, give it that address too.
-            6. Make the old primary a replica. Move its data directory aside, add the line `replicaof = "10.0.0.2:6379"` to
-               `/etc/idemd/idemd.toml`, and run `systemctl enable --now idemd`.
+            ```sh
+            idemctl status 10.0.0.1:6379,10.0.0.2:6379
+            ```
           procedure: |
-            [Two primaries after a promotion](docs/guides/replication.md#two-primaries-after-a-promotion) shows these steps with their
-            output. The option [`sync-replicas`](docs/guides/replication.md#choose-sync-replicas) makes a primary wait for a replica before
-            it replies, so with it, an old primary that returns cannot serve.
+            [Two primaries](docs/guides/runbook.md#two-primaries) shows those steps with their output. With the option
+            [`sync-replicas`](docs/guides/replication.md#choose-sync-replicas), an old primary that returns cannot serve.
           docs: docs/guides/alerts.md#idemtwoprimaries
 
       - alert: IdemReplicaAhead
         expr: idem_replica_ahead == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} is ahead of its primary, which has lost records. It keeps its data, and does not follow."
+          summary: "{{ $labels.instance }} has records that its primary is missing. It keeps its data, and does not follow."
           condition: A replica has records that its primary is missing.
           description: |
-            The primary has lost records that its replica still has, usually because it has started on an empty directory or on an old
-            copy. The replica keeps its data, and has stopped following the primary.
+            A replica has records that its primary is missing, so it keeps its data, and has stopped following. Either the primary has
+            started on an empty directory or on an old copy, or the replica is itself an old primary that a promotion has replaced.
           risk: |
-            Without `sync-replicas`, the primary keeps serving, and lets the lost operations run again. The replica may have their only
-            copy, so do not empty its directory or send it `REPLICAOF` with an address.
+            Without `sync-replicas`, the primary keeps serving, and lets those operations run again. The replica may have their only
+            copy, so do not delete its data directory.
           action: |
-            Unless you have restored the primary on purpose, stop it with `systemctl disable --now idemd`. Then promote the replica,
-            here 10.0.0.2:
+            Ask both servers before you promote or stop either. idemctl compares their logs, and its line `Next:` names the steps:
 
             ```sh
-            redis-cli -h 10.0.0.2 REPLICAOF NO ONE
+            idemctl status 10.0.0.1:6379,10.0.0.2:6379
             ```
-
-            Without `sync-replicas`, the stopped primary has new records of its own, so merge its directory into the promoted server.
           procedure: |
-            [A replica is ahead](docs/guides/replication.md#a-replica-is-ahead) has all steps, and a way to keep the primary instead.
+            [A replica is ahead](docs/guides/runbook.md#a-replica-is-ahead) shows those steps, and what to do if the other server is lost.
           docs: docs/guides/alerts.md#idemreplicaahead
 
       - alert: IdemClusterConflict
@@ -399,9 +386,10 @@ groups:
               vmstat 1 5
               ```
 
-              If the machine is healthy, restart the server with `systemctl restart idemd`. Otherwise move the primary to another machine.
+              If the machine is healthy, restart the server with `systemctl restart idemd`. Otherwise stop it, and run `idemctl status`
+              with all addresses.
             procedure: |
-              [Promote a replica](docs/guides/replication.md#promote-a-replica) moves the primary of a pair.
+              [When the primary fails](docs/guides/replication.md#when-the-primary-fails) shows the failover of a pair.
             docs: docs/guides/alerts.md#idemstalled
 
       - alert: IdemStalled

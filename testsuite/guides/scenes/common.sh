@@ -13,6 +13,9 @@ serve() {
     wait_until prints PONG redis-cli -p "$1" PING
 }
 
+# stopped DIR: waits until no server has the lock of that directory.
+stopped() { flock --shared "$1" true; }
+
 listens() { : <"/dev/tcp/127.0.0.1/$1"; }
 
 service_is_up() { wait_until listens 8000; }

@@ -1,4 +1,4 @@
-# docs/guides/runbook.md: the incidents, each on the server at port 6379.
+# docs/guides/runbook.md: the incidents, each on the server at port 6379 or on a pair.
 # shellcheck shell=bash
 WEEK=604800000
 
@@ -62,4 +62,102 @@ memory_fills() {
 the_editor_logs_in() {
     sed 's/^user/ACL SETUSER/' editor.acl | redis-cli
     export REDISCLI_AUTH=CHANGE-editor
+}
+
+# The incidents of a pair use the two servers of replication.md.
+PAIR=127.0.0.1:7379,127.0.0.1:7380
+
+# start NAME PORT: starts a server of the pair.
+start() { serve "$2" --config "$1.toml"; }
+
+# stop NAME PORT
+stop() {
+    redis-cli -p "$2" SHUTDOWN
+    stopped "$1"
+}
+
+# pay PORT ORDER: a worker charges the order, and stores its receipt.
+pay() {
+    prints acquired redis-cli -p "$1" IDEM "order:$2" BEGIN sha256:9f86d081 7c4a8d09 86400000
+    redis-cli -p "$1" IDEM "order:$2" COMPLETE sha256:9f86d081 7c4a8d09 "receipt $2"
+}
+
+pair_is_healthy() { idemctl status $PAIR --wait; }
+
+# Replaces all servers with a pair that has paid order 1001.
+new_pair() {
+    local server
+    unset REDISCLI_AUTH
+    stop_servers KILL
+    rm -rf a b a.old
+    for server in a:7379 b:7380 c:7381; do
+        printf '%s\n' "dir = '${server%:*}'" "port = ${server#*:}" 'auto-init = false' "sync-replicas = ${REPLICAS:-1}" >"${server%:*}.toml"
+    done
+    walctl init a
+    walctl init b --replicaof 127.0.0.1:7379
+    start a 7379
+    start b 7380
+    if [ "${REPLICAS:-1}" = 2 ]; then
+        walctl init c --replicaof 127.0.0.1:7379
+        start c 7381
+    fi
+    pair_is_healthy
+    pay 7379 1001
+}
+
+the_replica_dies() {
+    new_pair
+    stop b 7380
+}
+
+the_replica_returns() {
+    start b 7380
+    wait_until prints master_link_status:up redis-cli -p 7380 INFO
+}
+
+the_old_primary_returns() {
+    new_pair
+    stop a 7379
+    redis-cli -p 7380 REPLICAOF NO ONE
+    start a 7379
+}
+
+a_has_stopped() { stopped a; }
+
+the_primary_starts_on_an_old_copy() {
+    new_pair
+    stop a 7379
+    cp -a a snapshot
+    start a 7379
+    pair_is_healthy
+    pay 7379 1002
+    stop a 7379
+    rm -r a
+    mv snapshot a
+    start a 7379
+    wait_until prints replica_is_ahead:1 redis-cli -p 7380 INFO
+}
+
+# The old primary a was made a replica of b, which has paid order 1002 alone, and is then lost.
+only_an_old_primary_is_left() {
+    the_old_primary_returns
+    redis-cli -p 7379 REPLICAOF 127.0.0.1 7380
+    wait_until prints replica_is_ahead:1 redis-cli -p 7379 INFO
+    redis-cli -p 7380 CONFIG SET sync-replicas 0
+    pay 7380 1002
+    mkdir backup
+    walctl fetch $PAIR --into backup/current --until-lsn "$(redis-cli -p 7380 INFO | awk -F: '$1 == "wal_lsn" { print $2 + 0 }')"
+    stop b 7380
+    rm -r b
+}
+
+b_starts_empty() {
+    walctl init b --replicaof 127.0.0.1:7379
+    start b 7380
+    pair_is_healthy
+}
+
+the_primary_of_two_replicas_dies() {
+    REPLICAS=2 new_pair
+    stop a 7379
 }
