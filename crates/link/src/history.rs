@@ -107,6 +107,26 @@ pub fn has_client_records(hello: &Hello) -> bool {
     may_have_client_records(hello.durable, hello.history.len())
 }
 
+/// Whether the replica's log has only ordinary starts after the common part of both logs, and the primary's has a recovery there.
+pub fn has_missed_only_a_recovery(replica: &Hello, primary: &Hello) -> bool {
+    let Some(shared) = common_prefix(replica, primary) else {
+        return false;
+    };
+    let later = |log: &Hello| {
+        Vec::from_iter(
+            log.history
+                .iter()
+                .filter(|epoch| epoch.first_lsn >= shared)
+                .copied(),
+        )
+    };
+    let has_recovery = |log| later(log).iter().any(|epoch| epoch.is_recovery);
+    let own_bytes = Lsn::new(replica.durable.bytes_since(shared));
+    has_recovery(primary)
+        && !has_recovery(replica)
+        && !may_have_client_records(own_bytes, later(replica).len())
+}
+
 /// The hello of a node with `log`, or without a log. An `address` of the form `:PORT` lets the primary add the host.
 pub fn hello(node: NodeId, kind: LinkKind, address: String, log: Option<(ClusterId, &Batch)>) -> Hello {
     let batch = log.map(|(_, batch)| batch);

@@ -271,3 +271,22 @@ fn a_backup_that_has_followed_a_replaced_primary_gives_way_to_the_promoted_one()
     Fetch::start(&[old.address, new.address], &dir, "").assert_follows(&new);
     assert_eq!(set_aside(&dir).len(), 1);
 }
+
+#[test]
+fn a_backup_that_has_only_the_start_of_an_outdated_primary_gives_way() {
+    let mut primary = server_with("first");
+    primary.stop();
+    let mut outdated = Node::new("outdated", options());
+    files::copy(&primary.data, &outdated.data);
+    primary.start();
+    assert_eq!(primary.ask("SET later 1"), "OK");
+    let dir = primary.dir.path().join("current");
+    outdated.start();
+    assert_eq!(fetch(&outdated, &dir, "").code, 0);
+    let promoted = Node::replica(primary.address, options());
+    promoted.catch_up(&primary);
+    promoted.promote();
+    Fetch::start(&[promoted.address], &dir, "").assert_follows(&promoted);
+    // The other direction would lose a record.
+    Fetch::start(&[outdated.address], &dir, "").assert_exits(7, "keep this backup");
+}

@@ -2,7 +2,8 @@
 //!
 //! After a restore, a repair, a forced failover or a promotion, the primary can lack records that the backup has. The backup may
 //! be their only copy, so it is renamed and never removed. The primary's history shows such an event: the epoch after the last
-//! common one is [marked](idem_protocol::HistoryEntry::is_recovery). `fetch` then begins a new backup by itself.
+//! common one is [marked](idem_protocol::HistoryEntry::is_recovery). `fetch` then begins a new backup by itself. A later mark is
+//! enough if the backup has only the starts of an outdated primary since the logs parted, because no client's record is then lost.
 //!
 //! Any other log may be a wrong address, a wrong volume, or a primary on an old copy of its directory. That primary has lost
 //! records and cannot know it, so the backup's stop is a single server's only alarm. `fetch` thus refuses until the operator names
@@ -26,7 +27,7 @@ use std::str::FromStr;
 use idem_protocol::repl::Hello;
 use idem_protocol::{ClusterId, Epoch};
 use idem_replica::BACKUP_MARKER;
-use idem_replica::history::{Relation, compare, is_recovered_from, newest_epoch};
+use idem_replica::history::{Relation, compare, has_missed_only_a_recovery, is_recovered_from, newest_epoch};
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use jiff::Timestamp;
 
@@ -109,7 +110,8 @@ pub(super) fn decide(allowed: Option<LogName>, backup: &Hello, primary: &Hello) 
         cluster: primary.cluster,
         epoch: is_same_cluster.then(|| newest_epoch(primary)),
     };
-    if is_recovered_from(backup, primary) || allowed.is_some_and(separates) {
+    let loses_nothing = is_same_cluster && has_missed_only_a_recovery(backup, primary);
+    if loses_nothing || is_recovered_from(backup, primary) || allowed.is_some_and(separates) {
         Decision::BeginNewBackup
     } else if separates(name) {
         Decision::NeedsFlag(name)

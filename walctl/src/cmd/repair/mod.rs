@@ -175,7 +175,8 @@ fn finish(
     } else if has_other_nodes(report, &args.dir) {
         "Next: start the server. Only if all other nodes are lost for good, first repeat the command with --new-cluster.".to_owned()
     } else {
-        "Next: start the server. It keeps its deployment id, so its clients, its replicas and its backup continue."
+        "Next: start the server. It keeps its deployment id, so its clients and its backup continue. If it has a replica, \
+         then run `idemctl status` with both addresses."
             .to_owned()
     };
     let summary = object! {

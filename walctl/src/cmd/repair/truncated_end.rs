@@ -10,7 +10,7 @@ use idem_protocol::control::Control;
 use idem_protocol::horizon::HorizonCause;
 use idem_wal::control::ControlFile;
 use idem_wal::recovery::LogReport;
-use idem_wal::recovery::advice::has_other_nodes;
+use idem_wal::recovery::advice::{ASK_FOR_REPLICA, has_other_nodes};
 
 use super::args::Args;
 use super::site::Site;
@@ -36,6 +36,7 @@ pub(super) fn accept(args: &Args, site: &Site, report: &LogReport) -> Result<()>
          an operation after that lsn is abandoned if its retry has created_at, and otherwise runs again"
     );
     if args.from.is_none() {
+        note!("{ASK_FOR_REPLICA}");
         note!("with --from, the repair takes the later records of a replica or a backup");
     }
     if args.dry_run {
