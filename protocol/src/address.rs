@@ -15,6 +15,13 @@ pub struct Address {
 }
 
 impl Address {
+    /// Whether the host is `0.0.0.0` or `::`. A server can listen there, but that address leads no other machine to it.
+    pub fn is_unspecified(&self) -> bool {
+        self.host
+            .parse()
+            .is_ok_and(|ip: std::net::IpAddr| ip.is_unspecified())
+    }
+
     /// Validates both parts. A valid host is safe to print in INFO.
     ///
     /// # Errors

@@ -16,7 +16,7 @@
 //!   Only the nodes of a cluster receive records earlier, because the barrier waits for them.
 //! * A slow replica reads from the log on disk. It costs the primary one frame and one message of memory.
 //! * A copy is committed only if it has every result file that is live at its end.
-//! * After a full resync, an old log that has more than the copy moves to `diverged/`.
+//! * A copy replaces a log that has more records only on a cluster node, and that log then moves to `diverged/`.
 //!
 //! # Deliberately absent
 //!

@@ -185,29 +185,26 @@ impl<S: Storage> LogStream<S> {
     }
 }
 
-/// The primary's answer to a hello.
-pub enum Start<S: Storage> {
-    /// The replica gets the log from here on.
-    Stream {
-        /// The log at the start of the stream.
-        tail: LogTail<S>,
-        /// The reason why the replica must first resync from the snapshot.
-        full_resync: Option<String>,
-    },
-    /// The log does not have the replica's last record, and the replica must take no copy. The sender refuses with [`Refusal::Differs`].
-    ///
-    /// [`Refusal::Differs`]: idem_link::Refusal::Differs
-    Differs,
+/// The beginning of a stream.
+pub struct Start<S: Storage> {
+    /// The log from there on.
+    pub tail: LogTail<S>,
+    /// The reason why the replica must first resync from the snapshot.
+    pub full_resync: Option<String>,
 }
 
 /// Opens the log where the stream begins. A full resync begins at `snapshot`.
+///
+/// Returns `None` if the log does not have the replica's last record, and the replica must take no copy. The sender then refuses
+/// with [`Refusal::Differs`](idem_link::Refusal::Differs).
 pub fn choose_start<S: Storage>(
     replica: &Hello,
     primary: &Hello,
     role: &SourceRole,
     storage: &S,
     snapshot: Option<Lsn>,
-) -> io::Result<Start<S>> {
+) -> io::Result<Option<Start<S>>> {
+    let is_cluster_node = *role == SourceRole::ClusterPrimary;
     let end = replica.durable;
     let reason = match compare(replica, primary) {
         Relation::Empty => "the replica has no log".to_owned(),
@@ -219,24 +216,26 @@ pub fn choose_start<S: Storage>(
         Relation::Prefix => match open_after(replica, storage) {
             Ok(Some(tail)) => {
                 let full_resync = None;
-                return Ok(Start::Stream { tail, full_resync });
+                return Ok(Some(Start { tail, full_resync }));
             }
-            Ok(None) if *role == SourceRole::ClusterPrimary => {
+            Ok(None) if is_cluster_node => {
                 format!("the records that end at lsn {end} differ")
             }
             // The replica cannot see this in the histories, and would take the offer of a copy for a sign that it is behind.
-            Ok(None) => return Ok(Start::Differs),
+            Ok(None) => return Ok(None),
             // An error of the operating system, such as a lack of descriptors, says nothing about the replica's log.
             Err(error) if error.raw_os_error().is_some() => return Err(error),
+            // The replica is not behind the snapshot, and its last record could not be compared.
+            Err(error) if !is_cluster_node && snapshot <= Some(end) => return Err(error),
             Err(error) => format!("the primary cannot continue at lsn {end}: {error}"),
         },
     };
     if replica.kind == LinkKind::AheadReplica {
-        return Ok(Start::Differs);
+        return Ok(None);
     }
     let (tail, _) = LogTail::open(storage, snapshot.unwrap_or(Lsn::ZERO))?;
     let full_resync = Some(reason);
-    Ok(Start::Stream { tail, full_resync })
+    Ok(Some(Start { tail, full_resync }))
 }
 
 /// Opens the log after the last record of `replica`. Returns `None` if the log has other bytes in the place of that record.

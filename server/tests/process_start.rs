@@ -181,10 +181,7 @@ fn invalid_options_are_refused() {
         (vec!["--no-such-option", "1"], vec!["--no-such-option"]),
         (vec!["--port", "x"], vec!["--port"]),
         (vec!["--bind", "0.0.0.0"], vec!["bind", "--protected-mode no"]),
-        (
-            vec!["--announce", "127.0.0.1:1"],
-            vec!["announce", "not a cluster node"],
-        ),
+        (vec!["--witness"], vec!["witness", "not a cluster node"]),
         (
             vec!["--wal-segment-bytes", "1kb"],
             vec!["--wal-segment-bytes", "1mb"],

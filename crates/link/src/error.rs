@@ -59,13 +59,13 @@ pub enum LinkError {
     OldEpoch(Epoch),
     /// A second link has the id of a replica that still acknowledges.
     #[error(
-        "another replica has the node id of {address}, and already follows this primary; one directory is a copy of the other"
+        "another replica has the node id {node}, and already follows the primary; one directory is a copy of the other"
     )]
     SameId {
         /// The id.
         node: NodeId,
-        /// The address of the second replica.
-        address: Address,
+        /// The address of the second replica, as the primary sees it.
+        address: String,
     },
     /// The other node is not the primary that the cluster's register names.
     #[error("the other node is not the primary of epoch {0}")]
@@ -164,6 +164,8 @@ pub enum Refusal {
     Other = 3,
     /// The log does not have the replica's last record.
     Differs = 4,
+    /// Another replica has this replica's id.
+    SameId = 5,
 }
 
 /// Makes a peer's text safe for a log line or an INFO field.

@@ -65,7 +65,7 @@ pub fn serve(
         source.snapshot,
     )
     .map_err(|error| cannot_start(&mut link, source, &error))?;
-    let Start::Stream { tail, full_resync } = start else {
+    let Some(Start { tail, full_resync }) = start else {
         let text = format!(
             "this log does not have the replica's record that ends at lsn {}",
             replica.durable
@@ -78,7 +78,10 @@ pub fn serve(
     if matches!(replica.kind, LinkKind::Replica | LinkKind::AheadReplica) {
         let (node, address) = (replica.node, client_address(&replica, peer)?);
         if source.live_replicas.contains(&node) {
-            return Err(link.fail(LinkError::SameId { node, address }));
+            let address = address.to_string();
+            let error = LinkError::SameId { node, address };
+            link.refuse(Refusal::SameId, error.to_string(), String::new());
+            return Err(error);
         }
         joined = Some(LinkEvent::Joined {
             node,

@@ -44,16 +44,27 @@ impl Options {
         .unwrap_or(0)
     }
 
+    /// The address by which the server that listens on `port` names itself: `announce`, or else `bind`, which may be 0.0.0.0.
+    pub fn own_address(&self, port: u16) -> Address {
+        match &self.announce {
+            Some(Announced(address, _)) => address.clone(),
+            None => Address {
+                host: self.bind.to_string(),
+                port,
+            },
+        }
+    }
+
     /// The address under which this node forms or joins a cluster.
     ///
     /// # Errors
     /// The node has no peer port.
     pub fn cluster_address(&self) -> Result<NodeAddress, ConfigError> {
-        let bound = Address {
-            host: self.bind.to_string(),
-            port: self.cluster_port(),
-        };
-        let Announced(client, peer_port) = self.announce.clone().unwrap_or(Announced(bound, self.peer_port));
+        let client = self.own_address(self.cluster_port());
+        let peer_port = self
+            .announce
+            .as_ref()
+            .map_or(self.peer_port, |Announced(_, peer_port)| *peer_port);
         let listed = self.cluster_nodes.iter().find(|node| node.client == client);
         let peer_port = peer_port.or(listed.map(|node| node.peer_port)).or(self.peer_port);
         NodeAddress::new(client, peer_port).map_err(|error| ConfigError::new(format!("announce: {error}")))
@@ -61,16 +72,10 @@ impl Options {
 
     /// See [`Configuration::pair_address`](super::Configuration::pair_address). The server listens on `port`.
     pub(super) fn pair_address(&self, port: u16) -> Result<Address, &'static str> {
-        let address = match &self.announce {
-            Some(Announced(address, _)) => address.clone(),
-            None => Address {
-                host: self.bind.to_string(),
-                port,
-            },
-        };
+        let address = self.own_address(port);
         if self.sync_replicas == 0 {
             Err("it is not a cluster node, and was started without sync-replicas")
-        } else if address.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
+        } else if address.is_unspecified() {
             Err("it listens on all addresses, so it needs the option announce")
         } else if self.given_cluster_name.is_empty() && !is_loopback(&address) {
             Err("it is not on loopback, so it needs the option cluster-name")

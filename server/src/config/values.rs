@@ -38,7 +38,7 @@ const NAME_BYTES_MAX: usize = 128;
 
 /// The value of `announce`. Without a peer port, the node's entry in `cluster-nodes` has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Announced(pub(crate) Address, pub(super) Option<u16>);
+pub struct Announced(pub(super) Address, pub(super) Option<u16>);
 
 impl Announced {
     pub(super) fn parse(text: &str) -> Result<Announced, String> {

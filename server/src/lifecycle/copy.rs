@@ -145,7 +145,7 @@ pub(super) fn make_first(
 ) -> Result<(), StartError> {
     if is_own_address(primary, options, port) {
         return Err(StartError::usage(format!(
-            "replicaof: {primary} is this node; a node cannot replicate itself"
+            "the primary {primary} is this node, and a node cannot replicate itself; correct the option replicaof, or repeat walctl init --replicaof"
         )));
     }
     tracing::info!("copying the primary {primary}");

@@ -64,8 +64,6 @@ pub(super) struct Loader {
     voter: Option<Voter>,
     /// Present on a shard of one node, from the first load on.
     single_shard: Option<(PeerPort, NodeAddress)>,
-    /// An earlier load has found that there is no voter or peer port to start.
-    has_no_peers: bool,
     previous: Option<PreviousRun>,
     /// The filters of a run that ends for a truncation. A month of results has gigabytes of them.
     reused_index: Option<Index>,
@@ -141,7 +139,6 @@ impl Loader {
             port: state.stats.identity().tcp_port,
             voter: None,
             single_shard: None,
-            has_no_peers: false,
             previous: None,
             reused_index: None,
         }
@@ -358,8 +355,7 @@ impl Loader {
     /// Starts a cluster node that does not vote yet, or the peer port of a shard of one node. Returns whether the cluster
     /// node has got an empty log.
     fn start_peers(&mut self, recovered: &Recovered) -> Result<bool, StartError> {
-        // A restart inside the process keeps the kind of server, although CONFIG SET may have lowered `sync-replicas`.
-        if self.voter.is_some() || self.has_no_peers {
+        if self.voter.is_some() {
             return Ok(false);
         }
         let was_restored = recovered.rebuild.was_restored;
@@ -367,7 +363,7 @@ impl Loader {
             Start::NoCluster if self.options.cluster_enabled && self.single_shard.is_none() => {
                 self.single_shard = Some(peer::open_for_single_node(self.port, self.links())?);
             }
-            Start::NoCluster => self.has_no_peers = true,
+            Start::NoCluster => {}
             Start::Started(voter) => self.voter = Some(voter),
             Start::StartedEmpty(voter) => {
                 self.voter = Some(voter);

@@ -246,14 +246,11 @@ fn raft_error(dir: &Path, error: &idem_raft::Error) -> StartError {
 
 /// Fails if a server that is not a cluster node has an option of one.
 pub(super) fn reject_cluster_options(options: &Options) -> Result<(), StartError> {
-    let problem = if options.witness {
-        "witness: this server is not a cluster node; add --cluster-nodes or remove the option"
-    } else if options.announce.is_some() && !options.cluster_enabled && options.sync_replicas == 0 {
-        "announce: this server is not a cluster node; add --cluster-nodes, or --sync-replicas for a pair, or remove the option"
-    } else {
-        return Ok(());
-    };
-    Err(StartError::usage(problem.to_owned()))
+    if options.witness {
+        let problem = "witness: this server is not a cluster node; add --cluster-nodes or remove the option";
+        return Err(StartError::usage(problem.to_owned()));
+    }
+    Ok(())
 }
 
 fn has_client_records(report: &LogReport) -> bool {

@@ -12,17 +12,10 @@ pub(crate) fn announced_address(options: &Options, port: u16) -> String {
 }
 
 fn announced(options: &Options, port: u16) -> Address {
-    let mut address = match &options.announce {
-        Some(announced) => announced.0.clone(),
-        None if options.bind.is_unspecified() => Address {
-            host: String::new(),
-            port,
-        },
-        None => Address {
-            host: options.bind.to_string(),
-            port,
-        },
-    };
+    let mut address = options.own_address(port);
+    if address.is_unspecified() {
+        address.host.clear();
+    }
     if !options.replica_announce_ip.is_empty() {
         address.host.clone_from(&options.replica_announce_ip);
     }

@@ -2,7 +2,8 @@
 //!
 //! A node id names one directory, so a second link with a replica's id normally means that the first one is half open. But a copy
 //! of the directory has the same id. If each link displaced the other, acknowledged records would be spread over two disks, and
-//! neither could be promoted. A replica therefore keeps its link for as long as it acknowledges.
+//! neither could be promoted. A replica therefore keeps its link for as long as it acknowledges. A new link may replace it
+//! after `failover-timeout-ms` of silence, when `sync-replicas` no longer counts it either.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,9 +14,6 @@ use idem_protocol::{Address, Lsn, NodeId};
 use super::effect::{Effect, Level};
 use super::event::LinkId;
 use super::local::Local;
-
-/// A replica acknowledges ten times a second, also while it is idle. After this much silence, a new link may replace its link.
-const LIVE_FOR: Duration = Duration::from_secs(1);
 
 /// A refused replica tries again every second, so it is gone after this much silence.
 const REFUSED_FOR: Duration = Duration::from_secs(3);
@@ -55,8 +53,15 @@ pub(super) struct Link {
     /// Present from the first ack on.
     pub(super) replica: Option<ConnectedReplica>,
     position: Progress,
-    /// The last server that was refused because it has this replica's id, and the time of that refusal.
-    refused_copy: Option<(Address, Duration)>,
+    refused_copy: Option<RefusedCopy>,
+}
+
+/// The last server that was refused because it has the id of a link's replica.
+#[derive(Debug)]
+struct RefusedCopy {
+    address: String,
+    first_at: Duration,
+    last_at: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -90,14 +95,17 @@ impl Downstream {
             .filter(|link| matches!(link.peer, Peer::External { .. }));
         external
             .filter_map(|link| link.replica.as_ref())
-            .filter(|replica| local.since(replica.last_contact) < LIVE_FOR)
+            .filter(|replica| local.since(replica.last_contact) < local.inputs.timeouts.failover)
             .map(|replica| replica.node)
     }
 
-    pub(super) fn refused_copies(&self, local: &Local) -> impl Iterator<Item = (&Address, &Address)> {
+    pub(super) fn refused_copies(&self, local: &Local) -> impl Iterator<Item = (&Address, &str)> {
         self.links.values().filter_map(|link| {
-            let (copy, refused_at) = link.refused_copy.as_ref()?;
-            (local.since(*refused_at) < REFUSED_FOR).then_some((&link.replica.as_ref()?.address, copy))
+            let (replica, copy) = link.replica.as_ref().zip(link.refused_copy.as_ref())?;
+            // Without a later ack on the first link, the refused one may only be the same replica's next attempt.
+            let is_other_server = replica.last_contact > copy.first_at;
+            (is_other_server && local.since(copy.last_at) < REFUSED_FOR)
+                .then_some((&replica.address, &*copy.address))
         })
     }
 
@@ -194,7 +202,7 @@ impl Downstream {
         let node = replica.node;
         // The handshake has checked this too, but two servers can connect at the same moment.
         if self.live_replicas(local).any(|live| live == node) {
-            let address = replica.address;
+            let address = replica.address.to_string();
             return self.end(id, &LinkError::SameId { node, address }, local);
         }
         // The previous link may be half open, and no disk may count twice.
@@ -223,11 +231,22 @@ impl Downstream {
         if let LinkError::SameId { node, address } = error {
             let is_original = |link: &&mut Link| link.replica.as_ref().is_some_and(|old| old.node == *node);
             if let Some(original) = self.links.values_mut().find(is_original) {
-                original.refused_copy = Some((address.clone(), local.inputs.now));
+                let now = local.inputs.now;
+                let earlier = original
+                    .refused_copy
+                    .take()
+                    .filter(|copy| local.since(copy.last_at) < REFUSED_FOR);
+                original.refused_copy = Some(RefusedCopy {
+                    address: address.clone(),
+                    first_at: earlier.map_or(now, |copy| copy.first_at),
+                    last_at: now,
+                });
             }
         }
         let (level, text) = match (replica, error) {
-            (_, LinkError::SameId { .. }) => (Level::Warn, format!("refusing a replica: {error}")),
+            (_, LinkError::SameId { address, .. }) => {
+                (Level::Warn, format!("refusing the replica {address}: {error}"))
+            }
             (_, LinkError::Disk(_)) => (
                 Level::Error,
                 format!(

@@ -164,7 +164,7 @@ impl Local {
             }
             (ControlChange::ReplicaOf(_), Err(error)) => self.log(
                 Level::Error,
-                format!("cannot store the addresses of the cluster: {error}; repeat REPLICAOF before the next restart"),
+                format!("cannot store the voters of the followed cluster: {error}; repeat REPLICAOF before the next restart"),
             ),
             _ => {}
         }

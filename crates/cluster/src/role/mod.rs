@@ -55,7 +55,7 @@ pub use self::event::{Change, Event, Inputs, LinkId};
 use self::local::Local;
 pub use self::queries::LINKS_MAX;
 use self::sync_replicas::SyncReplicas;
-pub use self::upstream::{LinkState, Upstream};
+pub use self::upstream::{LinkRefusal, LinkState, Upstream};
 
 #[derive(Debug)]
 enum Role {

@@ -80,7 +80,9 @@ impl RoleMachine {
     pub fn is_awaited(&self) -> bool {
         match self.cluster() {
             Some(cluster) => cluster.is_member(),
-            None => self.upstream().is_some() && self.local.inputs.sync_replicas > 0,
+            None => {
+                self.upstream().is_some_and(Upstream::can_be_counted) && self.local.inputs.sync_replicas > 0
+            }
         }
     }
 
@@ -162,7 +164,7 @@ impl RoleMachine {
     }
 
     /// The address of each server that is refused because it has the id of a replica, after the address of that replica.
-    pub fn refused_copies(&self) -> impl Iterator<Item = (&Address, &Address)> {
+    pub fn refused_copies(&self) -> impl Iterator<Item = (&Address, &str)> {
         self.downstream.refused_copies(&self.local)
     }
 

@@ -39,6 +39,17 @@ pub enum LinkState {
     Up,
 }
 
+/// Why a replica and a primary of its own deployment have refused each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkRefusal {
+    /// The primary's log lacks some of the replica's records.
+    Ahead,
+    /// Its history no longer reaches back to the replica's epoch.
+    OldEpoch,
+    /// Another replica with this replica's id follows the primary.
+    SameId,
+}
+
 /// A replica's knowledge of its primary.
 #[derive(Debug)]
 pub struct Upstream {
@@ -55,6 +66,7 @@ pub struct Upstream {
     /// The control file says that the replica is ahead.
     is_ahead_stored: bool,
     has_other_log: bool,
+    refusal: Option<LinkRefusal>,
     /// The last [`Effect::ReportSpace`] on the present link.
     lacks_space: bool,
     /// The id of the primary that the replica has followed last, and the address by which that primary names itself.
@@ -109,11 +121,28 @@ impl Upstream {
         self.has_other_log
     }
 
+    /// The refusal that has ended the last attempt. [`LinkRefusal::SameId`] also outlasts the primary, because it matters most
+    /// when an operator looks for a replica to promote.
+    pub fn refusal(&self) -> Option<LinkRefusal> {
+        self.refusal
+    }
+
+    /// Whether this node is an external replica of a cluster.
+    pub fn follows_cluster(&self) -> bool {
+        !self.nodes.is_empty()
+    }
+
+    /// Whether the primary's replies can wait for this node's acks under `sync-replicas`. Those of a cluster's primary never do.
+    pub(super) fn can_be_counted(&self) -> bool {
+        !self.is_cluster_node() && !self.follows_cluster()
+    }
+
     /// The id and the address for clients of the primary, while its heartbeats arrive.
     pub(super) fn followed(&self, local: &Local) -> Option<(NodeId, &Address)> {
         let is_heard =
             self.state == LinkState::Up && local.since(self.last_contact) < local.inputs.timeouts.failover;
-        is_heard.then_some((self.primary, self.announced.as_ref().unwrap_or(&self.address)))
+        let address = self.announced.as_ref().unwrap_or(&self.address);
+        (is_heard && !address.is_unspecified()).then_some((self.primary, address))
     }
 
     /// The age of the replica's data. `time` is the server's clock, and `log_time` the time of the last record.
@@ -143,6 +172,7 @@ impl Upstream {
             has_diverged: false,
             is_ahead_stored: terms == Terms::Replica { is_ahead: true },
             has_other_log: false,
+            refusal: None,
             lacks_space: false,
             primary: NodeId::default(),
             announced: None,
@@ -233,9 +263,8 @@ impl Upstream {
         self.report_space(local);
     }
 
-    /// A cluster needs no report: its nodes publish their status, and no reply waits for an external replica.
     fn report_space(&mut self, local: &mut Local) {
-        let lacks_space = local.inputs.log.lacks_space && !self.is_cluster_node() && self.nodes.is_empty();
+        let lacks_space = local.inputs.log.lacks_space && self.can_be_counted();
         if let Some(link) = self.link
             && std::mem::replace(&mut self.lacks_space, lacks_space) != lacks_space
         {
@@ -263,6 +292,7 @@ impl Upstream {
                 self.joining = Some(epoch);
                 self.has_diverged = false;
                 self.has_other_log = false;
+                self.refusal = None;
                 self.set_ahead(false);
                 self.primary = node;
                 self.announced = announced;
@@ -281,7 +311,12 @@ impl Upstream {
                         format!("beginning a full resync from the primary {address}: {reason}"),
                     );
                 }
+                // The long back-off of a copy grows from the first copy, and not from the start of an earlier outage.
+                if !self.has_diverged {
+                    self.failing_since = None;
+                }
                 self.state = LinkState::Copying;
+                self.refusal = None;
                 self.has_diverged = true;
                 self.has_other_log = false;
             }
@@ -420,6 +455,12 @@ impl Upstream {
             error,
             LinkError::OtherCluster { .. } | LinkError::OldEpoch(_) | LinkError::Conflict { .. }
         );
+        self.refusal = match error {
+            LinkError::OldEpoch(_) => Some(LinkRefusal::OldEpoch),
+            LinkError::SameId { .. } => Some(LinkRefusal::SameId),
+            _ if error.is_ahead() => Some(LinkRefusal::Ahead),
+            _ => self.refusal.filter(|earlier| *earlier == LinkRefusal::SameId),
+        };
         if error.is_ahead() {
             self.set_ahead(true);
             self.has_other_log = false;

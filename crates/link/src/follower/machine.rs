@@ -226,6 +226,10 @@ impl Follower {
                 self.check_resync()?;
                 return Err(LinkError::Differs(self.local.durable));
             }
+            (Phase::Choice, Message::Refuse { code, .. }) if code == Refusal::SameId as u8 => {
+                let (node, address) = (self.local.node, self.local.address.clone());
+                return Err(LinkError::SameId { node, address });
+            }
             (_, Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
             (Phase::Hello, Message::Hello(hello)) if hello.format != FORMAT_VERSION => {
                 return Err(LinkError::Rejected(format!(

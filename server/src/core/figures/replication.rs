@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use idem_cluster::failover::RemovalReason;
 use idem_cluster::register::{Problem, Register};
-use idem_cluster::role::{ClusterState, LinkState, NodeRow, NodeState, Overview, RoleMachine, Upstream};
+use idem_cluster::role::{
+    ClusterState, LinkRefusal, LinkState, NodeRow, NodeState, Overview, RoleMachine, Upstream,
+};
 use idem_engine::Node;
 use idem_protocol::Lsn;
 use idem_replica::Address;
@@ -98,6 +100,11 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
     if machine.answers_discovery() {
         page.field("cluster_name", state.config.options().cluster_name());
     }
+    if let Ok(address) = state.config.pair_address() {
+        page.field("announced_address", address);
+    }
+    let has_login = !state.config.options().primaryauth.expose().is_empty();
+    page.field("primaryauth_is_set", u8::from(has_login));
     let progress = machine.is_paused().then_some("failover-in-progress");
     page.field("master_failover_state", progress.unwrap_or("no-failover"));
     // Tools expect forty characters, so the cluster id is padded.
@@ -183,6 +190,17 @@ fn replica(page: &mut Page, state: &State, offset: u64) {
         && upstream.is_some_and(|link| !link.has_diverged() && !role.is_replica_unwritable());
     page.field("slave_priority", if is_candidate { 100 } else { 0 });
     page.field("slave_read_only", 1);
+    let refusal = match upstream.and_then(Upstream::refusal) {
+        Some(LinkRefusal::Ahead) => "ahead",
+        Some(LinkRefusal::OldEpoch) => "old_epoch",
+        Some(LinkRefusal::SameId) => "same_id",
+        None => "none",
+    };
+    page.field("master_link_refusal", refusal);
+    page.field(
+        "master_is_cluster",
+        u8::from(upstream.is_some_and(Upstream::follows_cluster)),
+    );
     page.field("replica_is_ahead", u8::from(upstream.is_some_and(is_ahead)));
     page.field(
         "primary_has_other_log",

@@ -162,7 +162,7 @@ impl Sender {
             false => &self.role,
         };
         let start = choose_start(&self.replica, &self.hello, role, storage, self.snapshot)?;
-        let Start::Stream { tail, full_resync } = start else {
+        let Some(Start { tail, full_resync }) = start else {
             self.socket.queue(&Message::Refuse {
                 code: Refusal::Differs as u8,
                 text: String::new(),

@@ -23,7 +23,9 @@ impl Pair<'_, '_> {
         };
         let upstream = replica.role.upstream().expect("the replica has a primary");
         if upstream.is_ahead() {
-            let keeps_primary = was_promoted_after(primary, replica);
+            // A primary that loses the record of its promotion writes another one, so each log has one that the other lacks.
+            // Status then relies on its merge. The simulator has no merge, so its operator keeps the replica's log instead.
+            let keeps_primary = was_promoted_after(primary, replica) && !was_promoted_after(replica, primary);
             self.handle_replica_ahead(keeps_primary);
             return Ok(());
         }
@@ -86,9 +88,9 @@ impl Pair<'_, '_> {
     }
 }
 
-/// Whether the log of `primary` has a promotion that the log of `replica` lacks.
-fn was_promoted_after(primary: &Process, replica: &Process) -> bool {
-    let known = replica.history();
+/// Whether the log of `server` has a promotion that the log of `other` lacks.
+fn was_promoted_after(server: &Process, other: &Process) -> bool {
+    let known = other.history();
     let is_new_promotion = |pair: &[HistoryEntry]| pair[0].node != pair[1].node && !known.contains(&pair[1]);
-    primary.history().windows(2).any(is_new_promotion)
+    server.history().windows(2).any(is_new_promotion)
 }
