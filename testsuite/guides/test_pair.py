@@ -136,9 +136,8 @@ def old_snapshot_at_a_temporary_address(pair, primary, replica):
     revert_to_a_snapshot(pair, primary)
     port = free_port()
     primary.start(temporary_port=port)
-    replica.ask("REPLICAOF", "127.0.0.1", port)
-    pair.operator.steps.append("REPLICAOF")
-    replace_the_outdated_primary(pair, replica)
+    # Status names the REPLICAOF that gives the replica that address.
+    replace_the_outdated_primary(pair, replica, ["disconnected"])
     assert primary.address in pair.addresses
 
 
@@ -153,9 +152,9 @@ def revert_to_a_snapshot(pair, primary):
     assert len(lost) == len(paid) >= ORDERS_PER_WORKER
 
 
-def replace_the_outdated_primary(pair, replica):
+def replace_the_outdated_primary(pair, replica, earlier_problems=()):
     pair.operator.follow_status()
-    assert pair.operator.followed == ["ahead"]
+    assert pair.operator.followed == [*earlier_problems, "ahead"]
     assert pair.operator.primary() is replica
 
 

@@ -21,7 +21,7 @@ pub(crate) fn between_nodes(surveys: &[&Survey]) -> Vec<Problem> {
     for survey in surveys {
         match survey.cluster {
             Some(_) => problems.extend(options(&compared(survey), "voter_option_")),
-            None => problems.extend(names(&compared(survey))),
+            None => problems.extend(discovery(&compared(survey))),
         }
     }
     problems.extend(users(&all));
@@ -40,7 +40,8 @@ fn options(nodes: &[Answered<'_>], prefix: &str) -> Vec<Problem> {
     let names = BTreeSet::from_iter(nodes.iter().flat_map(|(_, info)| info.names_after(prefix)));
     let differing = names.into_iter().filter_map(|name| {
         let groups = groups(nodes, &format!("{prefix}{name}"))?;
-        let cause = differs(name, &groups);
+        let values = Vec::from_iter(groups.iter().map(|(value, nodes)| format!("{value} on {}", nodes.join(", "))));
+        let cause = format!("The option {name} differs: {}.", values.join("; "));
         let next = format!(
             "Give {name} one value on all nodes, with CONFIG SET or a restart, and save it in their configuration files."
         );
@@ -49,21 +50,34 @@ fn options(nodes: &[Answered<'_>], prefix: &str) -> Vec<Problem> {
     differing.collect()
 }
 
-/// Clients ask both servers of a pair for one name, so they would not find the primary after a failover.
-fn names(nodes: &[Answered<'_>]) -> Option<Problem> {
-    let groups = groups(nodes, "cluster_name")?;
-    let next = "Restart one server with the cluster-name that the clients use.";
-    Some(problem(Warning, Kind::Options, differs("cluster-name", &groups), next).on(minority(&groups)))
+fn discovery(nodes: &[Answered<'_>]) -> Option<Problem> {
+    let loaded = Vec::from_iter(nodes.iter().filter(|(_, info)| !info.is_loading()));
+    let mut pairs = loaded
+        .iter()
+        .flat_map(|one| loaded.iter().map(move |other| (one, other)));
+    pairs.find_map(|((one, one_info), (other, other_info))| {
+        let reason = discovery_obstacle(one_info, other_info).filter(|_| one.address != other.address)?;
+        let cause = format!(
+            "Clients that ask {} for the primary would not find {}, which {reason}.",
+            one.address, other.address
+        );
+        let next = "Correct its configuration, and restart it. Its log names a missing option.";
+        Some(problem(Warning, Kind::Options, cause, next).on(vec![other.address.clone()]))
+    })
 }
 
-fn differs(option: &str, groups: &Groups<'_>) -> String {
-    let values = groups
-        .iter()
-        .map(|(value, nodes)| format!("{value} on {}", nodes.join(", ")));
-    format!(
-        "The option {option} differs: {}.",
-        Vec::from_iter(values).join("; ")
-    )
+/// The reason why the clients that find the primary through the server `one` of a pair would lose it if `other` took over.
+/// It continues a sentence about `other`.
+pub(crate) fn discovery_obstacle(one: &Info, other: &Info) -> Option<&'static str> {
+    let address = one.get("announced_address")?;
+    match other.get("announced_address") {
+        None => Some(
+            "does not name a primary, because it was started without sync-replicas, announce or cluster-name",
+        ),
+        Some(same) if same == address => Some("has the same address in its option announce"),
+        Some(_) if other.get("cluster_name") != one.get("cluster_name") => Some("has another cluster-name"),
+        Some(_) => None,
+    }
 }
 
 fn users(nodes: &[Answered<'_>]) -> Option<Problem> {

@@ -14,7 +14,7 @@ mod tests;
 
 use serde::Serialize;
 
-pub(crate) use self::differences::between_nodes;
+pub(crate) use self::differences::{between_nodes, discovery_obstacle};
 pub(crate) use self::prefixes::PrefixRow;
 pub(crate) use self::problem::{Kind, Problem, Severity};
 use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};

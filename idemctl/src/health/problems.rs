@@ -265,6 +265,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
             reported
                 .filter(|health| *health == "unreadable")
                 .and_then(of_health)
+                .or_else(|| pair::of_first_copy(info, survey))
                 .unwrap_or_else(loading),
         ];
     }

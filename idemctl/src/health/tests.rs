@@ -20,8 +20,7 @@ const WITHOUT_C: &str = "role:master slave0:ip=b,port=1,state=online,offset=9000
 const REPLICA: &str = "master_host:a master_port:1";
 /// A log that has left epoch 1 at lsn 500, and has only the record of a start since.
 const RESTARTED: &str = "wal_epoch_ends:1/a=500,2/b=565";
-const AHEAD: &str =
-    "master_host:a master_port:1 master_link_error:ahead replica_is_ahead:1 wal_epoch_ends:1/a=900";
+const AHEAD: &str = "master_host:a master_port:1 master_link_error:ahead master_link_refusal:ahead replica_is_ahead:1 wal_epoch_ends:1/a=900";
 /// Neither the cluster nor idemctl hears the node.
 const DOWN: &str = "down";
 /// Only idemctl does not hear it.
@@ -269,6 +268,103 @@ fn cases() -> Vec<(String, Status)> {
             status(
                 "",
                 &[&format!("role:master {RESTARTED} wal_promotions:2/b"), AHEAD],
+            ),
+        ),
+        (
+            "replicas-ahead",
+            status(
+                "",
+                &[
+                    &format!("role:master {RESTARTED}"),
+                    &format!("{AHEAD} wal_epoch_ends:1/a=990"),
+                    AHEAD,
+                ],
+            ),
+        ),
+        (
+            "replica-ahead-and-locked-out",
+            status(
+                "",
+                &[
+                    &format!("role:master {RESTARTED}"),
+                    &format!("{AHEAD} master_link_error:NOAUTH master_link_refusal:none"),
+                ],
+            ),
+        ),
+        (
+            "replica-too-old",
+            status(
+                "",
+                &[
+                    "role:master",
+                    &format!("{REPLICA} master_link_error:too~old master_link_refusal:old_epoch"),
+                ],
+            ),
+        ),
+        (
+            "replica-demoted-alone",
+            status(
+                "",
+                &[
+                    DOWN,
+                    &format!("{REPLICA} master_link_error:refused wal_epoch_is_own:1"),
+                ],
+            ),
+        ),
+        (
+            "replica-of-an-old-address",
+            status(
+                "",
+                &[
+                    DOWN,
+                    &format!("{REPLICA} master_link_error:refused"),
+                    "role:master sync_replicas:1 sync_replicas_missing:1",
+                ],
+            ),
+        ),
+        (
+            "replica-prepared-for-a-wrong-address",
+            status(
+                "",
+                &[
+                    DOWN,
+                    &format!("{REPLICA} loading:1 master_sync_in_progress:1 master_link_error:loading"),
+                    "role:master",
+                ],
+            ),
+        ),
+        (
+            "replica-of-a-lost-cluster",
+            status(
+                "",
+                &[
+                    DOWN,
+                    &format!(
+                        "{REPLICA} master_link_error:refused master_is_cluster:1 data_option_sync-replicas:1"
+                    ),
+                ],
+            ),
+        ),
+        (
+            "replica-alone-after-a-copy-has-followed",
+            status(
+                "",
+                &[
+                    DOWN,
+                    &format!(
+                        "{REPLICA} master_link_error:refused master_link_refusal:same_id data_option_sync-replicas:1"
+                    ),
+                ],
+            ),
+        ),
+        (
+            "replica-ahead-of-a-reverted-primary",
+            status(
+                "",
+                &[
+                    "role:master wal_epoch_ends:1/a=700 sync_replicas:1 sync_replicas_missing:1",
+                    AHEAD,
+                ],
             ),
         ),
         ("replica-ahead-alone", status("", &[DOWN, AHEAD])),

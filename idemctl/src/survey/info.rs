@@ -77,6 +77,11 @@ impl Info {
         self.is("loading", "1")
     }
 
+    /// Whether this replica has no log yet.
+    pub(crate) fn awaits_first_copy(&self) -> bool {
+        self.is_loading() && self.is("master_sync_in_progress", "1")
+    }
+
     pub(crate) fn is_cluster_node(&self) -> bool {
         self.get("cluster_state").is_some()
     }

@@ -68,6 +68,8 @@ class Operator:
             r"Otherwise make sure that it stays stopped, and continue here\.": lambda: True,
             r"If it has served with sync-replicas lowered to 0, .*": lambda: True,
             r"\S+ was promoted, and has no replica yet\.": lambda: True,
+            r"Send the address \S+ to (\S+) with REPLICAOF, .*": self._send_address,
+            r"Then run status again\.": lambda: True,
             r"Pause the workers\.": self._pause_workers,
             r"(?:Stop|Keep \S+, and stop) (\S+)\.": self._stop,
             r"Promote (\S+) with REPLICAOF NO ONE\.": self._promote,
@@ -110,6 +112,11 @@ class Operator:
     def _promote(self, machine):
         assert self._run_next_command() == "OK\n"
         self.steps.append("promote")
+        return True
+
+    def _send_address(self, machine):
+        assert self._run_next_command() == "OK\n"
+        self.steps.append("REPLICAOF")
         return True
 
     def _start_empty(self, machine):

@@ -1,7 +1,9 @@
 //! A pair whose role is only in its directories, and whose clients have both addresses.
 
+use std::process::Command;
+
 use idem_testsuite::pair::Pair;
-use idem_testsuite::process::{ClientError, Timeouts};
+use idem_testsuite::process::{ClientError, Timeouts, binaries};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
@@ -68,12 +70,9 @@ fn a_server_without_its_volume_starts_nothing_and_status_says_how_it_returns() {
     assert!(position("idemctl status") < position("walctl restore"));
     pair.primary.wait_for("sync_replicas_missing", "1");
     let init = format!("walctl init DIR --replicaof {}", pair.primary.address);
-    Report::of([&pair.replica, &pair.primary]).assert_steps("down", &["keep its directory", &init]);
-
-    // After a restart, the primary could be an outdated one, and the lost disk may have had more.
-    pair.primary.kill_and_start();
-    Report::of([&pair.replica, &pair.primary])
-        .assert_steps("down", &["Pause the workers", "empty", "backup"]);
+    // The primary could be an outdated one, and the lost disk may have had more.
+    let steps = ["mounted", "Pause the workers", "empty", "backup", &init];
+    Report::of([&pair.replica, &pair.primary]).assert_steps("down", &steps);
     let alone = Report::of([&pair.primary]);
     alone.assert_steps("noreplicas", &["addresses of all servers"]);
     assert!(!alone.text().contains("walctl init"));
@@ -195,9 +194,13 @@ fn a_copy_of_the_replica_is_refused_until_the_replica_stops_acknowledging() {
 
     // The link of a frozen replica stays open, like that of a machine that has lost its power.
     pair.replica.pause();
+    pair.primary.set_timeouts(Timeouts::REAL);
     copy.catch_up(&pair.primary);
     pair.replica.kill();
-    assert_eq!(Report::of([&pair.primary, &copy]).code, 0);
+    pair.primary.set_timeouts(Timeouts::PATIENT);
+    wait_until("status is healthy", || {
+        Report::of([&pair.primary, &copy]).code == 0
+    });
 }
 
 #[test]
@@ -207,11 +210,17 @@ fn a_replica_replaces_its_own_half_open_link() {
     let replica = Node::replica(proxy.address, synchronous());
     replica.catch_up(&primary);
     proxy.silence();
+    // The primary has then read the last ack of the old link.
+    wait_until("the old link is silent", || {
+        !primary.info("slave0").ends_with("lag=0")
+    });
     replica.follow(primary.address);
+    replica.wait_for_link_error("another replica has the node id");
+    assert!(!Report::of([&primary, &replica]).text().contains("same-id"));
+    primary.set_timeouts(Timeouts::REAL);
     wait_until("the primary serves", || {
         primary.try_ask("SET k v").as_deref() == Some("OK")
     });
-    assert_eq!(Report::of([&primary, &replica]).code, 0);
 }
 
 #[test]
@@ -262,4 +271,51 @@ fn a_replica_stops_new_grants_before_its_disk_is_full_so_that_running_operations
     wait_until("the primary grants again", || {
         primary.ask("IDEM new BEGIN f o 600000") == "[acquired]"
     });
+}
+
+#[test]
+fn status_warns_and_a_switch_is_refused_if_clients_would_not_find_the_other_server() {
+    let primary = Node::primary(synchronous());
+    for (options, reason) in [
+        (options(), "does not name"),
+        (synchronous().option("cluster-name", "other"), "cluster-name"),
+        (
+            synchronous().option("announce", primary.address.to_string()),
+            "announce",
+        ),
+    ] {
+        // A server refuses to copy the address that it announces.
+        let alias = format!("localhost:{}", primary.address.port());
+        let mut replica = Node::new("replica", options.option("replicaof", alias));
+        replica.start();
+        assert_eq!(replica.ask("CONFIG SET sync-replicas 1"), "OK");
+        replica.wait_for("master_link_status", "up");
+        let status = Report::of([&primary, &replica]);
+        assert!(
+            status.code == 2 && status.text().contains(reason),
+            "{}",
+            status.text()
+        );
+        assert_switch_is_refused(&primary, &replica, reason);
+    }
+}
+
+#[test]
+fn a_switch_is_refused_if_the_old_primary_could_not_log_in_to_the_new_one() {
+    let primary = Node::primary(synchronous());
+    assert_eq!(primary.ask("ACL SETUSER link on >secret +idemrepl"), "OK");
+    let login = synchronous()
+        .option("primaryuser", "link")
+        .option("primaryauth", "secret");
+    let replica = Node::replica(primary.address, login);
+    replica.catch_up(&primary);
+    assert_switch_is_refused(&primary, &replica, "primaryauth");
+}
+
+#[track_caller]
+fn assert_switch_is_refused(primary: &Node, replica: &Node, reason: &str) {
+    let [old, new] = [primary, replica].map(|node| node.address.to_string());
+    let output = walctl::output(Command::new(binaries::idemctl()).args(["failover", &old, "--to", &new]));
+    assert!(output.code == 2 && output.stderr.contains(reason), "{output:?}");
+    assert_eq!(primary.info("role"), "master");
 }

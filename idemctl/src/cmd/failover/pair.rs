@@ -53,6 +53,7 @@ use tokio::time::{Instant, sleep};
 use crate::deployment::Deployment;
 use crate::dialer::{describe, is_denied, is_refused, normalize};
 use crate::exit::{Error, Exit, Result};
+use crate::health::discovery_obstacle;
 use crate::output::{Output, note};
 use crate::survey::Info;
 
@@ -117,7 +118,7 @@ async fn require_no_other_primary(deployment: &mut Deployment, expected: &Server
     }
 }
 
-/// Finds the reasons for which step 4 would fail while A still serves, and waits until B is close behind.
+/// Finds the reasons for which the pair would not serve after step 2, while A still serves, and waits until B is close behind.
 async fn check_successor(deployment: &Deployment, old: &Server, new: &mut Server) -> Result<()> {
     let end = old.info.number("wal_lsn");
     let has_caught_up = |info: &Info| {
@@ -132,8 +133,20 @@ async fn check_successor(deployment: &Deployment, old: &Server, new: &mut Server
         .map_err(|error| error.and("Nothing was changed"))?;
     if new.info.is_demoted() {
         return Err(Error::unresolved(format!(
-            "{} has the node id of its primary, because its directory is a copy; start it empty, as in replication.md",
+            "{} has the node id of its primary, because its directory is a copy; nothing was changed. See \"Start a server empty\" in replication.md",
             new.address
+        )));
+    }
+    if let Some(reason) = discovery_obstacle(&old.info, &new.info) {
+        return Err(Error::unresolved(format!(
+            "clients would not find {}, which {reason}; nothing was changed",
+            new.address
+        )));
+    }
+    if new.info.is("primaryauth_is_set", "1") && old.info.is("primaryauth_is_set", "0") {
+        return Err(Error::unresolved(format!(
+            "{} has no primaryauth, so it could not follow its successor; nothing was changed",
+            old.address
         )));
     }
     if let Some(db) = old.info.databases().max() {

@@ -6,6 +6,7 @@
 use idem_protocol::wal::{EpochReason, Record};
 use idem_protocol::{Epoch, NodeId};
 
+use super::steps::OldLog;
 use crate::survey::{Info, Node};
 
 /// A server that has answered, and has loaded its log.
@@ -71,15 +72,15 @@ impl<'a> Server<'a> {
     /// Whether this log has every record of the replica `other`.
     pub(super) fn contains(self, other: Server<'_>) -> bool {
         let has = |(epoch, end): &(&str, u64)| self.end_of(epoch).is_some_and(|own| own >= *end);
-        // The epochs do not show that two logs differ within one epoch, but a replica that has seen it says so.
-        !other.is_ahead() && other.epochs().last().is_some_and(has)
+        // The epochs do not show that a reverted primary's log differs within one epoch. Only its replicas have seen that.
+        (self.is_ahead() || !other.is_ahead()) && other.epochs().last().is_some_and(has)
     }
 
-    /// Whether this primary may have given clients records that `other` lacks.
+    /// Whether this primary's log is needed once `other` has replaced it: it may have given clients records that `other` lacks.
     ///
     /// A primary that has only started since the logs parted has not. But one that was reverted with its memory writes other
-    /// records into a common epoch, so the answer is no only while it also refuses its clients.
-    pub(super) fn may_have_served_without(self, other: Server<'_>) -> bool {
+    /// records into a common epoch, so the log is unneeded only if the primary has left that epoch, and refuses its clients.
+    pub(super) fn old_log_beside(self, other: Server<'_>) -> OldLog {
         let epochs = self.epochs();
         let common = epochs
             .iter()
@@ -87,9 +88,13 @@ impl<'a> Server<'a> {
             .enumerate()
             .find_map(|(later, (epoch, end))| Some((later, other.end_of(epoch)?.min(*end))));
         let (Some((later_epochs, common_end)), Some((_, end))) = (common, epochs.last()) else {
-            return true;
+            return OldLog::Merged;
         };
-        !self.lacks_replicas() || end.saturating_sub(common_end) > later_epochs as u64 * start_bytes()
+        let has_only_started = end.saturating_sub(common_end) <= later_epochs as u64 * start_bytes();
+        match later_epochs > 0 && has_only_started && self.lacks_replicas() {
+            true => OldLog::Unneeded,
+            false => OldLog::Merged,
+        }
     }
 }
 
