@@ -138,6 +138,14 @@ pub(crate) struct Node {
     pub(crate) voter: Option<Voter>,
 }
 
+impl Node {
+    /// Whether no server has answered at all, not even with a refusal.
+    pub(crate) fn is_silent(&self) -> bool {
+        let kind = self.info.as_ref().err().map(|failure| failure.kind);
+        matches!(kind, Some(FailureKind::Down | FailureKind::TimedOut))
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Survey {
     /// Sorted by address.

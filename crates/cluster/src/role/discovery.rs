@@ -14,10 +14,8 @@ use std::time::Duration;
 
 use idem_protocol::{Address, Lsn, NodeId};
 
-use super::announcer::Announcer;
 use super::cluster_node::{NodeRow, NodeState};
-use super::effect::{Effect, Stranding};
-use super::local::Local;
+use super::pair_announcer::PairAnnouncer;
 use super::{Role, RoleMachine};
 
 /// The nodes that a server tells its clients about.
@@ -31,54 +29,11 @@ pub struct Listing {
     pub epoch: u64,
 }
 
-/// The state of a server outside a cluster that answers discovery.
-#[derive(Debug)]
-pub(super) struct PairDiscovery {
-    /// The address by which this server names itself.
-    address: Address,
-    announcer: Announcer,
-    /// The time at which this primary has stopped serving, until it serves again or has closed its clients' connections.
-    refusing_since: Option<Duration>,
-}
-
-impl PairDiscovery {
-    /// `living` is the primary that this server names now.
-    fn announce(&mut self, living: Option<Address>, local: &mut Local) {
-        let is_alive = living.is_some();
-        let primary = living.or_else(|| self.announcer.last().cloned());
-        self.announcer.check(primary, is_alive, local);
-    }
-
-    /// Closes the connections that would keep their clients on a primary that may have been replaced. A replica is often back
-    /// within a moment, so that happens only after the timeout, as in a cluster.
-    fn release_clients(&mut self, is_primary: bool, is_serving: bool, local: &mut Local) {
-        if self.announcer.set_serving(is_serving) {
-            self.refusing_since = (!is_serving).then_some(local.inputs.now);
-            drop_stranded_clients(Stranding::ServingChanged, local);
-        }
-        let has_timed_out = |since: &mut Duration| local.since(*since) >= local.inputs.timeouts.failover;
-        if !is_primary {
-            self.refusing_since = None;
-        } else if self.refusing_since.take_if(has_timed_out).is_some() {
-            drop_stranded_clients(Stranding::TimedOut, local);
-        }
-    }
-}
-
-pub(super) fn drop_stranded_clients(cause: Stranding, local: &mut Local) {
-    let except = Vec::new();
-    local.emit(Effect::DropStrandedClients { cause, except });
-}
-
 impl RoleMachine {
     /// Lets a server that was started with `sync-replicas` answer discovery. It names itself by `address`.
     pub fn enable_discovery(&mut self, address: Address) {
         let last = self.upstream().map_or(&address, |upstream| upstream.address());
-        self.discovery = Some(PairDiscovery {
-            announcer: Announcer::after(last.clone()),
-            address,
-            refusing_since: None,
-        });
+        self.discovery = Some(PairAnnouncer::new(last.clone(), address));
     }
 
     /// Whether clients can ask this node for the primary.

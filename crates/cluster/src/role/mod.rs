@@ -29,6 +29,7 @@ mod event;
 mod floor;
 mod lag;
 mod local;
+mod pair_announcer;
 mod queries;
 mod sync_replicas;
 mod upstream;
@@ -47,12 +48,12 @@ pub use self::cluster_node::{
 };
 pub use self::control_change::ControlChange;
 pub use self::discovery::Listing;
-use self::discovery::PairDiscovery;
 pub use self::downstream::ConnectedReplica;
 use self::downstream::{Downstream, Peer};
 pub use self::effect::{Announcement, Effect, Level, Stranding, Terms};
 pub use self::event::{Change, Event, Inputs, LinkId};
 use self::local::Local;
+use self::pair_announcer::PairAnnouncer;
 pub use self::queries::LINKS_MAX;
 use self::sync_replicas::SyncReplicas;
 pub use self::upstream::{LinkRefusal, LinkState, Upstream};
@@ -80,7 +81,7 @@ impl Default for Role {
 pub struct RoleMachine {
     role: Role,
     downstream: Downstream,
-    discovery: Option<PairDiscovery>,
+    discovery: Option<PairAnnouncer>,
     local: Local,
 }
 
@@ -331,7 +332,7 @@ impl RoleMachine {
                     .close("this node is now a replica", local, |_| true);
                 local.emit(Effect::Demote);
                 if self.discovery.is_some() {
-                    discovery::drop_stranded_clients(Stranding::Replaced, local);
+                    pair_announcer::drop_stranded_clients(Stranding::Replaced, local);
                 }
             }
         }

@@ -16,11 +16,11 @@ mod steps;
 
 use self::logs::Server;
 pub(super) use self::roles::{of_no_primary, of_several_primaries, of_silent_server};
-use self::steps::{OldLog, Steps};
+use self::steps::{FOLLOW_OTHER_STEPS, OldLog, Steps};
 use super::Severity::{Critical, Warning};
 use super::problem::{Kind, Problem, problem};
 use crate::output::{counted, duration};
-use crate::survey::{FailureKind, Info, Node, Survey};
+use crate::survey::{Info, Node, Survey};
 
 pub(super) const LAG_MS_MAX: u64 = 5000;
 
@@ -31,18 +31,11 @@ pub(super) const OTHER_LOG_ADVICE: &str = "If these servers are a pair, one has 
     Restart the clients that have started meanwhile, because they have pinned its id. \
     Start the other server empty only if you have restored its primary on purpose.";
 
-const FOLLOW_OTHER_STEPS: &str = "Keep its directory, and follow the other steps of this report.";
-
-fn is_silent(node: &Node) -> bool {
-    let kind = node.info.as_ref().err().map(|failure| failure.kind);
-    matches!(kind, Some(FailureKind::Down | FailureKind::TimedOut))
-}
-
 /// The primary outside a cluster, if `replica` tries another address, at which no server or only a replica answers.
 fn primary_elsewhere<'a>(replica: &Info, survey: &'a Survey) -> Option<Server<'a>> {
     let upstream = replica.upstream()?;
     let node = survey.nodes.iter().find(|node| node.address == upstream)?;
-    let is_wrong = is_silent(node) || node.info.as_ref().is_ok_and(|info| info.upstream().is_some());
+    let is_wrong = node.is_silent() || node.info.as_ref().is_ok_and(|info| info.upstream().is_some());
     survey
         .primary()
         .map(Server::new)
@@ -141,7 +134,7 @@ pub(super) fn of_replica(replica: (&Node, &Info), survey: &Survey) -> Option<Pro
     let is_upstream_silent = survey
         .nodes
         .iter()
-        .any(|node| node.address == upstream && is_silent(node));
+        .any(|node| node.address == upstream && node.is_silent());
     if info.is("primary_has_other_log", "1") && !is_upstream_silent {
         let cause = format!(
             "The replica is ahead of its primary {upstream}, which has another log and none of its records. \

@@ -1,8 +1,7 @@
 //! Chooses the server that stays or becomes the primary, by the rules of the [parent module](super).
 
 use super::logs::Server;
-use super::steps::{OldLog, Steps};
-use super::{FOLLOW_OTHER_STEPS, is_silent};
+use super::steps::{FOLLOW_OTHER_STEPS, OldLog, Steps};
 use crate::health::Severity::Critical;
 use crate::health::problem::{Kind, Problem};
 use crate::output::shell_word;
@@ -107,7 +106,7 @@ fn steps_to_a_primary(survey: &Survey, arguments: &str) -> Steps {
     if survey
         .nodes
         .iter()
-        .any(|node| node.info.is_err() && !is_silent(node))
+        .any(|node| node.info.is_err() && !node.is_silent())
     {
         return steps.say(
             "Fix the problems of the nodes first, because one that idemctl cannot read may be the primary.",
@@ -119,7 +118,7 @@ fn steps_to_a_primary(survey: &Survey, arguments: &str) -> Steps {
     };
     let best = candidates.best;
     // Among several servers that are down, the replica's own primary is the one to ask for.
-    let silent = survey.nodes.iter().filter(|node| is_silent(node));
+    let silent = survey.nodes.iter().filter(|node| node.is_silent());
     match silent.max_by_key(|node| best.info.upstream().as_ref() == Some(&node.address)) {
         _ if best.info.is("master_is_cluster", "1") => steps.say(format!(
             "{} follows a cluster, whose replies do not wait for it. Start the nodes of that cluster. If they are lost for good, see repair.md.",

@@ -1,7 +1,10 @@
 //! The wording and the order of the steps that change the roles of a pair.
 
-use super::super::problem::{Kind, Problem, Severity, problem};
+use crate::health::problem::{Kind, Problem, Severity, problem};
 use crate::output::shell_word;
+
+/// The step of a problem that the steps of another one end.
+pub(super) const FOLLOW_OTHER_STEPS: &str = "Keep its directory, and follow the other steps of this report.";
 
 /// What happens to the directory of a server that starts empty.
 #[derive(Clone, Copy, PartialEq, Eq)]
