@@ -234,7 +234,7 @@ func TestShardsWithTheDocumentedUser(t *testing.T) {
 	t.Parallel()
 	config, options := newSite(t, h.Host)
 	address := h.Address()
-	server := h.Node(t, "--config", config, "--tls-port", h.Port(address), "--cluster-enabled", "yes").Ready()
+	server := h.Node(t, "--config", config, "--tls-port", h.Port(address), "--shard", "yes").Ready()
 	h.Until(t, func() bool {
 		create := exec.Command(h.Program("idemctl"), "shards", "create", address, "--user", "tester", "--tls", "--cacert", filepath.Dir(config)+"/ca.crt")
 		create.Env = []string{"REDISCLI_AUTH=tester"}

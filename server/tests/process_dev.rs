@@ -131,7 +131,7 @@ fn flags_for_real_data_and_for_other_nodes_are_refused() {
         ["--config", "idemd.toml"],
         ["--replicaof", "127.0.0.1:1"],
         ["--cluster-nodes", "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"],
-        ["--cluster-enabled", "yes"],
+        ["--shard", "yes"],
         ["--witness", "yes"],
     ] {
         wait(&spawn(home.path(), &[flag, value])).check(2, &["--dev", flag]);

@@ -68,7 +68,7 @@ fn mount(node: &Node, volume: &Path) {
 #[test]
 fn a_server_does_not_start_without_its_volume() {
     let mut node = Node::new("single", guarded());
-    for options in [guarded(), guarded().option("cluster-enabled", "yes")] {
+    for options in [guarded(), guarded().option("shard", "yes")] {
         assert_start_fails(&node, &options, 3);
         assert!(!node.data.exists());
     }

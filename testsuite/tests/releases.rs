@@ -60,7 +60,7 @@ fn new_shards() -> Result<(Shards, Lan), String> {
                 .clone()
                 .port(6379)
                 .peer_port(16379)
-                .option("cluster-enabled", "yes"),
+                .option("shard", "yes"),
         );
         node
     });

@@ -21,7 +21,7 @@ export function startShard(t, size, settings) {
   const nodes = Array.from({ length: size }, () => new Server());
   const peers = size > 1 ? ["--cluster-nodes", nodes.map(({ address }) => address).join()] : [];
   t.after(() => nodes.forEach((node) => node.process.kill("SIGKILL")));
-  return Promise.all(nodes.map((node) => node.start(["--cluster-enabled", "yes", ...peers], settings)));
+  return Promise.all(nodes.map((node) => node.start(["--shard", "yes", ...peers], settings)));
 }
 
 /** Two shards. The first owns the tag `{b}`, and the second owns `{a}`. */

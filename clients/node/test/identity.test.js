@@ -58,7 +58,7 @@ describe("the deployment id", { concurrency: 3 }, () => {
     await shards("rebalance", kept, "--drain", drained);
     await shards("remove", kept, drained);
     await drained.stop();
-    const stranger = await Object.assign(new Server(), { port: drained.port, address: drained.address }).start(["--cluster-enabled", "yes"]);
+    const stranger = await Object.assign(new Server(), { port: drained.port, address: drained.address }).start(["--shard", "yes"]);
     await shards("create", stranger);
     for (const key of keys) assert.equal(await once.runOnce(key, mustNotRun), key);
     await untilRefused(executor(sharded(drained, { deployment: await idOf(kept) }), { retryForMs: 0 }), /belongs to the deployment/);

@@ -87,7 +87,7 @@ describe("shards", { concurrency: 3 }, () => {
     const [node, dir] = [new Server({ username: "tester", password: "tester" }), mkdtempSync(join(tmpdir(), "site-"))];
     const [secure, ca, password] = [{ host: node.host, port: node.port + 1000 }, join(dir, "ca.crt"), join(dir, "password")];
     execFileSync(treePath("testsuite/clients/make-site"), [dir, node.host], { stdio: "pipe", timeout: 60_000 });
-    await node.start(["--cluster-enabled", "yes", "--config", join(dir, "idemd.toml"), "--tls-port", secure.port]);
+    await node.start(["--shard", "yes", "--config", join(dir, "idemd.toml"), "--tls-port", secure.port]);
     t.after(() => node.stop());
     writeFileSync(password, "tester");
     await shards("create", `${secure.host}:${secure.port}`, "--user", "tester", "--password-file", password, "--tls", "--cacert", ca);

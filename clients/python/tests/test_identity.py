@@ -101,7 +101,7 @@ def test_an_absolute_name_matches_a_wildcard_certificate(tmp_path, leads_to, req
     address = f"a.idem.test.:{port}@{free_port()}"
     options = ["--tls-port", str(port), "--tls-cert-file", certificate, "--tls-key-file", key]
     options += ["--tls-ca-cert-file", certificate, "--tls-auth-clients", "no", "--tls-replication", "yes"]
-    options += ["--announce", address, "--cluster-enabled", "yes"] if sharded else []
+    options += ["--announce", address, "--shard", "yes"] if sharded else []
     node = Server(tmp_path / "data", *options)
     request.addfinalizer(node.stop)
     if sharded:
@@ -119,7 +119,7 @@ def impostor(tmp_path_factory):
     subprocess.run([ROOT / "testsuite/clients/make-site", site, "127.0.0.1"], check=True)
     options = ["--tls-port", str(port), "--tls-cert-file", site / "node.crt", "--tls-key-file", site / "node.key"]
     options += ["--tls-ca-cert-file", site / "ca.crt", "--tls-auth-clients", "no", "--tls-replication", "yes"]
-    options += ["--announce", f"b.idem.test.:{port}@{free_port()}", "--cluster-enabled", "yes"]
+    options += ["--announce", f"b.idem.test.:{port}@{free_port()}", "--shard", "yes"]
     node = Server(site / "data", *options)
     try:
         shards("create", f"127.0.0.1:{port}", "--tls", "--cacert", site / "ca.crt")

@@ -47,7 +47,7 @@ def start_shard(tmp_path):
         for port, address in addresses.items():
             peers = ["--cluster-nodes", ",".join(addresses.values())]
             own = peers if size > 1 else ["--peer-port", address.partition("@")[2]]
-            flags = ["--cluster-enabled", "yes", *own, *options]
+            flags = ["--shard", "yes", *own, *options]
             nodes.append(Server(tmp_path / str(port), *flags, port=port, real_timeouts=real_timeouts, **login))
             cleanup.callback(nodes[-1].stop)
         return nodes

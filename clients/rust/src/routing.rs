@@ -156,7 +156,7 @@ async fn read(client: &Client, identity: &Identity) -> Result<(Vec<Node>, Vec<No
     {
         // Independent servers would each admit the same operation.
         Err(error) if error.code() == Some("ERR") => {
-            return Err(Error::invalid("a listed server runs without cluster-enabled"));
+            return Err(Error::invalid("a listed server runs without the option shard"));
         }
         ranges => ranges?,
     };

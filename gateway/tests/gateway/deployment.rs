@@ -99,7 +99,7 @@ fn after_a_restore_requests_fail_at_once_and_sigterm_does_not_wait() {
 fn the_gateway_recovers_after_two_shards_have_swapped_their_addresses() {
     let mut names = Vec::new();
     let shards = Shards::of([(); 2].map(|()| {
-        let mut node = Node::new("shard", options().option("cluster-enabled", "yes"));
+        let mut node = Node::new("shard", options().option("shard", "yes"));
         let name = Alias::of(node.address);
         node.options = node
             .options

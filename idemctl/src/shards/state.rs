@@ -168,7 +168,7 @@ pub(crate) async fn find_primary(
             }
             Err(error) if is_refused(&error) => {
                 no.is_permanent = true;
-                "it is not a shard; start it with --cluster-enabled yes".to_owned()
+                "it is not a shard; start it with --shard yes".to_owned()
             }
             Err(error) => {
                 no.is_permanent |= is_denied(&error) || (is_foreign(&error) && id.is_none());

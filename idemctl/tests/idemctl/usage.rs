@@ -132,7 +132,7 @@ fn idemctl_never_connects_to_an_address_that_a_replica_announces() {
 #[test]
 fn the_server_has_every_info_field_that_idemctl_reads() {
     let site = Site::create();
-    let mut cluster = Cluster::three(&site.options().option("cluster-enabled", "yes"));
+    let mut cluster = Cluster::three(&site.options().option("shard", "yes"));
     let mut fields: String = cluster
         .nodes
         .iter()

@@ -59,7 +59,7 @@ Only for a new deployment, begin a first log. It knows no earlier operation, so 
     {{- $flags := (first .spec.template.spec.containers).args }}
     {{- if ge (int .metadata.labels.shard) (int $.Values.shards) }}
       {{- fail (printf "The shard %s may own slots. Follow \"Shards\" in the chart's README first." .metadata.name) }}
-    {{- else if and (has "--cluster-enabled=yes" $flags) (not $.Values.clusterEnabled) }}
+    {{- else if and (has "--shard=yes" $flags) (not $.Values.clusterEnabled) }}
       {{- fail "A sharded node does not start without clusterEnabled. Keep clusterEnabled=true." }}
     {{- else if ne (has (printf "--cluster-name=%s" .metadata.name) $flags) (eq (int $.Values.nodesPerShard) 3) }}
       {{- fail "An upgrade cannot change nodesPerShard. Keep the old value." }}

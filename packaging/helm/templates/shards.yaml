@@ -27,7 +27,7 @@ spec:
   {{- $own = merge $own (dict "cluster-nodes" (include "idemd.nodes" (list $ $shard 6379)) "cluster-name" (printf "%s-%d" $name $shard)) }}
 {{- end }}
 {{- if $.Values.clusterEnabled }}
-  {{- $own = set $own "cluster-enabled" true }}
+  {{- $own = set $own "shard" true }}
 {{- end }}
 {{- $source := include "idemd.restoreFrom" (list $ $shard) | default (include "idemd.firstLog" (list $ $shard)) }}
 {{- if $.Values.tlsSecret }}

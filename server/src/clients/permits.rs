@@ -107,7 +107,7 @@ fn wanted(options: &Options) -> usize {
 }
 
 fn for_other_ports(options: &Options) -> usize {
-    let for_peers = match options.cluster_enabled {
+    let for_peers = match options.shard {
         true => PEER_DESCRIPTORS + 2 * SHARD_LINKS_MAX,
         false => options.cluster_nodes.first().map_or(0, |_| PEER_DESCRIPTORS),
     };

@@ -17,7 +17,6 @@ pub(super) const SECTION: &str = "Comparison";
 const DATA_OPTIONS: [&str; 13] = [
     "client-output-buffer-limit",
     "client-query-buffer-limit",
-    "cluster-enabled",
     "databases",
     "idem-evictable",
     "idem-max-ttl-ms",
@@ -26,6 +25,7 @@ const DATA_OPTIONS: [&str; 13] = [
     "maxmemory",
     "maxmemory-policy",
     "proto-max-bulk-len",
+    "shard",
     "sync-replicas",
     "timeout",
 ];

@@ -167,7 +167,7 @@ pub(super) fn check_shard(options: &Options) -> Result<(), ConfigError> {
         let reason = |ConfigError(reason)| ConfigError::new(reason.replace("cluster node", "shard"));
         return check_cluster_node(options).map_err(reason);
     };
-    Err(ConfigError::new(format!("cluster-enabled: {problem}")))
+    Err(ConfigError::new(format!("shard: {problem}")))
 }
 
 /// Checks the options of a cluster node. Its data directory can make a server one without `cluster-nodes`.

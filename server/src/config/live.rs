@@ -89,7 +89,7 @@ impl Configuration {
 
     /// Whether any process that reaches the peer port can act as a node.
     pub fn has_open_peer_port(&self) -> bool {
-        (self.is_cluster_node || self.options.cluster_enabled) && self.options.cluster_secret_file.is_none()
+        (self.is_cluster_node || self.options.shard) && self.options.cluster_secret_file.is_none()
     }
 
     /// The current options.

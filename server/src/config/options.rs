@@ -7,11 +7,7 @@ use super::table::Options;
 impl Options {
     /// The mode in INFO and HELLO. Some clients choose their behavior by it.
     pub fn redis_mode(&self) -> &'static str {
-        if self.cluster_enabled {
-            "cluster"
-        } else {
-            "standalone"
-        }
+        if self.shard { "cluster" } else { "standalone" }
     }
 
     /// Whether the server needs its certificate files.

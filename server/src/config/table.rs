@@ -161,8 +161,8 @@ options! {
 
         /// Make this node or cluster a shard, which owns a part of the keys. This does not turn on failover, for which there is
         /// cluster-nodes. Redis Cluster clients can use the shard after `idemctl shards create` or `add`
-        "cluster-enabled" "YES|NO", default "no", IMMUTABLE
-            => cluster_enabled: bool as Switch;
+        "shard" "YES|NO", default "no", IMMUTABLE
+            => shard: bool as Switch;
 
         /// The primary of a cluster removes a member that is late by this many milliseconds (200 to 600000)
         "member-timeout-ms" "MS", default "1000", MUTABLE

@@ -51,7 +51,7 @@ pub fn check(options: &Options) -> Result<(), ConfigError> {
     if !options.cluster_nodes.is_empty() {
         check_node_list(options)?;
     }
-    if options.cluster_enabled {
+    if options.shard {
         check_shard(options)?;
     }
     Ok(())

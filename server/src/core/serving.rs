@@ -248,7 +248,7 @@ impl Serving<'_> {
                 timers: self.timers,
                 log_id: state.stats.identity().cluster,
             });
-        } else if !state.config.options().cluster_enabled && self.node.keyspace().ownership().is_some() {
+        } else if !state.config.options().shard && self.node.keyspace().ownership().is_some() {
             // A replica gets the record from its primary. After a promotion, it would serve every slot.
             self.ending
                 .get_or_insert(Ending::Refused(shards::NEEDS_OPTION.to_owned()));

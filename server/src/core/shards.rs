@@ -17,8 +17,9 @@ use crate::os::clock::{Clock, boot_time};
 use crate::shards::Subscriptions;
 use idem_store::StoreLog;
 
-/// The error of a server without `cluster-enabled` whose log has an Ownership record.
-pub(crate) const NEEDS_OPTION: &str = "the data belongs to a shard; start every node of the shard with --cluster-enabled yes, and without replicaof";
+/// The error of a server without `shard` whose log has an Ownership record.
+pub(crate) const NEEDS_OPTION: &str =
+    "the data belongs to a shard; start every node of the shard with --shard yes, and without replicaof";
 
 /// A node's client ports.
 #[derive(Clone, Debug)]

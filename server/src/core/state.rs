@@ -93,7 +93,7 @@ pub struct State {
     pub(crate) audit: AuditLog,
     /// The role and the links.
     pub role: RoleMachine,
-    /// The slots and the other shards, with `cluster-enabled` and an open log.
+    /// The slots and the other shards, with `shard` and an open log.
     pub(crate) sharding: Option<Box<Sharding>>,
     /// The stored role.
     pub control: ControlStore,

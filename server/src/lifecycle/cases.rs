@@ -11,8 +11,8 @@
 //! |---|---|---|---|
 //! | `DamagedDataNode` | A | ROT, HOLE or lost keys, on a data node of a cluster whose control file is readable | copies its primary |
 //! | `FailedCheck` | B | any other [`Fault`] | exits with the error of that check |
-//! | `ShardWithoutOption` | C | the log of a shard, without `cluster-enabled` | exits with 2 |
-//! | `ReplicaAsShard` | D | the log of a replica, with `cluster-enabled` and without `cluster-nodes` | exits with 2 |
+//! | `ShardWithoutOption` | C | the log of a shard, without `shard` | exits with 2 |
+//! | `ReplicaAsShard` | D | the log of a replica, with `shard` and without `cluster-nodes` | exits with 2 |
 //! | `PrimaryWithReplicaof` | E | the log of a primary, with `replicaof` | exits with 3 |
 //! | `Accepted` | F | none of these | continues below |
 //!
@@ -70,7 +70,7 @@ pub(super) struct DirectoryFacts {
     pub(super) is_data_node: bool,
     /// The log belongs to a shard.
     pub(super) has_ownership: bool,
-    pub(super) is_cluster_enabled: bool,
+    pub(super) is_shard: bool,
     pub(super) has_cluster_nodes: bool,
     pub(super) has_replicaof: bool,
 }
@@ -90,12 +90,12 @@ impl DirectoryFacts {
     /// The first of the rows A to F that applies.
     pub(super) fn judge(self) -> Judgement {
         let can_copy = self.is_data_node && self.role.is_some();
-        let is_single_shard = self.is_cluster_enabled && !self.has_cluster_nodes;
+        let is_single_shard = self.is_shard && !self.has_cluster_nodes;
         if self.fault.is_some_and(Fault::is_damage) && can_copy {
             Judgement::DamagedDataNode
         } else if self.fault.is_some() {
             Judgement::FailedCheck
-        } else if self.has_ownership && !self.is_cluster_enabled {
+        } else if self.has_ownership && !self.is_shard {
             Judgement::ShardWithoutOption
         } else if self.role == Some(Role::Replica) && is_single_shard {
             Judgement::ReplicaAsShard
@@ -180,7 +180,7 @@ mod tests {
                     role,
                     is_data_node: bits & 1 != 0,
                     has_ownership: bits & 2 != 0,
-                    is_cluster_enabled: bits & 4 != 0,
+                    is_shard: bits & 4 != 0,
                     has_cluster_nodes: bits & 8 != 0,
                     has_replicaof: bits & 16 != 0,
                 }));
@@ -211,12 +211,12 @@ mod tests {
             DirectoryFacts { fault: Some(_), .. } => Judgement::FailedCheck,
             DirectoryFacts {
                 has_ownership: true,
-                is_cluster_enabled: false,
+                is_shard: false,
                 ..
             } => Judgement::ShardWithoutOption,
             DirectoryFacts {
                 role: Some(Role::Replica),
-                is_cluster_enabled: true,
+                is_shard: true,
                 has_cluster_nodes: false,
                 ..
             } => Judgement::ReplicaAsShard,

@@ -254,7 +254,7 @@ impl Loader {
                 .or(report.awaited_primary.as_ref().map(|_| Role::Replica)),
             is_data_node: self.is_data_node(),
             has_ownership: rebuild.has_ownership,
-            is_cluster_enabled: options.cluster_enabled,
+            is_shard: options.shard,
             has_cluster_nodes: !options.cluster_nodes.is_empty(),
             has_replicaof: options.replicaof.is_some(),
         };
@@ -360,7 +360,7 @@ impl Loader {
         }
         let was_restored = recovered.rebuild.was_restored;
         match voter::start(&recovered.storage, &recovered.report, was_restored, self.links())? {
-            Start::NoCluster if self.options.cluster_enabled && self.single_shard.is_none() => {
+            Start::NoCluster if self.options.shard && self.single_shard.is_none() => {
                 self.single_shard = Some(peer::open_for_single_node(self.port, self.links())?);
             }
             Start::NoCluster => {}
@@ -453,6 +453,6 @@ pub(super) fn node_config(options: &Options) -> NodeConfig {
         databases: options.databases,
         hash_seed: std::array::from_fn(|_| u64::from_le_bytes(random())),
         bulk_bytes_max: options.proto_max_bulk_len,
-        is_shard: options.cluster_enabled,
+        is_shard: options.shard,
     }
 }

@@ -218,7 +218,7 @@ impl Process {
         core.open(node, log, backend);
         self.sabotage.apply_to_node(&mut core.node);
         drop(core);
-        if let Some(own) = own.filter(|_| options.cluster_enabled) {
+        if let Some(own) = own.filter(|_| options.shard) {
             Moves::start(shared, self.ports(own, &options));
         }
         shared.tasks.spawn(copy::expire_diverged(Rc::clone(shared), path));

@@ -17,16 +17,16 @@ use crate::config::Options;
 use crate::core::shards::NEEDS_OPTION;
 use crate::os::exit::Exit;
 
-/// The error for the directory of a shard, without `cluster-enabled`.
+/// The error for the directory of a shard, without `shard`.
 pub(super) fn refuse_shard_without_option(options: &Options) -> StartError {
     StartError::usage(format!("{}: {NEEDS_OPTION}", options.dir.display()))
 }
 
-/// The error for the directory of a replica, with `cluster-enabled` outside a cluster.
+/// The error for the directory of a replica, with `shard` outside a cluster.
 pub(super) fn refuse_replica_as_shard(options: &Options) -> StartError {
     let advice = "start it without the option. Only the directory of a primary can become a shard";
     let dir = options.dir.display();
-    StartError::usage(format!("cluster-enabled: {dir} belongs to a replica; {advice}"))
+    StartError::usage(format!("shard: {dir} belongs to a replica; {advice}"))
 }
 
 /// The error for the directory of a primary, with `replicaof`.

@@ -19,7 +19,7 @@ const REFUSED_FLAGS: [&str; 10] = [
     "config",
     "dir",
     "replicaof",
-    "cluster-enabled",
+    "shard",
     "cluster-nodes",
     "cluster-name",
     "cluster-secret-file",

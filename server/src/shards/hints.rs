@@ -57,7 +57,7 @@ impl Publisher {
                 Err(_) => Some(ShardMessage::Heartbeat),
             };
             let Some(message) = message else {
-                let reason = "the node is loading, or runs without cluster-enabled".to_owned();
+                let reason = "the node is loading, or runs without the option shard".to_owned();
                 return link.send(&ShardMessage::Refused(reason), SILENCE_MAX).await;
             };
             link.send(&message, SILENCE_MAX).await?;

@@ -74,7 +74,7 @@ impl Scene {
 
     /// Like [`Scene::use_cluster`], for shards of one or three nodes.
     pub(crate) fn use_shards(&mut self, counts: &[usize]) -> Shards {
-        let (options, mut addresses) = (options().option("cluster-enabled", "yes"), Vec::new());
+        let (options, mut addresses) = (options().option("shard", "yes"), Vec::new());
         let shards = Shards::of(counts.iter().map(|count| {
             if *count == 3 {
                 let (cluster, announced) = self.cluster(&options);

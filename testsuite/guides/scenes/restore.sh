@@ -18,13 +18,13 @@ database_is_flushed() {
 
 shard_is_restored() {
     rm -r /var/backups/idemd
-    serve 7001 --dir living --cluster-enabled yes
-    serve 6379 --dir lost --cluster-enabled yes
+    serve 7001 --dir living --shard yes
+    serve 6379 --dir lost --shard yes
     lost=$!
     idemctl shards create 127.0.0.1:7001 127.0.0.1:6379
     back_up
     kill $lost
     wait $lost
     walctl restore /var/backups/idemd/payments --into restored
-    serve 7003 --dir restored --cluster-enabled yes
+    serve 7003 --dir restored --shard yes
 }

@@ -18,7 +18,7 @@ pub(crate) const SHARDS: usize = 2;
 /// These flags tell a node its place. Any other flag would change a default.
 const ALLOWED_FLAGS: [&str; 7] = [
     "--announce",
-    "--cluster-enabled",
+    "--shard",
     "--cluster-nodes",
     "--config",
     "--dir",
@@ -36,7 +36,7 @@ pub(crate) struct Deployment {
 
 impl Deployment {
     pub(crate) fn start(out: &Path) -> Deployment {
-        let options = IdemdOptions::unmodified(binaries::idemd()).option("cluster-enabled", "yes");
+        let options = IdemdOptions::unmodified(binaries::idemd()).option("shard", "yes");
         let data = out.join(DATA_FOLDER);
         fs::create_dir(&data).expect("the output directory is writable");
         let new_shard = |_| {

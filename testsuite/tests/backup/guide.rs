@@ -221,8 +221,7 @@ fn shards_are_restored_after_moves_and_a_failover() {
             ""
         };
         // A busy machine must not cause a failover between BEGIN and COMPLETE.
-        let options =
-            "cluster-enabled=true member-timeout-ms=50000 failover-timeout-ms=60000 member-lag-ms=0";
+        let options = "shard=true member-timeout-ms=50000 failover-timeout-ms=60000 member-lag-ms=0";
         format!("{single}printf '%s\\n' {options} >> /etc/idemd/idemd.toml")
     });
     let send = |machines: &mut Machines, command: &str| {

@@ -24,7 +24,7 @@ fn check(backup: &Path, max_age: &str) -> i32 {
 #[track_caller]
 fn assert_no_server_starts(backup: &Path) {
     let before = files::tree(backup);
-    for options in [options(), options().option("cluster-enabled", "yes")] {
+    for options in [options(), options().option("shard", "yes")] {
         let failure = Node::with_data(backup, options).refused_start();
         assert!(
             failure.code() == 3 && failure.stderr.contains("walctl restore"),

@@ -170,7 +170,7 @@ fn a_directory_with_data_becomes_the_only_shard_and_stays_one() {
     node.stop();
     let failure = node.refused_start_with(&plain);
     assert!(
-        failure.code() == 2 && failure.stderr.contains("--cluster-enabled yes"),
+        failure.code() == 2 && failure.stderr.contains("--shard yes"),
         "{}",
         failure.stderr
     );
@@ -316,7 +316,7 @@ fn redirects_and_maps_have_the_clients_kind_of_port() {
 
 #[test]
 fn a_witness_redirects_and_is_in_no_map() {
-    let sharded = options().option("cluster-enabled", "yes");
+    let sharded = options().option("shard", "yes");
     let three = Shard::Three(Box::new(Cluster::of(Cluster::nodes(&sharded)).witness()));
     let shards = Shards::of([three, Shard::new(1, &options(), None)]);
     let witness = &shards[0].nodes()[WITNESS];

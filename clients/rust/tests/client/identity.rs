@@ -114,7 +114,7 @@ async fn a_new_deployment_at_the_address_of_a_removed_shard_gets_no_command() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_connection_to_the_wrong_shard_is_replaced_at_once() {
-    let mut node = Node::new("named", options().option("cluster-enabled", "yes"));
+    let mut node = Node::new("named", options().option("shard", "yes"));
     let (own, name) = (node.address, Alias::of(node.address));
     let announced = format!("{}@{}", name.address, node.peer_port);
     node.options = node.options.clone().option("announce", announced);

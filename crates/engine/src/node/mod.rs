@@ -74,7 +74,7 @@ pub struct NodeConfig {
     pub hash_seed: [u64; 4],
     /// `proto-max-bulk-len`, in bytes.
     pub bulk_bytes_max: usize,
-    /// `cluster-enabled`.
+    /// `shard`.
     pub is_shard: bool,
 }
 

@@ -179,7 +179,7 @@ fn check_new(layout: &Layout, facts: Facts<'_>) -> Result<(), Refusal> {
     let problem = if layout.standing(facts.shard) != Some(Standing::Active) {
         "the layout does not list this shard"
     } else if facts.has_other_databases {
-        "this shard has keys outside database 0; start it without cluster-enabled, and flush those databases"
+        "this shard has keys outside database 0; start it without the option shard, and flush those databases"
     } else {
         return Ok(());
     };

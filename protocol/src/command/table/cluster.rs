@@ -1,4 +1,4 @@
-//! `CLUSTER`, `ASKING`, `READONLY` and `READWRITE`. Without `cluster-enabled`, they all return Redis's error.
+//! `CLUSTER`, `ASKING`, `READONLY` and `READWRITE`. Without `shard`, they all return Redis's error.
 
 use super::defaults::{BASE, SUBCOMMAND};
 use crate::command::flags::Categories;

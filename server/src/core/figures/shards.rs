@@ -6,10 +6,7 @@ use crate::core::State;
 use crate::stats::Page;
 
 pub(super) fn cluster(page: &mut Page, state: &State, node: &Node) {
-    page.field(
-        "cluster_enabled",
-        u8::from(state.config.options().cluster_enabled),
-    );
+    page.field("cluster_enabled", u8::from(state.config.options().shard));
     let Some(shard) = state.sharding.as_ref().map(|sharding| &sharding.shard) else {
         return;
     };

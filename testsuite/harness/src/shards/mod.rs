@@ -51,7 +51,7 @@ impl Shard {
     /// A shard of one or three nodes that has not started. With a `gate`, the nodes announce its peer ports.
     pub fn new(count: usize, options: &IdemdOptions, gate: Option<&Gate>) -> Shard {
         let new_node = |name: &str| {
-            let node = Node::new(name, options.clone().option("cluster-enabled", "yes"));
+            let node = Node::new(name, options.clone().option("shard", "yes"));
             let port = gate.map_or(node.peer_port, |gate| gate.guard(node.peer_address()));
             let announced = format!("{}@{port}", node.address);
             (node, announced)

@@ -59,7 +59,7 @@ fn a_cut_bundle_or_secret_is_logged_once_and_raises_the_gauge() {
     let site = Site::create();
     let options = with_certificate(&site.identity)
         .option("tls-port", "0")
-        .option("cluster-enabled", "yes");
+        .option("shard", "yes");
     let mut node = Node::new("shard", options.option("cluster-secret-file", &site.secret_file));
     node.start();
     let probe = Probe::of(&node);

@@ -111,8 +111,8 @@ class RedisStoreTest extends Fixture {
                 .filter(line -> line.startsWith("user payments "))
                 .findFirst()
                 .orElseThrow();
-        try (Idemd a = Idemd.server("--cluster-enabled", "yes");
-                Idemd b = Idemd.server("--cluster-enabled", "yes")) {
+        try (Idemd a = Idemd.server("--shard", "yes");
+                Idemd b = Idemd.server("--shard", "yes")) {
             List<Idemd.Node> nodes = List.of(a.nodes().get(0), b.nodes().get(0));
             ProgramTest.run(
                     site,
