@@ -21,7 +21,7 @@ fn restore(node: &mut Node, flags: &[&str]) {
 }
 
 #[test]
-fn only_a_restore_without_same_cluster_makes_a_new_deployment() {
+fn only_a_restore_without_same_deployment_makes_a_new_deployment() {
     let mut node = Node::primary(options());
     let id = node.info("deployment_id");
     assert_eq!(
@@ -29,7 +29,7 @@ fn only_a_restore_without_same_cluster_makes_a_new_deployment() {
         format!("OK; OK; {id}")
     );
     assert_eq!(Node::replica(node.address, options()).ask("DEPLOYMENT"), id);
-    restore(&mut node, &["--same-cluster"]);
+    restore(&mut node, &["--same-deployment"]);
     assert_eq!(node.ask("DEPLOYMENT"), id);
     restore(&mut node, &[]);
     assert_ne!(node.ask("DEPLOYMENT"), id);

@@ -8,7 +8,7 @@ fn help_and_version_go_to_stdout() {
         (&["--version"][..], "walctl "),
         (&["--help"], "walctl verify /var/lib/idemd"),
         (&["--help"], "--generate"),
-        (&["restore", "--help"], "--same-cluster"),
+        (&["restore", "--help"], "--same-deployment"),
         (&["restore", "--help"], "walctl fetch"),
         (&["verify", "--help"], "TORN_TAIL"),
         (&["dump", "--help"], "--from-lsn"),

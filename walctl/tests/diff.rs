@@ -73,7 +73,7 @@ fn random_logs_differ_where_they_diverge() {
 
 #[test]
 fn a_restored_log_differs_by_cluster_or_epoch() {
-    for (options, reason) in [("", "cluster"), ("--same-cluster", "epoch")] {
+    for (options, reason) in [("", "cluster"), ("--same-deployment", "epoch")] {
         let sandbox = Sandbox::new("clean");
         sandbox.run(
             &format!("restore data --into new --to-lsn 147 --yes {options}"),

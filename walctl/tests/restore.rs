@@ -38,7 +38,7 @@ fn each_restore_has_new_ids_and_an_epoch_above_the_whole_source() {
     sandbox.remove("data/control");
     let mut ids = BTreeSet::from([source.node.0, source.cluster.0]);
     let mut nonces = BTreeSet::new();
-    for (name, options) in [("a", ""), ("b", ""), ("c", "--same-cluster")] {
+    for (name, options) in [("a", ""), ("b", ""), ("c", "--same-deployment")] {
         sandbox.run(
             &format!("restore data --into {name} --to-lsn 73 --yes {options}"),
             0,

@@ -296,7 +296,7 @@ fn a_renewal_removes_no_other_directory_and_no_record_that_the_primary_lacks() {
     let flags = [
         "--into",
         primary.data.to_str().unwrap(),
-        "--same-cluster",
+        "--same-deployment",
         "--to-lsn",
         &early.to_string(),
         "--yes",

@@ -117,7 +117,7 @@ fn history_and_replay_show_a_result_whose_log_is_gone() {
 
 /// The restored items have other positions, so the replica's own files no longer fit the primary's tombstones.
 #[test]
-fn a_replica_copies_a_primary_that_was_restored_into_the_same_cluster() {
+fn a_replica_copies_a_primary_that_was_restored_into_the_same_deployment() {
     let mut primary = Node::primary(options().fixed_layout().spilling());
     let mut replica = Node::replica(primary.address, options().fixed_layout().spilling());
     fill_file(&primary, 0..10);
@@ -128,7 +128,7 @@ fn a_replica_copies_a_primary_that_was_restored_into_the_same_cluster() {
     let restore = walctl::run(
         "restore",
         &replica.data,
-        &["--same-cluster", "--into", primary.data.to_str().unwrap()],
+        &["--same-deployment", "--into", primary.data.to_str().unwrap()],
     );
     assert_eq!(restore.code, 0, "{restore:?}");
     primary.start();

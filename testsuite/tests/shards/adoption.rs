@@ -19,7 +19,7 @@ fn restore(shards: &mut Shards, source: &Path) {
     let shard = Shard::new(1, &options(), None);
     let into = shard.nodes()[0].data.to_str().unwrap();
     assert_eq!(
-        walctl::run("restore", source, &["--into", into, "--same-cluster"]).code,
+        walctl::run("restore", source, &["--into", into, "--same-deployment"]).code,
         1
     );
     assert_eq!(walctl::run("restore", source, &["--into", into]).code, 0);

@@ -24,7 +24,7 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
     let own = &site.own;
     let request = Request {
         target: Target::Repair,
-        same_cluster: false,
+        same_deployment: false,
         verify: false,
     };
     let mut prepared = prepare(&request, own, damaged.iter().map(|file| file.id).collect())?;

@@ -34,7 +34,7 @@ operation cannot run again. A file whose keys are missing too is a loss that nee
 No server starts on DIR until restore has ended. After an interruption, repeat the command: it keeps the finished copies. \
 Run as root, restore gives the files to the owner of DIR. A new DIR gets the owner and the mode of a source directory.
 
-DIR has a new node id, a new cluster id and a higher epoch. It is a new deployment, except with --same-cluster and for a \
+DIR has a new node id, a new cluster id and a higher epoch. It is a new deployment, except with --same-deployment and for a \
 shard. The output ends with the next steps.
 
 Examples:
@@ -52,9 +52,9 @@ pub(crate) struct Args {
     pub(super) into: PathBuf,
     #[command(flatten)]
     point: Point,
-    /// Keep the cluster id. Use this only when the old cluster is permanently gone.
+    /// Keep the deployment id. Use this only when the old servers are permanently gone.
     #[arg(long)]
-    same_cluster: bool,
+    same_deployment: bool,
     /// Make hard links to the result files instead of reading and copying them. Both directories then share the owner
     /// and any damage of these files.
     #[arg(long)]
@@ -104,7 +104,7 @@ impl Args {
     pub(super) fn request(&self) -> Request {
         Request {
             target: self.point.target().unwrap_or(Target::Repair),
-            same_cluster: self.same_cluster,
+            same_deployment: self.same_deployment,
             verify: self.verifies(),
         }
     }
@@ -127,7 +127,7 @@ impl Args {
             _ => {}
         }
         let flags = [
-            (" --same-cluster", self.same_cluster),
+            (" --same-deployment", self.same_deployment),
             (" --link", self.link),
             (" --verify", self.verify),
             (" --yes", self.yes),

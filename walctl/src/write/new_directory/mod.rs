@@ -2,7 +2,7 @@
 //!
 //! The state may lack records that other nodes, backups and clients have seen. If it continued the old log, two different
 //! records would have the same position. The new log therefore begins with one snapshot, a new node id, and an epoch above
-//! all that the source mentions. It also gets a new cluster id, unless the operator passes `--same-cluster`.
+//! all that the source mentions. It also gets a new cluster id, unless the operator passes `--same-deployment`.
 //!
 //! The operator must accept a loss before anything changes, so the work has two halves. [`prepare()`] only reads: it builds the
 //! state, plans the files and counts the loss. The command then asks, and puts the reused files into the directory. [`fill`]

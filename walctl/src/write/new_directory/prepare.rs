@@ -21,7 +21,7 @@ use crate::terminal::output::note;
 pub(crate) struct Request {
     pub(crate) target: Target,
     /// The new log keeps the source's cluster id.
-    pub(crate) same_cluster: bool,
+    pub(crate) same_deployment: bool,
     /// Every result file is read first.
     pub(crate) verify: bool,
 }
@@ -62,12 +62,12 @@ pub(crate) fn prepare(
     mut bad_files: BTreeSet<FileId>,
 ) -> Result<Prepared> {
     let built = state::build(source, request.target)?;
-    let mut origin = origin(source, &built.state, built.highest_epoch, request.same_cluster)?;
+    let mut origin = origin(source, &built.state, built.highest_epoch, request.same_deployment)?;
     let Built { mut state, loss, .. } = built;
     if let Some(old) = state.keyspace.ownership() {
-        if request.same_cluster {
+        if request.same_deployment {
             return Err(Error::usage(
-                "--same-cluster: a restored shard needs a new id, because its slots may have moved",
+                "--same-deployment: a restored shard needs a new id, because its slots may have moved",
             ));
         }
         let body = &old.restored(origin.cluster, state.lsn).encode();
@@ -86,7 +86,7 @@ pub(crate) fn prepare(
         origin.history.retain(|entry| entry.first_lsn < damage);
         add_epoch(&mut origin, damage)?;
     }
-    if request.same_cluster && !state.keyspace.catalog().is_empty() {
+    if request.same_deployment && !state.keyspace.catalog().is_empty() {
         skip_epoch(&mut origin)?;
     }
     if request.verify {
@@ -102,7 +102,7 @@ pub(crate) fn prepare(
     let snapshot_keys = state.live().filter(|(_, entry)| entry.item().is_none()).count() as u64;
     let retained_deployment = match state.keyspace.ownership() {
         Some(shard) => Some(shard.layout.deployment),
-        None => request.same_cluster.then_some(origin.cluster),
+        None => request.same_deployment.then_some(origin.cluster),
     };
     let unknown_end = source.control().is_none().then(|| UNKNOWN_END.to_owned());
     Ok(Prepared {
@@ -140,11 +140,11 @@ pub(crate) fn count_keys(prepared: &Prepared) -> Result<u64> {
 }
 
 /// Chooses the new ids, and finds the highest epoch that any file of the source mentions.
-fn origin(source: &Source, state: &State, highest_epoch: u64, same_cluster: bool) -> Result<Origin> {
+fn origin(source: &Source, state: &State, highest_epoch: u64, same_deployment: bool) -> Result<Origin> {
     let known = source.identity().map(|(cluster, _)| cluster).or(state.cluster);
     let mut ancestors = source.control().map_or(Vec::new(), |control| control.ancestors);
-    let cluster = if same_cluster {
-        known.ok_or_else(|| Error::usage("--same-cluster: no readable file contains the cluster id"))?
+    let cluster = if same_deployment {
+        known.ok_or_else(|| Error::usage("--same-deployment: no readable file contains the cluster id"))?
     } else {
         ancestors = Vec::from_iter(known.into_iter().chain(ancestors).take(ANCESTORS_MAX));
         ClusterId(random()?)
