@@ -15,7 +15,7 @@ groups:
       # Operations whose records may be lost are left to IdemOperationsInDoubt. A retry often resolves an abandoned operation, so
       # the rule waits. It sees only a count, and thus also fires if different operations are abandoned at every scrape for that long.
       - alert: IdemAbandonedOperations
-        expr: max by (job, prefix) ((idem_prefix_abandoned_records - idem_prefix_forgotten_records) or on (job, instance) (idem_abandoned_records - idem_forgotten_records) or on (job, instance) idem_abandoned_records) > 0
+        expr: max by (job, prefix) ((idem_prefix_abandoned_records - ignoring (state) idem_prefix_operations{state="forgotten"}) or on (job, instance) (idem_abandoned_records - idem_forgotten_records) or on (job, instance) idem_abandoned_records) > 0
         for: 15m
         labels: { severity: warning, cause: waiting }
         annotations:
@@ -143,7 +143,7 @@ groups:
           docs: docs/guides/alerts.md#idemoperationsdestroyed
 
       - alert: IdemPrefixLimit
-        expr: max by (job, prefix) (idem_prefix_pending_operations / (idem_prefix_pending_limit > 0)) > 0.85
+        expr: max by (job, prefix) (idem_prefix_operations{state="pending"} / ignoring (state) (idem_prefix_pending_limit > 0)) > 0.85
         labels: { severity: warning, cause: near }
         annotations:
           summary: "The prefix {{ $labels.prefix }} of {{ $labels.job }} uses more than 85% of its limit on pending operations."
@@ -612,7 +612,7 @@ groups:
           <<: *IdemLowDiskSpace
 
       - alert: IdemLowDiskSpace
-        expr: idem_result_disk_full == 1
+        expr: idem_results_disk_full == 1
         labels: { severity: critical, cause: results }
         annotations:
           summary: "{{ $labels.instance }} has no disk space for more results, so it takes no new operations."
@@ -665,7 +665,7 @@ groups:
             docs: docs/guides/alerts.md#idemdamagefound
 
       - alert: IdemDamageFound
-        expr: increase(idem_result_read_errors_total[10m]) > 0
+        expr: increase(idem_results_read_errors_total[10m]) > 0
         labels: { severity: critical, cause: unreadable }
         annotations:
           summary: "{{ $labels.instance }} cannot read stored results, so their keys get IOERR."

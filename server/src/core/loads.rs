@@ -87,8 +87,7 @@ fn count(shared: &Shared, answers: &[(Read, Answer)], began: Instant) {
     let core = &mut *shared.core.borrow_mut();
     core.state
         .stats
-        .result_reads
-        .count(answers, core.node.catalog(), began.elapsed());
+        .count_result_reads(answers, core.node.catalog(), began.elapsed());
 }
 
 async fn attempt(

@@ -124,7 +124,7 @@ impl Status {
         page.value(self.started.elapsed())
             .gauge("idem_uptime_seconds", "Age of the process.");
         page.value(user + system)
-            .counter("idem_cpu_seconds_total", "CPU time of all threads.");
+            .counter("process_cpu_seconds_total", "CPU time of all threads.");
         page.value(procfs::memory().resident)
             .gauge("idem_memory_resident_bytes", "Resident memory of the process.");
         page.value(reload::has_failed()).gauge(FAILED_METRIC, FAILED_HELP);

@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use idem_engine::results::Catalog;
+use idem_protocol::results::{Answer, Read};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn};
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
@@ -134,7 +136,20 @@ impl Stats {
         self.totals.output_bytes += output_bytes as u64;
     }
 
-    /// Also records syncs and groups in `histograms` from now on.
+    /// Counts reads of result files that `took` this long together.
+    pub(crate) fn count_result_reads(
+        &mut self,
+        answers: &[(Read, Answer)],
+        catalog: &Catalog,
+        took: Duration,
+    ) {
+        let (reads, usec) = self.result_reads.count(answers, catalog, took);
+        if let Some(histograms) = &self.histograms {
+            (0..reads).for_each(|_| histograms.read_seconds.observe(approximate(usec) / 1e6));
+        }
+    }
+
+    /// Also records syncs, reads and groups in `histograms` from now on.
     pub(crate) fn set_histograms(&mut self, histograms: Arc<Histograms>) {
         self.histograms = Some(histograms);
     }

@@ -31,8 +31,14 @@ impl ResultReads {
         }
     }
 
-    /// Counts reads that `took` this long together, including the wait for a reader.
-    pub(crate) fn count(&mut self, answers: &[(Read, Answer)], catalog: &Catalog, took: Duration) {
+    /// Counts reads that `took` this long together, including the wait for a reader. Returns their number, and the
+    /// microseconds of each.
+    pub(super) fn count(
+        &mut self,
+        answers: &[(Read, Answer)],
+        catalog: &Catalog,
+        took: Duration,
+    ) -> (u64, u64) {
         let is_lost =
             |item: &Stored| item.value == Value::Lost && catalog.is_visible(item.db, &item.key, item.place);
         let mut reads = 0;
@@ -50,6 +56,7 @@ impl ResultReads {
         let usec = u64::try_from(took.as_micros()).unwrap_or(u64::MAX) / reads.max(1);
         self.reads += reads;
         self.usec.saturating_record_n(usec.max(1), reads);
+        (reads, usec)
     }
 
     pub(crate) fn count_repair(&mut self) {
@@ -57,21 +64,12 @@ impl ResultReads {
     }
 
     pub(crate) fn write(&self, page: &mut Page) {
-        let quantile = |quantile| Duration::from_micros(self.usec.value_at_quantile(quantile));
         page.field("result_reads", self.reads)
-            .counter("idem_result_reads_total", "Reads of results on disk.");
-        page.field_as("result_read_usec_p50", quantile(0.5), |time| time.as_micros())
-            .gauge(
-                "idem_result_read_p50_seconds",
-                "Median duration of reads of results on disk.",
-            );
-        page.field_as("result_read_usec_p99", quantile(0.99), |time| time.as_micros())
-            .gauge(
-                "idem_result_read_p99_seconds",
-                "99th percentile of the duration of reads of results on disk.",
-            );
+            .counter("idem_results_reads_total", "Reads of results on disk.");
+        page.lazy("result_read_usec_p50", || self.usec.value_at_quantile(0.5));
+        page.lazy("result_read_usec_p99", || self.usec.value_at_quantile(0.99));
         page.field("result_read_errors", self.errors).counter(
-            "idem_result_read_errors_total",
+            "idem_results_read_errors_total",
             "Reads of results on disk that have failed with IOERR.",
         );
         page.field("results_repaired", self.repairs).counter(

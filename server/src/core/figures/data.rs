@@ -282,7 +282,7 @@ pub(super) fn results(page: &mut Page, state: &State, node: &Node) {
     page.field("results_on_disk_bytes", store.file_bytes(node))
         .gauge("idem_results_on_disk_bytes", "Size of the result files.");
     page.field("result_files", store.files(node))
-        .gauge("idem_result_files", "Result files.");
+        .gauge("idem_results_files", "Result files.");
     state.stats.result_reads.write(page);
     let (indexes, index_bytes) = state
         .index
@@ -309,7 +309,7 @@ pub(super) fn results(page: &mut Page, state: &State, node: &Node) {
         u8::from,
     )
     .gauge(
-        "idem_result_disk_full",
+        "idem_results_disk_full",
         "1 while results cannot move to the disk.",
     );
 }

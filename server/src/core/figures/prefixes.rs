@@ -5,15 +5,17 @@ use idem_engine::{Node, PrefixFigures};
 
 use crate::stats::{Metric, Page};
 
-const OUTCOMES: [(&str, IdemMetric); 8] = [
-    ("acquired", IdemMetric::Acquired),
-    ("replayed", IdemMetric::Replayed),
-    ("pending", IdemMetric::Pending),
-    ("conflict", IdemMetric::Conflict),
-    ("abandoned", IdemMetric::Abandoned),
-    ("limited", IdemMetric::Limited),
-    ("completed", IdemMetric::Completed),
-    ("aborted", IdemMetric::Aborted),
+/// The label of each outcome, its name in INFO, and its counter.
+const OUTCOMES: [(&str, &str, IdemMetric); 8] = [
+    ("acquired", "acquired", IdemMetric::Acquired),
+    ("replayed", "replayed", IdemMetric::Replayed),
+    ("pending", "pending", IdemMetric::Pending),
+    ("conflict", "conflict", IdemMetric::Conflict),
+    ("abandoned", "abandoned", IdemMetric::Abandoned),
+    ("limited", "limited", IdemMetric::Limited),
+    // A BEGIN that gets the reply `completed` counts as `replayed`, so that word would mislead here.
+    ("stored", "completed", IdemMetric::Completed),
+    ("aborted", "aborted", IdemMetric::Aborted),
 ];
 
 pub(super) fn write(page: &mut Page, node: &Node) {
@@ -21,13 +23,27 @@ pub(super) fn write(page: &mut Page, node: &Node) {
         "idem_prefix_outcomes_total",
         "Replies to BEGIN, stored results and aborts.",
     );
+    let operations = Metric::gauge(
+        "idem_prefix_operations",
+        "Operations without a result. The record of a forgotten one may be lost. Each state counts against the limit separately.",
+    );
     for (index, figures) in node.prefix_figures().enumerate() {
         let name = &figures.prefix.name;
         page.lazy(format_args!("idem_prefix{index}"), || info_line(figures));
-        for (_, value, metric) in amounts(figures) {
+        for (value, metric) in amounts(figures)
+            .into_iter()
+            .filter_map(|(_, value, metric)| Some((value, metric?)))
+        {
             page.value(value).series(metric.by("prefix"), name);
         }
-        for (outcome, metric) in OUTCOMES {
+        for (state, count) in [
+            ("pending", figures.pending.operations),
+            ("forgotten", figures.pending.forgotten),
+        ] {
+            page.value(count)
+                .labeled(operations, [("prefix", name.as_ref()), ("state", state)]);
+        }
+        for (outcome, _, metric) in OUTCOMES {
             let labels = [("outcome", outcome), ("prefix", name)];
             page.value(figures.activity.idem(metric))
                 .labeled(outcomes, labels);
@@ -40,88 +56,70 @@ fn info_line(figures: PrefixFigures<'_>) -> String {
     for (field, value, _) in amounts(figures) {
         line += &format!(",{field}={value}");
     }
-    for (outcome, metric) in OUTCOMES {
+    for (_, outcome, metric) in OUTCOMES {
         line += &format!(",{outcome}={}", figures.activity.idem(metric));
     }
     line
 }
 
-/// The name in INFO, the value and the metric of each figure except the outcomes.
-fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Metric); 10] {
+/// The name in INFO and the value of each figure except the outcomes, and its metric if it has one of its own.
+fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Option<Metric>); 10] {
     [
         (
             "pending_records",
             figures.pending.operations + figures.pending.forgotten,
-            Metric::gauge(
-                "idem_prefix_pending_records",
-                "Pending operations, including those whose record may be lost.",
-            ),
+            None,
         ),
-        (
-            "pending_operations",
-            figures.pending.operations,
-            Metric::gauge(
-                "idem_prefix_pending_operations",
-                "Pending records that count against the limit.",
-            ),
-        ),
-        (
-            "forgotten_operations",
-            figures.pending.forgotten,
-            Metric::gauge(
-                "idem_prefix_forgotten_operations",
-                "Operations whose record may be lost. They count against the limit separately.",
-            ),
-        ),
+        ("pending_operations", figures.pending.operations, None),
+        ("forgotten_operations", figures.pending.forgotten, None),
         (
             "pending_limit",
             figures.prefix.pending_max.unwrap_or(0),
-            Metric::gauge("idem_prefix_pending_limit", "The limit in key-prefixes, or 0."),
+            Some(Metric::gauge(
+                "idem_prefix_pending_limit",
+                "The limit in key-prefixes, or 0.",
+            )),
         ),
         (
             "abandoned_records",
             figures.abandoned.count,
-            Metric::gauge(
+            Some(Metric::gauge(
                 "idem_prefix_abandoned_records",
                 "Pending records whose hold has ended.",
-            ),
+            )),
         ),
-        (
-            "forgotten_records",
-            figures.abandoned.forgotten,
-            Metric::gauge(
-                "idem_prefix_forgotten_records",
-                "Operations that are abandoned because their record may be lost.",
-            ),
-        ),
+        ("forgotten_records", figures.abandoned.forgotten, None),
         (
             "released_records",
             figures.memory.released,
-            Metric::gauge(
+            Some(Metric::gauge(
                 "idem_prefix_released_records",
                 "Aborted operations that wait for their next attempt.",
-            ),
+            )),
         ),
         (
             "memory_records",
             figures.memory.records,
-            Metric::gauge("idem_prefix_memory_records", "Keys of any kind in memory."),
+            Some(Metric::gauge(
+                "idem_prefix_memory_records",
+                "Keys of any kind in memory.",
+            )),
         ),
         (
             "memory_bytes",
             figures.memory.bytes,
-            Metric::gauge(
+            Some(Metric::gauge(
                 "idem_prefix_memory_bytes",
                 "The size of its keys and values in memory.",
-            ),
+            )),
         ),
         (
             "written_bytes",
             figures.activity.written_bytes,
-            Metric::counter(
+            Some(Metric::counter(
                 "idem_prefix_written_bytes_total",
                 "Log records that this node's clients wrote.",
-            ),
+            )),
         ),
     ]
 }

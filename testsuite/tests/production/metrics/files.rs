@@ -20,7 +20,7 @@ pub(super) const ALERTS: &str = include_str!("../../../../packaging/monitoring/a
 const DASHBOARD: &str = include_str!("../../../../packaging/monitoring/dashboard.json");
 
 /// The words of PromQL, of templates and of Prometheus itself. Any other word must be a metric or one of its labels.
-const BUILT_IN: &str = "and or unless on by sum min max rate increase min_over_time avg_over_time histogram_quantile time label_values \
+const BUILT_IN: &str = "and or unless on ignoring by sum min max rate increase min_over_time avg_over_time histogram_quantile time label_values \
                         max_over_time count __rate_interval up job instance";
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
