@@ -136,6 +136,10 @@ fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Failure> {
             TcpSocket::new_v6()
         }?;
         socket.set_reuseaddr(true)?;
+        // `::` also accepts IPv4, as it does for the server, whatever the system's default is.
+        if address.is_ipv6() {
+            socket2::SockRef::from(&socket).set_only_v6(false)?;
+        }
         socket.bind(address)?;
         let bound = socket.local_addr()?;
         Ok((socket.listen(BACKLOG)?, bound))

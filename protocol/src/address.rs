@@ -22,11 +22,12 @@ impl Address {
             .is_ok_and(|ip: std::net::IpAddr| ip.is_unspecified())
     }
 
-    /// Validates both parts. A valid host is safe to print in INFO.
+    /// Validates both parts. An IPv6 host may have brackets. A valid host is safe to print in INFO.
     ///
     /// # Errors
     /// The message names the invalid part and its limits.
     pub fn new(host: &str, port: &str) -> Result<Address, &'static str> {
+        let host = without_brackets(host);
         let is_valid = |c: char| c.is_ascii_alphanumeric() || ".-_:%".contains(c);
         if !(1..=255).contains(&host.len()) || !host.chars().all(is_valid) {
             return Err("the host must be an IP address or a host name of 1 to 255 characters");
@@ -41,6 +42,12 @@ impl Address {
     }
 }
 
+/// The host without the brackets that an IPv6 address has beside a port.
+pub fn without_brackets(host: &str) -> &str {
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    bare.unwrap_or(host)
+}
+
 impl FromStr for Address {
     type Err = &'static str;
 
@@ -48,8 +55,7 @@ impl FromStr for Address {
         let (host, port) = text
             .rsplit_once(':')
             .ok_or("the address must have the form HOST:PORT")?;
-        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-        Address::new(bare.unwrap_or(host), port)
+        Address::new(host, port)
     }
 }
 

@@ -45,7 +45,7 @@ pub mod snapshot;
 pub mod time;
 pub mod wal;
 
-pub use address::{Address, NodeAddress};
+pub use address::{Address, NodeAddress, without_brackets};
 pub use ids::{ANCESTORS_MAX, ClusterId, DeploymentId, Epoch, HistoryEntry, NodeId};
 pub use lsn::Lsn;
 pub use time::{Deadline, UnixMs};

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use idem_options::shown;
+use idem_protocol::without_brackets;
 use idem_replica::Address;
 use jiff::civil::Date;
 
@@ -253,7 +254,8 @@ pub(super) fn date(text: &str) -> Result<Date, String> {
 }
 
 pub(super) fn ip_address(text: &str) -> Result<IpAddr, String> {
-    text.parse()
+    without_brackets(text)
+        .parse()
         .map_err(|_| format!("`{}` is not an IP address", shown(text)))
 }
 
@@ -266,7 +268,7 @@ pub(super) fn host(text: &str) -> Result<String, String> {
     if !text.is_empty() {
         Address::new(text, "1").map_err(|error| format!("`{}`: {error}", shown(text)))?;
     }
-    Ok(text.to_owned())
+    Ok(without_brackets(text).to_owned())
 }
 
 pub(super) fn user_name(text: &str) -> Result<String, String> {

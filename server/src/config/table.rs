@@ -52,7 +52,7 @@ options! {
     }
 
     group "Addresses" {
-        /// IP address to listen on. A non-loopback address needs authentication or --protected-mode no
+        /// IP address to listen on; :: means all addresses of IPv6 and IPv4. A non-loopback address needs authentication or --protected-mode no
         "bind" "ADDRESS", default "127.0.0.1", IMMUTABLE
             => bind: IpAddr as Text(ip_address);
 

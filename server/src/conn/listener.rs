@@ -40,7 +40,9 @@ pub(crate) struct Listener {
 
 impl Listener {
     fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<(AsyncStream, SocketAddr)>> {
-        let (stream, address) = ready!(self.socket.poll_accept(context))?;
+        let (stream, mut address) = ready!(self.socket.poll_accept(context))?;
+        // A listener on `::` sees an IPv4 client as `::ffff:10.0.0.1`, which no operator would search for.
+        address.set_ip(address.ip().to_canonical());
         // Both options are optimizations, so a failure does not close the connection.
         let _ = stream.set_nodelay(true);
         let keepalive = TcpKeepalive::new()

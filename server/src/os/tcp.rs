@@ -20,8 +20,9 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<Bound> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     // Allows a restart while old connections are in TIME_WAIT. Another listener on the port still causes an error.
     socket.set_reuse_address(true)?;
+    // `::` also accepts IPv4, as it does for the gateway, whatever the system's default is.
     if address.is_ipv6() {
-        socket.set_only_v6(true)?;
+        socket.set_only_v6(false)?;
     }
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;

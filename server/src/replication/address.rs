@@ -31,7 +31,9 @@ pub(crate) fn is_own_address(address: &Address, options: &Options, port: u16) ->
     let bind = options.bind;
     let host = address.host.as_str();
     let is_own_host = || match host.parse::<IpAddr>() {
-        Ok(ip) if bind.is_unspecified() => ip.is_ipv4() == bind.is_ipv4() && UdpSocket::bind((ip, 0)).is_ok(),
+        Ok(ip) if bind.is_unspecified() => {
+            (ip.is_ipv4() || bind.is_ipv6()) && UdpSocket::bind((ip, 0)).is_ok()
+        }
         Ok(ip) => ip == bind,
         Err(_) if host.eq_ignore_ascii_case("localhost") => {
             bind.is_unspecified() || bind == Ipv4Addr::LOCALHOST || bind == Ipv6Addr::LOCALHOST
