@@ -142,7 +142,9 @@ impl Testbed {
             return Ok("NEW".to_owned());
         }
         let verdict = walctl::verify_deep(&self.host_dir());
-        if CRASH_EXIT_CODES.contains(&verdict.code) {
+        // The kill may also have come before the first log was complete.
+        let is_new = verdict.lines.last().is_some_and(|line| line["verdict"] == "NEW");
+        if is_new || CRASH_EXIT_CODES.contains(&verdict.code) {
             return Ok(verdict.verdict().to_owned());
         }
         Err(format!(

@@ -21,7 +21,8 @@ use crate::terminal::parse;
 
 const HELP: &str = "\
 Verdicts and exit codes:
-  0  CLEAN, or NEW if the directory has no log yet
+  0  CLEAN      the log is complete
+  1  NEW        the directory has no log, and may be a volume that is not mounted
   2  TORN_TAIL  the last write is incomplete; the server truncates it
   4  ROT        synced data is corrupt; or only a result file is damaged, see below
   5  HOLE       a required file is missing, too short or unusable
