@@ -49,7 +49,7 @@ mod watched;
 use std::io::Write;
 use std::process::ExitCode;
 
-use config::Invocation;
+use config::{Invalid, Invocation};
 use run::Failure;
 
 #[global_allocator]
@@ -63,7 +63,8 @@ fn main() -> ExitCode {
             let _ = writeln!(std::io::stdout(), "{text}");
             Ok(())
         }
-        Err(error) => error.exit(),
+        Err(Invalid::Flags(error)) => return ExitCode::from(idem_options::print_flag_error(&error)),
+        Err(Invalid::Configuration(error)) => error.exit(),
     };
     let (code, message) = match result {
         Ok(()) => return ExitCode::SUCCESS,

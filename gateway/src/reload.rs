@@ -87,6 +87,12 @@ async fn reload_store(store: &ReloadableStore, options: &Options) -> Result<(), 
     match config::parse(std::env::args_os().collect()) {
         Ok(Invocation::Run(reread)) => store.reload(options, &reread.store).await,
         Ok(Invocation::Print(_)) => unreachable!("the flags have not changed"),
-        Err(error) => Err(error.to_string().lines().next().unwrap_or_default().to_owned()),
+        Err(invalid) => Err(invalid
+            .error()
+            .to_string()
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .to_owned()),
     }
 }

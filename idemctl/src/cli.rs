@@ -14,9 +14,10 @@ Examples:
   idemctl resolve 10.0.0.1:6379 order:42 --completed receipt.json
 
 Exit codes:
-  0  success
-  1  usage or connection error
-  2  degraded, or not everything resolved";
+   0  success
+   1  refusal or connection error
+   2  degraded, or not everything resolved
+  64  a wrong flag or argument";
 
 /// Show the state of running idemd servers, and resolve stuck operations.
 #[derive(Debug, Parser)]

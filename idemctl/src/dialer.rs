@@ -166,7 +166,7 @@ pub(crate) fn normalize(address: &str, argument: &str) -> Result<String> {
     if parse(&with_port).is_some() && !is_bare_port {
         return Ok(with_port);
     }
-    Err(Error::new(format!(
+    Err(Error::wrong_flag(format!(
         "{argument} must be HOST:PORT with a port of 1 to 65535, and not a URL; write an IPv6 host in brackets"
     )))
 }

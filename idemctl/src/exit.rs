@@ -5,10 +5,11 @@ use std::fmt::{self, Display};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Fine = 0,
-    /// A usage or connection error.
+    /// A refusal or a connection error.
     Failed = 1,
     /// The deployment is degraded, or the command has not reached its goal.
     Unresolved = 2,
+    WrongFlag = idem_options::WRONG_FLAG as isize,
 }
 
 impl Exit {
@@ -36,6 +37,13 @@ impl Error {
     pub(crate) fn unresolved(message: impl Into<String>) -> Error {
         Error {
             exit: Exit::Unresolved,
+            message: message.into(),
+        }
+    }
+
+    pub(crate) fn wrong_flag(message: impl Into<String>) -> Error {
+        Error {
+            exit: Exit::WrongFlag,
             message: message.into(),
         }
     }

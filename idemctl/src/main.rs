@@ -58,11 +58,7 @@ fn main() -> ExitCode {
     idem_cli::exit_on_signals_as_process_1();
     let cli = match Cli::try_parse().map_err(idem_options::without_secrets) {
         Ok(cli) => cli,
-        Err(error) => {
-            // clap would exit with 2, which here means a degraded deployment.
-            let _ = error.print();
-            return ExitCode::from(u8::from(error.use_stderr()));
-        }
+        Err(error) => return ExitCode::from(idem_options::print_flag_error(&error)),
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = runtime
@@ -85,14 +81,16 @@ async fn run(cli: Cli) -> Result<Exit> {
     let out = Output { is_json: cli.json };
     if let Some(what) = &cli.generate {
         let text = idem_options::generate(Cli::command(), what);
-        out.text(text.ok_or_else(|| Error::new(format!("cannot generate `{what}`; see idemctl --help")))?)?;
+        out.text(
+            text.ok_or_else(|| Error::wrong_flag(format!("cannot generate `{what}`; see idemctl --help")))?,
+        )?;
         return Ok(Exit::Fine);
     }
     // The redis crate builds its TLS settings from the default provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
     match cli
         .command
-        .ok_or_else(|| Error::new("no command given; see idemctl --help"))?
+        .ok_or_else(|| Error::wrong_flag("no command given; see idemctl --help"))?
     {
         Command::Status(args) => cmd::status::run(args, out).await,
         Command::Inspect(args) => cmd::inspect::run(args, out).await,

@@ -178,14 +178,8 @@ fn invalid_options_are_refused() {
     let parent = tempfile::tempdir().unwrap();
     let dir = text(&parent.path().join("data"));
     for (extra, words) in [
-        (vec!["--no-such-option", "1"], vec!["--no-such-option"]),
-        (vec!["--port", "x"], vec!["--port"]),
         (vec!["--bind", "0.0.0.0"], vec!["bind", "--protected-mode no"]),
         (vec!["--witness"], vec!["witness", "not a cluster node"]),
-        (
-            vec!["--wal-segment-bytes", "1kb"],
-            vec!["--wal-segment-bytes", "1mb"],
-        ),
         (
             vec!["--proto-max-bulk-len", "64mb"],
             vec!["proto-max-bulk-len", "client-query-buffer-limit"],
@@ -193,6 +187,13 @@ fn invalid_options_are_refused() {
         (vec!["--config", "/no/such/file"], vec!["/no/such/file"]),
     ] {
         run(&[&["--dir", &dir], extra.as_slice()].concat()).check(2, &words);
+    }
+    for (flag, value, words) in [
+        ("--no-such-option", "1", "unexpected"),
+        ("--port", "x", "`x`"),
+        ("--wal-segment-bytes", "1kb", "1mb"),
+    ] {
+        run(&["--dir", &dir, flag, value]).check(64, &[flag, words]);
     }
     assert!(!Path::new(&dir).exists());
 }
@@ -202,6 +203,17 @@ fn protected_mode_can_be_switched_off() {
     let server = start(options().option("bind", "0.0.0.0").option("protected-mode", "no"));
     server.wait_for_log("WARN listening on 0.0.0.0");
     Client::connect(([127, 0, 0, 1], server.address.port()).into()).check("PING", "+PONG\r\n");
+}
+
+#[test]
+#[ignore = "needs IPv6"]
+fn gate_all_addresses_include_ipv4_and_an_ipv6_host_may_have_brackets() {
+    let server = start(options().option("bind", "[::]").option("protected-mode", "no"));
+    let port = server.address.port();
+    let mut client = Client::connect(([127, 0, 0, 1], port).into());
+    client.check("PING", "+PONG\r\n");
+    let mut client = Client::connect((std::net::Ipv6Addr::LOCALHOST, port).into());
+    client.check("REPLICAOF [::1] 1", "+OK\r\n");
 }
 
 #[test]
@@ -230,7 +242,7 @@ fn help_version_and_generated_files() {
         assert!(completions.contains(words), "{words}");
     }
     assert!(run(&["--generate", "man"]).stdout.contains("maxmemory"));
-    run(&["--generate", "poetry"]).check(2, &["poetry"]);
+    run(&["--generate", "poetry"]).check(64, &["poetry"]);
 }
 
 #[test]

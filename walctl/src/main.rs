@@ -53,11 +53,7 @@ fn main() -> ExitCode {
         .and_then(|matches| Cli::from_arg_matches(&matches));
     let cli = match parsed.map_err(idem_options::without_secrets) {
         Ok(cli) => cli,
-        Err(error) => {
-            // clap would exit with 2, which here means a torn tail.
-            let _ = error.print();
-            return ExitCode::from(u8::from(error.use_stderr()));
-        }
+        Err(error) => return ExitCode::from(idem_options::print_flag_error(&error)),
     };
     let mut out = Output::new(cli.json);
     let result = run(&cli, &mut out);
@@ -74,7 +70,12 @@ fn main() -> ExitCode {
 
 fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
     if let Some(what) = &cli.generate {
-        let unknown = || Error::usage(format!("cannot generate `{what}`; see walctl --help"));
+        let unknown = || {
+            Error::Failed(
+                Exit::WrongFlag,
+                format!("cannot generate `{what}`; see walctl --help"),
+            )
+        };
         out.text(idem_options::generate(cmd::cli::command(), what).ok_or_else(unknown)?)?;
         return Ok(Exit::Clean);
     }
@@ -94,6 +95,9 @@ fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
         Some(Command::Init(args)) => cmd::init::run(args, out),
         Some(Command::Diff(args)) => cmd::diff::run(args, out),
         Some(Command::Fetch(args)) => cmd::fetch::run(args, out),
-        None => Err(Error::usage("no command given; see walctl --help")),
+        None => Err(Error::Failed(
+            Exit::WrongFlag,
+            "no command given; see walctl --help".to_owned(),
+        )),
     }
 }

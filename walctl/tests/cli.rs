@@ -31,7 +31,7 @@ fn help_and_version_go_to_stdout() {
 }
 
 #[test]
-fn usage_errors_exit_with_1() {
+fn usage_errors_exit_with_64() {
     for arguments in [
         &[][..],
         &["verify"],
@@ -47,7 +47,7 @@ fn usage_errors_exit_with_1() {
         let output = walctl(arguments);
         assert_eq!(
             (code(&output), stdout(&output)),
-            (1, String::new()),
+            (64, String::new()),
             "{arguments:?}"
         );
         assert!(!stderr(&output).is_empty() && !stderr(&output).contains("hunter2"));

@@ -138,7 +138,7 @@ fn wrong_values_are_refused_before_anything_is_read() {
         (["--past-damage", "x"], "unexpected argument"),
     ] {
         let output = walctl(&[&["dump", "/nonexistent"], &options[..]].concat());
-        assert_eq!(code(&output), 1, "{options:?}");
+        assert_eq!(code(&output), 64, "{options:?}");
         assert!(
             stderr(&output).contains(message),
             "{options:?}: {}",
@@ -376,7 +376,7 @@ fn keys_can_be_passed_as_raw_bytes() {
         );
     }
     let output = run(&[OsStr::new("history"), dir, OsStr::from_bytes(b"\xff\\q")]);
-    assert_eq!(code(&output), 1);
+    assert_eq!(code(&output), 64);
     assert!(
         stderr(&output).contains("backslash at byte 1 "),
         "{}",

@@ -42,7 +42,7 @@ fn only_live_pending_operations_are_listed_oldest_first() {
         "since_ms": START_MS + 2, "hold_until_ms": null, "deadline_ms": START_MS + FAR_MS,
     });
     assert_eq!(sandbox.json("pending data --prefix in-", 0), expected);
-    sandbox.expect("pending data --older-than 5", 1, "unit");
+    sandbox.expect("pending data --older-than 5", 64, "unit");
 }
 
 #[test]

@@ -159,5 +159,5 @@ fn an_export_with_a_prefix_holds_only_its_keys() {
         assert_eq!(totals["exported"], count);
         assert_eq!(totals["digest"], all["digest"]);
     }
-    sandbox.expect("replay data --prefix pay:", 1, "--export");
+    sandbox.expect("replay data --prefix pay:", 64, "--export");
 }

@@ -10,3 +10,14 @@ pub mod watch;
 
 pub use generate::{GENERATE_WORDS, generate, short_help};
 pub use secrets::{shown, without_secrets};
+
+/// The exit code of every program for a wrong command line: `EX_USAGE` of `sysexits.h`. It has no other meaning, so a script can
+/// tell its own mistake from an answer, such as a torn tail or a degraded deployment.
+pub const WRONG_FLAG: u8 = 64;
+
+/// Prints an error of clap, and returns the exit code. clap also reports `--help` and `--version` as errors, which give 0.
+pub fn print_flag_error(error: &clap::Error) -> u8 {
+    // A closed pipe changes no exit code.
+    let _ = error.print();
+    if error.use_stderr() { WRONG_FLAG } else { 0 }
+}

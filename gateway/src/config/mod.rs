@@ -21,27 +21,45 @@ pub(crate) enum Invocation {
     Print(String),
 }
 
-/// `arguments` begin with the program's name. clap also reports `--help` and `--version` as errors.
-pub(crate) fn parse(arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
-    read(arguments).map_err(without_secrets)
+/// Why the gateway has no options.
+#[derive(Debug)]
+pub(crate) enum Invalid {
+    /// The command line is wrong by itself. clap also reports `--help` and `--version` in this way.
+    Flags(clap::Error),
+    /// The file is wrong, or options contradict each other.
+    Configuration(clap::Error),
 }
 
-fn read(mut arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
-    let invalid = |message: String| Options::command().error(ErrorKind::ValueValidation, message);
+impl Invalid {
+    pub(crate) fn error(&self) -> &clap::Error {
+        let (Invalid::Flags(error) | Invalid::Configuration(error)) = self;
+        error
+    }
+}
+
+/// `arguments` begin with the program's name.
+pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<Invocation, Invalid> {
+    let of_flags = |error| Invalid::Flags(without_secrets(error));
+    let of_configuration = |error| Invalid::Configuration(without_secrets(error));
+    let invalid =
+        |message: String| of_configuration(Options::command().error(ErrorKind::ValueValidation, message));
     // The file may have the required options.
     let flags =
         Options::command().mut_args(|arg| arg.required(false).requires(clap::builder::Resettable::Reset));
-    let flags = flags.try_get_matches_from(&arguments)?;
+    let flags = flags.try_get_matches_from(&arguments).map_err(of_flags)?;
     if let Some(what) = flags.get_one::<String>("generate") {
         let text = generate(Options::command(), what).expect("clap has checked the word");
         return Ok(Invocation::Print(text));
     }
-    if let Some(path) = flags.get_one::<PathBuf>("config") {
-        let from_file =
-            read_file(path, &flags).map_err(|reason| invalid(format!("{}: {reason}", path.display())))?;
-        arguments.extend(from_file);
-    }
-    let options = Options::try_parse_from(arguments)?;
+    let options = match flags.get_one::<PathBuf>("config") {
+        Some(path) => {
+            let from_file =
+                read_file(path, &flags).map_err(|reason| invalid(format!("{}: {reason}", path.display())))?;
+            arguments.extend(from_file);
+            Options::try_parse_from(arguments).map_err(of_configuration)?
+        }
+        None => Options::try_parse_from(arguments).map_err(of_flags)?,
+    };
     check(&options).map_err(|reason| invalid(reason.to_owned()))?;
     Ok(Invocation::Run(Box::new(options)))
 }

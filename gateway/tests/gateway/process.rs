@@ -12,8 +12,16 @@ use idem_harness::http::{Connection, Message};
 fn assert_refused(flags: &str, words: &str) {
     let output = program::run(&mut command(flags), b"");
     let error = output.stderr;
+    // A flag that is wrong by itself gives 64. A wrong file, and options that contradict each other, give 2.
+    let flag_errors = [
+        "error: invalid value",
+        "error: unexpected argument",
+        "error: the following required",
+    ];
+    let is_flag = flag_errors.iter().any(|start| error.starts_with(start)) && !flags.contains("--config");
+    let code = if is_flag { 64 } else { 2 };
     assert!(
-        output.code == Some(2) && error.contains(words),
+        output.code == Some(code) && error.contains(words),
         "{flags}: {error}"
     );
     assert!(!error.contains("Zq9x"), "{error}");

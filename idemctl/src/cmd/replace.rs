@@ -97,7 +97,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     if let Some(fingerprint) = &args.fingerprint
         && !(1..=TOKEN_BYTES_MAX).contains(&fingerprint.0.len())
     {
-        return Err(Error::new(format!(
+        return Err(Error::wrong_flag(format!(
             "--fingerprint must have 1 to {TOKEN_BYTES_MAX} bytes"
         )));
     }

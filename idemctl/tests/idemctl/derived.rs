@@ -38,7 +38,7 @@ fn a_program_cannot_abort_a_request_without_its_derived_id() {
     check(&idemctl(&node, "pending ADDR"), 0, "abandoned request");
     check(
         &idemctl(&node, &format!("{resolve} --derive 'a b'")),
-        1,
+        64,
         "1 to 64 characters",
     );
     check(

@@ -45,7 +45,9 @@ fn only_a_lower_horizon_needs_a_confirmation() {
         ("--set yesterday --yes".to_owned(), "RFC 3339"),
         ("--set now --clear".to_owned(), "cannot be used with"),
     ] {
-        check(&idemctl(&node, &format!("horizon ADDR {flags}")), 1, text);
+        // Only the server knows that a valid time would lower the horizon.
+        let code = if text.contains("--yes") { 1 } else { 64 };
+        check(&idemctl(&node, &format!("horizon ADDR {flags}")), code, text);
         assert_eq!(horizon_ms(), first_ms, "{flags}");
     }
 

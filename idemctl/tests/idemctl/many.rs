@@ -54,7 +54,7 @@ fn prefix_and_age_select_only_abandoned_operations_after_a_preview() {
         ("--completed other --yes", 1, "not JSON"),
         (
             "--abort --yes --older-than 3h --newer-than 2h",
-            1,
+            64,
             "must be less than",
         ),
         (

@@ -10,18 +10,14 @@ use idem_harness::wait::wait_until;
 use crate::support::{check, idemctl};
 
 #[test]
-fn bad_arguments_exit_with_1_and_name_the_problem() {
+fn bad_arguments_exit_with_64_and_name_the_problem() {
     let node = Node::new("stopped", options());
     for (arguments, text) in [
         ("", "Usage"),
         ("status", "<ADDR>"),
-        ("status ADDR", "Connection refused"),
         ("status redis://ada:secret@host:1", "not a URL"),
         ("redis://ada:secret@host:1", "(not shown)"),
         ("status host:1 redis://ada:secret@host:1", "(not shown)"),
-        ("status ADDR --user ada", "needs a password"),
-        ("status ADDR --tls --cacert absent.crt", "absent.crt"),
-        ("console ADDR", "Connection refused"),
         ("inspect ADDR 'a\\q'", "backslash"),
         ("pending ADDR --db 256", "0..=255"),
         ("resolve ADDR k", "--completed"),
@@ -41,13 +37,22 @@ fn bad_arguments_exit_with_1_and_name_the_problem() {
         ("replace ADDR k --completed - --fingerprint ''", "1 to 128 bytes"),
         ("resolve ADDR k --postpone 0s", "1ms to 90d"),
         ("resolve ADDR k --postpone 91d", "1ms to 90d"),
-        ("resolve ADDR k --completed absent", "absent"),
-        ("resolve ADDR k --completed /dev/zero", "more than 4194304 bytes"),
         ("--generate nothing", "cannot generate"),
     ] {
         let output = idemctl(&node, arguments);
-        check(&output, 1, text);
+        check(&output, 64, text);
         assert!(!output.stderr.contains("secret"));
+    }
+    // These command lines would be right on another machine.
+    for (arguments, text) in [
+        ("status ADDR", "Connection refused"),
+        ("status ADDR --user ada", "needs a password"),
+        ("status ADDR --tls --cacert absent.crt", "absent.crt"),
+        ("console ADDR", "Connection refused"),
+        ("resolve ADDR k --completed absent", "absent"),
+        ("resolve ADDR k --completed /dev/zero", "more than 4194304 bytes"),
+    ] {
+        check(&idemctl(&node, arguments), 1, text);
     }
     check(&idemctl(&node, "--generate man-resolve"), 0, "not\\-done");
     check(&idemctl(&node, "--generate completions-bash"), 0, "--abandoned");

@@ -113,8 +113,8 @@ fn after_help() -> String {
         "Sizes use Redis's units: 1000, 64kb, 16mb, 1gb.\n\n\
          CONFIG SET changes options at run time, except: {}. Only the --config file lasts beyond a restart.\n\n\
          The server prints one line to stdout when it is ready. All other output goes to stderr.\n\n\
-         Exit codes: 0 clean shutdown, 1 failure at run time, 2 usage or configuration error, 3 data directory \
-         refused by recovery, 4 data directory locked by another process.",
+         Exit codes: 0 clean shutdown, 1 failure at run time, 2 configuration error, 3 data directory \
+         refused by recovery, 4 data directory locked by another process, 64 a wrong flag.",
         fixed.join(", ")
     )
 }

@@ -10,12 +10,14 @@ pub enum Exit {
     Clean = 0,
     /// A failure at run time: port in use, directory not writable, no space at the start, a failed sync.
     Failure = 1,
-    /// A usage or configuration error. This includes a `dir` that is a file and a log that needs more databases.
+    /// A configuration error. This includes a `dir` that is a file and a log that needs more databases.
     Usage = 2,
     /// Recovery refused the data directory; the verdict has been printed.
     Refused = 3,
     /// Another process holds the lock of the data directory.
     Locked = 4,
+    /// A flag is unknown, or its value is invalid.
+    WrongFlag = idem_options::WRONG_FLAG as isize,
 }
 
 impl From<Exit> for ExitCode {

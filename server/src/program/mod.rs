@@ -22,15 +22,16 @@ pub fn main(mut settings: Settings) -> Exit {
     let flags = match Flags::parse(std::env::args_os()) {
         Ok(flags) => flags,
         Err(error) => {
-            // clap returns --help and --version as errors. They exit with 0, even if stdout is closed.
-            let _ = error.print();
-            return if error.use_stderr() {
-                Exit::Usage
-            } else {
-                Exit::Clean
+            return match idem_options::print_flag_error(&error) {
+                0 => Exit::Clean,
+                _ => Exit::WrongFlag,
             };
         }
     };
+    // Later, an invalid value could also come from the file.
+    if let Err(error) = flags.apply(&mut Options::default()) {
+        return fail(Exit::WrongFlag, &error.to_string());
+    }
     if let Some(text) = flags.generate() {
         return match writeln!(std::io::stdout(), "{text}") {
             Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {

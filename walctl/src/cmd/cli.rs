@@ -17,12 +17,13 @@ Examples:
 
 Exit codes:
   0  success                     6  another cluster, node or format
-  1  usage or I/O error          7  the logs differ
+  1  refusal or I/O error        7  the logs differ
   2  torn tail                   8  contradictory contents
   4  corrupt data                9  read error
   5  a file or range is missing 10  no current and complete backup
                                 11  operations may have run twice
-                                12  records may still be missing";
+                                12  records may still be missing
+                                64  a wrong flag or argument";
 
 /// The commands as the help lists them.
 const GROUPS: [(&str, &[&str]); 3] = [

@@ -8,7 +8,7 @@ use idem_wal::recovery::Verdict;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Clean = 0,
-    /// A usage or I/O error.
+    /// A refusal or an I/O error.
     Failed = 1,
     TornTail = 2,
     Rot = 4,
@@ -23,12 +23,15 @@ pub(crate) enum Exit {
     MayHaveRunTwice = 11,
     /// `merge` knows of records that it has left out, or that its source cannot have.
     Incomplete = 12,
+    WrongFlag = idem_options::WRONG_FLAG as isize,
 }
 
 impl From<Verdict> for Exit {
     fn from(verdict: Verdict) -> Self {
         match verdict {
-            Verdict::New | Verdict::Clean => Exit::Clean,
+            Verdict::Clean => Exit::Clean,
+            // The directory may be a volume that is not mounted.
+            Verdict::New => Exit::Failed,
             Verdict::TornTail => Exit::TornTail,
             Verdict::Rot => Exit::Rot,
             Verdict::Hole => Exit::Hole,

@@ -69,7 +69,9 @@ const SEE_STATUS: &str = "`idemctl status` with both addresses names the next st
 
 pub(super) async fn switch(deployment: &mut Deployment, to: &str, out: Output) -> Result<Exit> {
     let to = normalize(to, "--to")?;
-    let successor: Address = to.parse().map_err(Error::context("--to must be HOST:PORT"))?;
+    let successor: Address = to
+        .parse()
+        .map_err(|error| Error::wrong_flag(format!("--to must be HOST:PORT: {error}")))?;
     let mut new = Server::connect(deployment, &to).await?;
     let mut old = match new.info.upstream() {
         Some(address) => Some(Server::connect(deployment, &address).await?),

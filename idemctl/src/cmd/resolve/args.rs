@@ -136,7 +136,7 @@ impl Args {
     pub(super) fn ages_ms(&self) -> Result<Option<RangeInclusive<u64>>> {
         match (self.older_than, self.newer_than) {
             (None, None) => Ok(None),
-            (Some(min_ms), Some(max_ms)) if min_ms >= max_ms => Err(Error::new(
+            (Some(min_ms), Some(max_ms)) if min_ms >= max_ms => Err(Error::wrong_flag(
                 "--older-than must be less than --newer-than, such as --older-than 1h --newer-than 3h",
             )),
             (min_ms, max_ms) => Ok(Some(min_ms.unwrap_or(0)..=max_ms.unwrap_or(u64::MAX))),
