@@ -143,7 +143,7 @@ fn only_the_date_of_the_clock_or_a_higher_limit_confirms_a_long_downtime() {
     }
     let invalid = node.refused_start_with(&late.option("confirm-date", "31.12.2026"));
     assert!(
-        invalid.code() == 2
+        invalid.code() == 64
             && invalid
                 .stderr
                 .contains("--confirm-date: `31.12.2026` is not a date")

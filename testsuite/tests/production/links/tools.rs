@@ -16,7 +16,7 @@ fn fetch_needs_a_certificate_and_the_replica_user() {
     for (tls, login, password, code, words) in [
         (tls, "--user replica", "", 1, "needs a password"),
         (tls, "--password-file missing", "", 1, "missing: "),
-        ("--cacert ca.crt", "", "", 1, "--tls"),
+        ("--cacert ca.crt", "", "", 64, "--tls"),
         ("", "--user replica", "CHANGE-replica", 1, "pass --tls"),
         (
             "--tls --cacert ca.crt",
