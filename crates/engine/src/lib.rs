@@ -64,7 +64,9 @@ pub use decide::limits;
 pub use eviction::{EvictionPolicy, MemoryLimit};
 pub use keyspace::Keyspace;
 pub use log::{Log, Reservation};
-pub use node::{AuditedWrite, Host, NoHost, NodeConfig, NotImported, NotReplicated, PrefixFigures, Retry};
+pub use node::{
+    AuditedWrite, Destroyed, Host, NoHost, NodeConfig, NotImported, NotReplicated, PrefixFigures, Retry,
+};
 pub use request::Request;
 pub use session::Session;
 pub use space::{Space, Write};

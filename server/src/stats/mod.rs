@@ -80,7 +80,7 @@ pub struct Stats {
     log_bytes: u64,
     /// The newest epochs of the log, oldest first.
     epochs: Vec<HistoryEntry>,
-    recovered_epoch: Option<Epoch>,
+    last_recovery: Option<[HistoryEntry; 2]>,
     promotions: Vec<Epoch>,
     ancestors: Vec<ClusterId>,
     has_disk_error: bool,
@@ -106,7 +106,7 @@ impl Stats {
             log_segments: 0,
             log_bytes: 0,
             epochs: Vec::new(),
-            recovered_epoch: None,
+            last_recovery: None,
             promotions: Vec::new(),
             ancestors: Vec::new(),
             has_disk_error: false,
@@ -233,10 +233,10 @@ impl Stats {
             let begins_recovery = |pair: &&[HistoryEntry]| {
                 pair[1].is_recovery && !(pair[0].is_recovery && pair[0].node == pair[1].node)
             };
-            self.recovered_epoch = history
+            self.last_recovery = history
                 .windows(2)
                 .rfind(begins_recovery)
-                .map(|pair| pair[0].epoch);
+                .map(|pair| [pair[0], pair[1]]);
             // The mark of a recovery would miss a planned switch, and would include the repair of a primary's own log.
             let is_promotion = |pair: &&[HistoryEntry]| pair[0].node != pair[1].node;
             let promotions = history.windows(2).filter(is_promotion).map(|pair| pair[1].epoch);
@@ -249,9 +249,9 @@ impl Stats {
         &self.promotions
     }
 
-    /// The epoch that the log has left by its last [recovery](HistoryEntry::is_recovery).
-    pub(crate) fn recovered_epoch(&self) -> Option<Epoch> {
-        self.recovered_epoch
+    /// The epoch that the log has left by its last [recovery](HistoryEntry::is_recovery), and the one that it has begun.
+    pub(crate) fn last_recovery(&self) -> Option<[HistoryEntry; 2]> {
+        self.last_recovery
     }
 
     /// The logs from which a restore or a repair has made this one.

@@ -111,6 +111,10 @@ impl Local {
         }
     }
 
+    pub(super) fn limits_writes(&self) -> bool {
+        self.limits_writes
+    }
+
     /// Keeps the remaining disk space of the nodes that replies wait for, the `others`, for completions.
     pub(super) fn limit_writes(&mut self, limits_writes: bool, others: &str) {
         if std::mem::replace(&mut self.limits_writes, limits_writes) == limits_writes {

@@ -68,8 +68,13 @@ impl RoleMachine {
         self.sync_replicas().map_or(0, SyncReplicas::missing)
     }
 
-    /// Whether this primary needs the acks of a replica whose disk is nearly full. It then accepts only completions.
-    pub fn replicas_lack_space(&self) -> bool {
+    /// Whether this primary accepts only completions, because it needs the acks of a replica or a member whose disk is nearly full.
+    pub fn limits_writes(&self) -> bool {
+        self.local.limits_writes()
+    }
+
+    /// Whether a replica that `sync-replicas` counts has a nearly full disk.
+    pub(super) fn replicas_lack_space(&self) -> bool {
         self.sync_replicas()
             .is_some_and(|sync| sync.lacks_space(&self.downstream, &self.local))
     }

@@ -11,7 +11,7 @@ use idem_protocol::wal::Record;
 
 use super::call::{Call, Decided};
 use super::expire::with_deadline;
-use crate::decision::Decision;
+use crate::decision::{Decision, Merged};
 use crate::view::{Content, View};
 
 /// PEXPIREAT accepts deadlines up to this bound, so a copy can have them.
@@ -27,7 +27,8 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     let existing = look_up(view, call.db, key)?;
     let is_named =
         matches!(existing, Existing::Record(found) if superseded_owner == Some(found.record.owner));
-    Ok(match merge::decide(existing, offer.record) {
+    let outcome = merge::decide(existing, offer.record);
+    let mut decision = match outcome {
         // The log gets what PEXPIREAT would write. A merged record thus never replaces a result, and `walctl verify` checks that.
         Merge::Unchanged if is_named && merge::prolongs(existing, offer) => {
             let found = view.peek(call.db, key).expect("the key was just found");
@@ -47,7 +48,15 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
             };
             Decision::record(call.db, record, Reply::bulks(&[b"stored"]))
         }
-    })
+    };
+    let is_back =
+        decision.effects.record.is_some() || (outcome == Merge::Differs && existing != Existing::Other);
+    decision.effects.merged = Some(if is_back {
+        Merged::KeyIsBack
+    } else {
+        Merged::NoChange
+    });
+    Ok(decision)
 }
 
 fn parse_offer(call: Call<'_>) -> Result<Timed<'_>, Text> {

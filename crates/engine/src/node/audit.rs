@@ -14,9 +14,10 @@
 use idem_protocol::command::CommandId;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::Record;
-use idem_protocol::{Deadline, Lsn, UnixMs};
+use idem_protocol::{Deadline, UnixMs};
 
 use super::Node;
+use super::destroyed::Destroyed;
 use super::host::{AuditedWrite, Host};
 use crate::decide::call::Call;
 use crate::decision::Effects;
@@ -24,16 +25,9 @@ use crate::session::Session;
 use crate::view::{Found, View};
 
 impl Node {
-    /// The lsn and the time of the last record with which an ordinary command has destroyed an operation, since this process began.
-    ///
-    /// A copy of the log that ends at or before it cannot undo that loss. A replica runs no commands, so it notes none.
-    pub fn last_destruction(&self) -> Option<(Lsn, UnixMs)> {
-        self.last_destruction
-    }
-
-    /// The time at which IDEMMERGE has last stored a record, since this process began.
-    pub fn last_merge(&self) -> Option<UnixMs> {
-        self.last_merge
+    /// The operations that ordinary commands have destroyed.
+    pub fn destroyed(&self) -> &Destroyed {
+        &self.destroyed
     }
 
     /// Reports the record of `effects`, unless it is a worker's.
@@ -63,9 +57,15 @@ impl Node {
         let Some((_, record)) = &effects.record else {
             return;
         };
+        // The view borrows the node meanwhile.
+        let mut losses = std::mem::take(&mut self.destroyed);
+        let lsn = self.appended();
         let mut destroyed_total = 0;
         let mut report = |key, destroyed| {
             destroyed_total += destroyed;
+            if destroyed > 0 {
+                losses.add(call.db, key, lsn, now);
+            }
             host.audit(AuditedWrite {
                 request: call.request(),
                 db: call.db,
@@ -96,12 +96,7 @@ impl Node {
             }
         }
         self.counters.idem_destroyed += destroyed_total;
-        if destroyed_total > 0 {
-            self.last_destruction = Some((self.appended(), now));
-        }
-        if call.route.spec.id == CommandId::Idemmerge {
-            self.last_merge = Some(now);
-        }
+        self.destroyed = losses;
     }
 }
 

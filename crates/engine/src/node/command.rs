@@ -203,7 +203,7 @@ impl Node {
             None => self.commit_read(log, attempt.now, dependency),
         };
         self.counters.count_lookups(lookups);
-        self.finish(session, call, effects, error);
+        self.finish(session, call, effects, error, attempt.now);
         Ok(depends_on)
     }
 
@@ -247,6 +247,7 @@ impl Node {
         call: Call<'_>,
         effects: Effects<'_>,
         error: Option<ErrorCode>,
+        now: UnixMs,
     ) {
         self.command_stats.count(call.route, error);
         self.counters.count_command(error);
@@ -266,6 +267,9 @@ impl Node {
         if let Some(resolved) = effects.resolved {
             self.census
                 .note_resolved(&self.keyspace, call.db, call.arg(1), resolved);
+        }
+        if let Some(merged) = effects.merged {
+            self.destroyed.note_merge(call.db, call.arg(1), merged, now);
         }
         match effects.session {
             None => {}

@@ -17,6 +17,7 @@
 
 mod audit;
 mod command;
+mod destroyed;
 mod evict;
 mod host;
 mod log_bound;
@@ -35,6 +36,7 @@ use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
 pub use command::Retry;
+pub use destroyed::Destroyed;
 pub use host::{AuditedWrite, Host, NoHost};
 pub use prefixes::PrefixFigures;
 pub use role::NotReplicated;
@@ -107,10 +109,7 @@ pub struct Node {
     last_clock_record: (Lsn, UnixMs),
     /// The last tick has left entries to remove, to move or to free.
     has_upkeep_left: bool,
-    /// See [`Node::last_destruction`].
-    last_destruction: Option<(Lsn, UnixMs)>,
-    /// See [`Node::last_merge`].
-    last_merge: Option<UnixMs>,
+    destroyed: Destroyed,
     watches: WatchTable,
     /// The running copy of a move's source.
     export: Option<Box<Export>>,
@@ -153,8 +152,7 @@ impl Node {
             recovered_time: UnixMs::ZERO,
             last_clock_record: (Lsn::ZERO, UnixMs::ZERO),
             has_upkeep_left: false,
-            last_destruction: None,
-            last_merge: None,
+            destroyed: Destroyed::default(),
             watches: WatchTable::default(),
             export: None,
             move_loads: Loads::default(),

@@ -181,12 +181,15 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
             "idem_destroyed_records_total",
             "Operations that an ordinary command has destroyed.",
         );
-    let last_destruction = node.last_destruction().map(|(_, time)| time);
+    let destroyed = node.destroyed();
     page.field(
         "idem_last_destruction_ms",
-        last_destruction.map_or(0, UnixMs::get),
+        destroyed.last_time().map_or(0, UnixMs::get),
     );
-    page.field("idem_last_merge_ms", node.last_merge().map_or(0, UnixMs::get));
+    page.field(
+        "idem_last_merge_ms",
+        destroyed.last_merge().map_or(0, UnixMs::get),
+    );
     page.field("idem_expired_pending_records", counters.idem_expired_pending)
         .counter(
             "idem_expired_pending_records_total",
@@ -234,8 +237,12 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
         let ends = state.stats.ended_epochs().chain([(node.epoch(), end)]);
         Vec::from_iter(ends.map(|(epoch, end)| format!("{epoch}={end}"))).join(",")
     });
-    page.lazy("wal_recovered_epoch", || {
-        state.stats.recovered_epoch().unwrap_or_default().to_string()
+    page.lazy("wal_recovery", || match state.stats.last_recovery() {
+        Some([left, begun]) => format!(
+            "left_epoch={},left_node={},lsn={},epoch={}",
+            left.epoch, left.node, begun.first_lsn, begun.epoch
+        ),
+        None => "none".to_owned(),
     });
     // `idemctl status` concludes from this which of two logs to keep.
     page.lazy("wal_promotions", || with_commas(state.stats.promotions()));
@@ -244,8 +251,11 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
     if let Some(ownership) = node.keyspace().ownership() {
         page.lazy("wal_shards", || with_commas(ownership.layout.shards.keys()));
     }
-    let last_destruction = node.last_destruction().map(|(lsn, _)| lsn.get().cast_signed());
-    page.field("wal_last_destruction_lsn", last_destruction.unwrap_or(-1));
+    let last_destruction = node.destroyed().last_lsn_to_undo();
+    page.field(
+        "wal_last_destruction_lsn",
+        last_destruction.map_or(-1, |lsn| lsn.get().cast_signed()),
+    );
     page.field("wal_epoch_is_own", u8::from(state.role.has_begun(node.epoch())));
     page.lazy("wal_position", || super::log_position(node));
     page.field("wal_time_ms", node.log_time());

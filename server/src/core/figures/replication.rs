@@ -90,13 +90,10 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
         let options = state.config.options();
         page.field("sync_replicas", options.sync_replicas);
         page.field("sync_replicas_missing", machine.missing_replicas());
-        page.field(
-            "sync_replicas_lack_space",
-            u8::from(machine.replicas_lack_space()),
-        );
         page.field("has_had_replica", u8::from(machine.has_had_replica()));
         page.field("replicaof_is_set", u8::from(options.replicaof.is_some()));
     }
+    page.field("replicas_lack_space", u8::from(machine.limits_writes()));
     if machine.answers_discovery() {
         page.field("cluster_name", state.config.options().cluster_name());
     }
