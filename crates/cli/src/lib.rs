@@ -1,9 +1,10 @@
-//! The arguments and the notation that walctl and idemctl share. An operator can paste a key from one into the other.
+//! The arguments, the notation and the reader of INFO that walctl and idemctl share. An operator can paste a key from one into the other.
 
 #![forbid(unsafe_code)]
 
 mod confirm;
 mod connect;
+pub mod info;
 pub mod manual;
 pub mod parse;
 mod signals;
