@@ -126,7 +126,7 @@ impl Deployment {
             .open(address, response_timeout, &redis::cmd("INFO"))
             .await?;
         let info = Info::parse(&text);
-        self.identity.admit(info.deployment())?;
+        self.identity.admit(info.deployment_id)?;
         Ok((connection, info))
     }
 

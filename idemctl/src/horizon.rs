@@ -25,17 +25,15 @@ pub(crate) struct Horizon {
 }
 
 impl Horizon {
-    /// `None` if the server has no horizon.
+    /// `None` if the server has no horizon, or does not report it.
     pub(crate) fn of(info: &Info) -> Option<Horizon> {
-        let cause = info.get("idem_horizon_cause").filter(|cause| *cause != "none")?;
-        let horizon_ms = info.number("idem_horizon_ms");
+        let cause = info.idem_horizon_cause.clone().flatten()?;
+        let horizon_ms = info.idem_horizon_ms?;
         Some(Horizon {
             horizon_ms,
-            age_ms: info.now_ms().saturating_sub(horizon_ms),
-            cause: cause.to_owned(),
-            survived_ms: info
-                .get("idem_horizon_survived_ms")
-                .and_then(|ms| ms.parse().ok()),
+            age_ms: info.age_ms(horizon_ms)?,
+            cause,
+            survived_ms: info.idem_horizon_survived_ms.flatten(),
             is_of_cluster: info.is_cluster_node(),
         })
     }

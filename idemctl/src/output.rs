@@ -85,6 +85,11 @@ pub(crate) fn escaped(bytes: impl AsRef<[u8]>) -> String {
     Escaped(bytes.as_ref()).to_string()
 }
 
+/// A figure that the server may not have reported.
+pub(crate) fn or_unknown(figure: Option<impl ToString>) -> String {
+    figure.map_or("unknown".to_owned(), |figure| figure.to_string())
+}
+
 /// Quotes `text` as one word for a POSIX shell.
 pub(crate) fn shell_word(text: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-+:,./@".contains(letter);

@@ -86,7 +86,10 @@ impl Primary {
 
     pub(crate) async fn is_shard(&mut self) -> Result<bool> {
         let text: String = self.query(0, redis::cmd("INFO").arg("cluster")).await?;
-        Ok(Info::parse(&text).is("cluster_enabled", "1"))
+        let is_shard = Info::parse(&text).cluster_enabled;
+        is_shard.ok_or_else(|| {
+            Error::new("the server does not say whether it is a shard; use the idemctl of its version")
+        })
     }
 
     /// Sends a command that is safe to repeat.
@@ -143,12 +146,13 @@ impl Primary {
             None => {
                 let (connection, info) = self.deployment.connect(address, RESPONSE_TIMEOUT).await?;
                 // The node could get another id while the connection lasts.
-                if self.deployment.identity.get().is_some() && info.deployment().is_none() {
+                if self.deployment.identity.get().is_some() && info.deployment_id.is_none() {
                     return Err(std::io::Error::other("the node has no deployment id yet").into());
                 }
                 let source = Rc::new(Source {
                     address: address.to_owned(),
-                    horizon_ms: info.number("idem_horizon_ms"),
+                    // An unknown horizon may be later than any operation.
+                    horizon_ms: info.idem_horizon_ms.unwrap_or(u64::MAX),
                 });
                 self.session.insert(Session {
                     connection,

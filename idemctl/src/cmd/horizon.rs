@@ -275,9 +275,15 @@ impl Reading {
     async fn take(session: &mut Session) -> RedisResult<Reading> {
         let asked_at_ms = now_ms();
         let text: String = session.query(0, &redis::cmd("INFO")).await?;
+        let info = Info::parse(&text);
+        let horizon = Horizon::of(&info);
+        if horizon.is_none() && info.idem_horizon_cause != Some(None) {
+            let unknown = "the server does not report its horizon; use the idemctl of its version";
+            return Err((redis::ErrorKind::Client, unknown).into());
+        }
         Ok(Reading {
             address: session.source.address.clone(),
-            horizon: Horizon::of(&Info::parse(&text)),
+            horizon,
             asked_at_ms,
             read_at_ms: now_ms(),
         })

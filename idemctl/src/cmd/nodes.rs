@@ -62,7 +62,7 @@ pub(crate) async fn add(args: AddArgs, out: Output) -> Result<Exit> {
         id.ok_or_else(|| {
             let node = survey.nodes.iter().find(|node| node.address == address);
             let state = node.map_or("it is no voter yet", |node| match &node.info {
-                Ok(info) => info.get("cluster_state").unwrap_or("loading"),
+                Ok(info) => info.cluster_state.as_deref().unwrap_or("loading"),
                 Err(failure) => &failure.text,
             });
             Error::unresolved(format!(
@@ -85,7 +85,7 @@ pub(crate) async fn remove(args: RemoveArgs, out: Output) -> Result<Exit> {
     let (primary, info) = survey.require_primary()?;
     let address = &voter.address;
     let id = &voter.id;
-    if info.is("cluster_node_id", id) {
+    if info.cluster_node_id.as_ref() == Some(id) {
         return Err(Error::unresolved(format!(
             "{address} is the primary; run `idemctl failover` first"
         )));

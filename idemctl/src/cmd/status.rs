@@ -14,8 +14,9 @@ status prints a row for each node, counts the operations, and then lists each pr
 unfinished operation counts as running until its hold ends, and as abandoned from then on. The count of abandoned operations can \
 lag by a minute.
 
-The exit code is 2 if a problem is critical or a warning, such as a dead node or an abandoned operation. A notice does not \
-change the exit code.
+The exit code is 2 if a problem is critical or a warning. Critical means that no BEGIN can succeed, or that an operation can run \
+twice, as in the ten minutes after a flush or a DEL. A warning is a dead node or an abandoned operation, for example, or a figure \
+that a node does not report. A notice does not change the exit code.
 
 In a cluster, one address is enough, because every node knows the others. A primary outside a cluster does not remember a \
 replica that has disconnected, so list the primary and every replica in ADDR if status should notice a dead one.
@@ -141,6 +142,7 @@ impl Display for Status {
             {
                 f.write_str("\nOnly the primary knows the operations.")?
             }
+            None if self.primary.is_some() => f.write_str("\nThe operations are unknown.")?,
             None => f.write_str("\nThe operations are unknown until there is exactly one primary.")?,
         }
         for remark in self.remarks() {

@@ -135,17 +135,17 @@ impl Api {
 
 /// The totals of all primaries, from which the page computes its charts. `process` changes when they restart.
 fn counters(primaries: &[&Info]) -> Option<Value> {
-    let sum = |number: fn(&Info) -> u64| primaries.iter().map(|info| number(info)).sum::<u64>();
+    let sum = |field: fn(&Info) -> Option<u64>| primaries.iter().map(|info| field(info)).sum::<Option<u64>>();
     Some(json!({
-        "process": String::from_iter(primaries.iter().filter_map(|info| info.get("run_id"))),
-        "now_ms": primaries.first()?.now_ms(),
-        "idem_acquired": sum(|info| info.number("idem_acquired")),
-        "idem_replayed": sum(|info| info.number("idem_replayed")),
-        "idem_pending": sum(|info| info.number("idem_pending")),
-        "idem_conflict": sum(|info| info.number("idem_conflict")),
-        "idem_abandoned": sum(|info| info.number("idem_abandoned")),
-        "wal_syncs": sum(|info| info.number("wal_syncs")),
-        "wal_sync_usec_total": sum(|info| info.number("wal_sync_usec_total")),
+        "process": String::from_iter(primaries.iter().filter_map(|info| info.run_id.as_deref())),
+        "now_ms": primaries.first()?.now_ms()?,
+        "idem_acquired": sum(|info| info.idem_acquired)?,
+        "idem_replayed": sum(|info| info.idem_replayed)?,
+        "idem_pending": sum(|info| info.idem_pending)?,
+        "idem_conflict": sum(|info| info.idem_conflict)?,
+        "idem_abandoned": sum(|info| info.idem_abandoned)?,
+        "wal_syncs": sum(|info| info.wal_syncs)?,
+        "wal_sync_usec_total": sum(|info| info.wal_sync_usec_total)?,
     }))
 }
 

@@ -69,13 +69,13 @@ fn discovery(nodes: &[Answered<'_>]) -> Option<Problem> {
 /// The reason why the clients that find the primary through the server `one` of a pair would lose it if `other` took over.
 /// It continues a sentence about `other`.
 pub(crate) fn discovery_obstacle(one: &Info, other: &Info) -> Option<&'static str> {
-    let address = one.get("announced_address")?;
-    match other.get("announced_address") {
+    let address = one.announced_address.as_ref()?;
+    match &other.announced_address {
         None => Some(
             "does not name a primary, because it was started without sync-replicas, announce or cluster-name",
         ),
         Some(same) if same == address => Some("has the same address in its option announce"),
-        Some(_) if other.get("cluster_name") != one.get("cluster_name") => Some("has another cluster-name"),
+        Some(_) if other.cluster_name != one.cluster_name => Some("has another cluster-name"),
         Some(_) => None,
     }
 }
@@ -101,7 +101,7 @@ type Groups<'a> = Vec<(&'a str, Vec<String>)>;
 fn groups<'a>(nodes: &[Answered<'a>], field: &str) -> Option<Groups<'a>> {
     let mut by_value = BTreeMap::<_, Vec<_>>::new();
     for (node, info) in nodes {
-        if let Some(value) = info.get(field) {
+        if let Some(value) = info.text(field) {
             by_value.entry(value).or_default().push(node.address.clone());
         }
     }
@@ -133,7 +133,7 @@ fn minority(groups: &Groups<'_>) -> Vec<String> {
 
 /// The problem of a node whose next start would change its users.
 pub(super) fn after_restart(info: &Info) -> Option<Problem> {
-    let (severity, cause, next) = match info.get("users_after_restart")? {
+    let (severity, cause, next) = match info.users_after_restart.as_deref()? {
         "changed" => (
             Warning,
             "The users in memory differ from the users file, so a restart would change them.",

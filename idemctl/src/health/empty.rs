@@ -23,11 +23,16 @@ pub(super) fn explain(survey: &Survey, problems: &mut Vec<Problem>) {
         }
     }
     problems.retain(|problem| problem.kind != Kind::Forming || !problem.nodes.is_empty());
-    problems.push(found);
+    problems.push(Problem {
+        chooses_a_log: true,
+        ..found
+    });
 }
 
 fn is_empty(info: &Info) -> bool {
-    info.is("cluster_state", "forming") && !info.is_loading() && info.number("master_repl_offset") == 0
+    info.cluster_state.as_deref() == Some("forming")
+        && !info.is_loading()
+        && info.master_repl_offset == Some(0)
 }
 
 fn diagnose(survey: &Survey) -> Option<Problem> {
@@ -35,11 +40,14 @@ fn diagnose(survey: &Survey) -> Option<Problem> {
     if empty.is_empty() || !survey.primaries().is_empty() || survey.unreachable_primary().is_some() {
         return None;
     }
-    let old_nodes = others.iter().filter(|(_, info)| info.number("cluster_epoch") > 0);
+    let old_nodes = others.iter().filter(|(_, info)| info.cluster_epoch > Some(0));
     let old_nodes = Vec::from_iter(old_nodes.map(|(node, _)| *node));
     let lost_voters = empty.iter().filter(|(node, _)| node.voter.is_some()).count();
     let found = if old_nodes.is_empty() {
-        let needs_init = others.is_empty() && empty.iter().any(|(_, info)| info.is("cluster_auto_init", "0"));
+        let needs_init = others.is_empty()
+            && empty
+                .iter()
+                .any(|(_, info)| info.cluster_auto_init == Some(false));
         needs_init.then(without_any_data)?
     } else if lost_voters * 2 >= survey.voters.len() {
         without_majority(&old_nodes)

@@ -1,66 +1,124 @@
 //! Names the merge after an event that may have cost the primary records.
 //!
-//! The server keeps serving after such an event, and cannot tell whether a merge has brought everything back. So these are
-//! notices, which last as long as the server remembers the event, and at most as long as a horizon is shown.
+//! The server keeps serving after such an event, and often cannot tell whether a merge has brought everything back. So these
+//! are notices, which last as long as the server remembers the event, and at most as long as a horizon is shown.
+//!
+//! A deletion is different, because no operator has been watching. It is critical for as long as the alert
+//! `IdemOperationsDestroyed` fires, so that a cron job reports it to those who run no Prometheus.
 
 use idem_protocol::horizon::HorizonCause;
 
-use super::problem::Severity::Notice;
-use super::problem::{Kind, Problem, problem};
+use super::problem::Severity::{Critical, Notice};
+use super::problem::{Kind, Problem, Severity, problem};
 use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};
 use crate::output::{counted, duration};
-use crate::survey::Info;
+use crate::survey::{Info, Survey};
 
-pub(super) fn of_primary(address: &str, primary: &Info) -> Vec<Problem> {
-    let horizon = Horizon::of(primary).filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX);
-    let age = |time_ms| duration(primary.now_ms().saturating_sub(time_ms));
-    let merged_ms = primary.number("idem_last_merge_ms");
-    let notice = |mut cause: String, event_ms: u64, next: &str, flags: &str| {
-        if merged_ms > event_ms {
-            cause += &format!(" A merge has stored records {} ago.", age(merged_ms));
+/// The window of the alert in `packaging/monitoring/alerts.yml`.
+const ALERT_MS: u64 = 600_000;
+
+pub(super) fn find(survey: &Survey) -> Vec<Problem> {
+    // A former primary still remembers its deletions.
+    let latest = survey
+        .answering()
+        .filter_map(|(_, info)| Deletion::of(info))
+        .reduce(Deletion::latest);
+    let primary = survey.primary();
+    let merge = format!(
+        "walctl merge DIR --to {}",
+        primary.map_or("PRIMARY", |(node, _)| &node.address)
+    );
+    let horizon = primary
+        .and_then(|(_, info)| Horizon::of(info))
+        .filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX);
+    let deletion = latest.or_else(|| Deletion::of_flush(horizon.as_ref()?));
+
+    // Each event is paired with its age.
+    let undo = deletion.and_then(|deletion| Some((deletion.problem(&merge)?, deletion.age_ms)));
+    let recover = horizon
+        .zip(primary)
+        .and_then(|(horizon, (_, info))| Some((of_outage(&horizon, info, &merge)?, horizon.age_ms)));
+    let merge_age_ms = primary.and_then(|(_, info)| info.age_ms(info.idem_last_merge_ms?));
+    let with_merge = |(mut problem, event_age_ms): (Problem, u64)| {
+        if let Some(age_ms) = merge_age_ms.filter(|age_ms| *age_ms < event_age_ms) {
+            problem.cause += &format!(" A merge has run {} ago.", duration(age_ms));
         }
-        problem(Notice, Kind::Lost, cause, next)
-            .with_command(format!("walctl merge DIR --to {address}{flags}"))
+        problem
     };
-    let undo = |cause, event_ms| {
-        let next = "Unless that was intended or is undone, merge a node's own directory, with a TIME before the first such command. \
-                    Without that flag, walctl prints the time. \
-                    See undo-a-deletion.md.";
-        notice(cause, event_ms, next, " --undelete-since TIME")
-    };
+    undo.into_iter().chain(recover).map(with_merge).collect()
+}
 
-    let mut problems = Vec::new();
-    let destroyed_ms = primary.number("idem_last_destruction_ms");
-    let flush = horizon
-        .as_ref()
-        .filter(|horizon| horizon.cause == HorizonCause::Flush.word());
-    if primary.now_ms().saturating_sub(destroyed_ms) < HORIZON_AGE_MS_MAX && destroyed_ms > 0 {
+/// The last command that has destroyed operations.
+struct Deletion {
+    cause: String,
+    age_ms: u64,
+    /// The server has seen merges bring back every key.
+    is_undone: bool,
+}
+
+impl Deletion {
+    fn of(info: &Info) -> Option<Deletion> {
+        let age_ms = info.age_ms(info.idem_last_destruction_ms.filter(|ms| *ms > 0)?)?;
         let cause = format!(
             "Commands such as DEL, EXPIRE or FLUSHALL have destroyed {}, last {} ago.",
-            counted(primary.number("idem_destroyed_records"), "operation"),
-            age(destroyed_ms)
+            counted(info.idem_destroyed_records?, "operation"),
+            duration(age_ms)
         );
-        problems.push(undo(cause, destroyed_ms));
-    } else if let Some(flush) = flush {
-        let cause = format!("A flush has destroyed operations {} ago.", duration(flush.age_ms));
-        problems.push(undo(cause, flush.horizon_ms));
+        (age_ms < HORIZON_AGE_MS_MAX).then_some(Deletion {
+            cause,
+            age_ms,
+            is_undone: info.wal_last_destruction_lsn == Some(None),
+        })
     }
-    if let Some(horizon) = horizon
-        && let Some((event, source)) = outage(&horizon.cause)
-    {
-        let cause = format!(
-            "The {event} {} ago may have lost the last records before it.",
-            duration(horizon.age_ms)
-        );
-        let unless =
-            match horizon.cause == HorizonCause::Promotion.word() && primary.number("sync_replicas") > 0 {
-                true => "Unless sync-replicas was always on, or that is done",
-                false => "Unless that is done",
-            };
-        let next = format!("{unless}, pause the workers, and merge {source}. See restore.md.");
-        problems.push(notice(cause, horizon.horizon_ms, &next, ""));
+
+    fn latest(self, other: Deletion) -> Deletion {
+        Deletion {
+            is_undone: self.is_undone && other.is_undone,
+            ..std::cmp::min_by_key(self, other, |deletion| deletion.age_ms)
+        }
     }
-    problems
+
+    /// The horizon of a flush outlasts the process that has run it.
+    fn of_flush(horizon: &Horizon) -> Option<Deletion> {
+        (horizon.cause == HorizonCause::Flush.word()).then(|| Deletion {
+            cause: format!(
+                "A flush has destroyed operations {} ago.",
+                duration(horizon.age_ms)
+            ),
+            age_ms: horizon.age_ms,
+            is_undone: false,
+        })
+    }
+
+    fn severity(&self) -> Severity {
+        if self.age_ms < ALERT_MS { Critical } else { Notice }
+    }
+
+    fn problem(&self, merge: &str) -> Option<Problem> {
+        let lost = |next| problem(self.severity(), Kind::Lost, &self.cause, next);
+        if self.is_undone {
+            let next = "All their keys are back. Make sure that the client which has sent those commands stays stopped. \
+                        This problem ends 10 minutes after the last one, as the alert does.";
+            return (self.severity() == Critical).then(|| lost(next));
+        }
+        let next = "Unless that was intended or is undone, merge a node's own directory, with a TIME before the first such command. \
+                    Without that flag, walctl prints the time. See undo-a-deletion.md.";
+        Some(lost(next).with_command(format!("{merge} --undelete-since TIME")))
+    }
+}
+
+fn of_outage(horizon: &Horizon, primary: &Info, merge: &str) -> Option<Problem> {
+    let (event, source) = outage(&horizon.cause)?;
+    let cause = format!(
+        "The {event} {} ago may have lost the last records before it.",
+        duration(horizon.age_ms)
+    );
+    let unless = match horizon.cause == HorizonCause::Promotion.word() && primary.sync_replicas > Some(0) {
+        true => "Unless sync-replicas was always on, or that is done",
+        false => "Unless that is done",
+    };
+    let next = format!("{unless}, pause the workers, and merge {source}. See undo-a-deletion.md.");
+    Some(problem(Notice, Kind::Lost, cause, &next).with_command(merge.to_owned()))
 }
 
 /// The name of the event behind a horizon, and the source that may have its lost records.

@@ -2,6 +2,7 @@
 
 mod differences;
 mod empty;
+mod full;
 mod lost;
 mod pair;
 mod prefixes;
@@ -11,6 +12,7 @@ mod resources;
 mod shards;
 #[cfg(test)]
 mod tests;
+mod unknown;
 
 use serde::Serialize;
 
@@ -32,7 +34,7 @@ pub(crate) struct Status {
     /// With shards, `cluster` and `primary` are those of ADDR, and the other fields cover all shards.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) shards: Vec<ShardRow>,
-    /// `None` without a primary.
+    /// `None` without a primary, or if it does not report them.
     pub(crate) operations: Option<Operations>,
     /// The entries of `key-prefixes`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -110,6 +112,17 @@ pub(crate) struct Operations {
 }
 
 impl Operations {
+    fn of(primary: &Info) -> Option<Operations> {
+        Some(Operations {
+            records: primary.idem_records?,
+            pending: primary.idem_pending_records?,
+            abandoned: primary.idem_abandoned_records?,
+            forgotten: primary.idem_forgotten_records?,
+            nearest_deadline_ms: Some(primary.idem_abandoned_nearest_deadline_ms?).filter(|ms| *ms > 0),
+            released: primary.idem_released_records?,
+        })
+    }
+
     /// The parts of `records` by name. Each record is in exactly one of them.
     pub(crate) fn parts(&self) -> Vec<(&'static str, u64)> {
         let (running, abandoned) = running_and_abandoned(self.pending, self.abandoned);
@@ -156,21 +169,13 @@ impl Status {
             health: health(&problems),
             deployment: survey
                 .answering()
-                .find_map(|(_, info)| info.deployment())
+                .find_map(|(_, info)| info.deployment_id)
                 .map(|id| id.to_string()),
             cluster: survey.cluster.clone(),
             primary: primary.map(|(node, _)| node.address.clone()),
             nodes,
             shards: Vec::new(),
-            operations: primary.map(|(_, info)| Operations {
-                records: info.number("idem_records"),
-                pending: info.number("idem_pending_records"),
-                abandoned: info.number("idem_abandoned_records"),
-                forgotten: info.number("idem_forgotten_records"),
-                nearest_deadline_ms: Some(info.number("idem_abandoned_nearest_deadline_ms"))
-                    .filter(|ms| *ms > 0),
-                released: info.number("idem_released_records"),
-            }),
+            operations: primary.and_then(|(_, info)| Operations::of(info)),
             prefixes: primary.map(|(_, info)| prefixes::rows(info)).unwrap_or_default(),
             horizon: primary
                 .and_then(|(_, info)| Horizon::of(info))
@@ -249,23 +254,20 @@ fn state(address: &String, problems: &[Problem], otherwise: &str) -> String {
 fn row(node: &Node, problems: &[Problem]) -> NodeRow {
     let info = node.info.as_ref().ok();
     let loaded = info.filter(|info| !info.is_loading());
-    let number = |name| loaded.map(|info| info.number(name));
     NodeRow {
         address: node.address.clone(),
         id: node.voter.as_ref().map(|voter| voter.id.clone()),
         role: match loaded {
             _ if node.voter.as_ref().is_some_and(|voter| voter.is_witness) => Role::Witness,
-            Some(info) if info.is("role", "master") => Role::Primary,
-            Some(_) => Role::Replica,
-            None => Role::Unknown,
+            Some(info) if info.has_role("master") => Role::Primary,
+            Some(info) if info.has_role("slave") => Role::Replica,
+            _ => Role::Unknown,
         },
         state: state(&node.address, problems, "ok"),
         lag_bytes: None,
-        memory_bytes: number("used_memory"),
-        memory_limit_bytes: number("maxmemory").filter(|bytes| *bytes > 0),
-        disk_available_bytes: number("disk_available_bytes"),
-        version: info
-            .and_then(|info: &Info| info.get("idemd_version"))
-            .map(String::from),
+        memory_bytes: loaded.and_then(|info| info.used_memory),
+        memory_limit_bytes: loaded.and_then(|info| info.maxmemory).filter(|bytes| *bytes > 0),
+        disk_available_bytes: loaded.and_then(|info| info.disk_available_bytes),
+        version: info.and_then(|info| info.idemd_version.clone()),
     }
 }

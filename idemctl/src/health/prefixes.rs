@@ -11,16 +11,6 @@ use crate::survey::Info;
 const USED_PERCENT_MAX: u64 = 85;
 /// The server's name for the keys without a listed prefix.
 const OTHER_KEYS: &str = "*";
-const OUTCOMES: [&str; 8] = [
-    "acquired",
-    "replayed",
-    "pending",
-    "conflict",
-    "abandoned",
-    "limited",
-    "completed",
-    "aborted",
-];
 
 #[derive(Debug, Serialize)]
 pub(crate) struct PrefixRow {
@@ -46,20 +36,20 @@ pub(crate) struct Limit {
 }
 
 pub(super) fn rows(primary: &Info) -> Vec<PrefixRow> {
-    (0..)
-        .map_while(|index| primary.parts(&format!("idem_prefix{index}")))
-        .map(|parts| PrefixRow {
-            prefix: parts.get("name").unwrap_or_default().to_owned(),
-            pending: parts.number("pending_records"),
-            abandoned: parts.number("abandoned_records"),
-            memory_records: parts.number("memory_records"),
-            memory_bytes: parts.number("memory_bytes"),
-            limit: (parts.number("pending_limit") > 0).then(|| Limit {
-                used: parts.number("pending_operations"),
-                max: parts.number("pending_limit"),
+    primary
+        .prefixes()
+        .map(|prefix| PrefixRow {
+            prefix: prefix.name,
+            pending: prefix.pending_records,
+            abandoned: prefix.abandoned_records,
+            memory_records: prefix.memory_records,
+            memory_bytes: prefix.memory_bytes,
+            limit: (prefix.pending_limit > 0).then_some(Limit {
+                used: prefix.pending_operations,
+                max: prefix.pending_limit,
             }),
-            outcomes: OUTCOMES.map(|outcome| (outcome, parts.number(outcome))).into(),
-            written_bytes: parts.number("written_bytes"),
+            outcomes: prefix.outcomes,
+            written_bytes: prefix.written_bytes,
         })
         .collect()
 }

@@ -70,6 +70,7 @@ pub(crate) enum Kind {
     Syncing,
     Ttl,
     TwoOwners,
+    Unknown,
     Unreachable,
     Unreadable,
     UnsavedUsers,
@@ -88,6 +89,9 @@ pub(crate) struct Problem {
     pub(crate) next: String,
     /// Commands to copy.
     pub(crate) commands: Vec<String>,
+    /// The next step may promote a server, or put a directory aside.
+    #[serde(skip)]
+    pub(super) chooses_a_log: bool,
 }
 
 pub(super) fn problem(severity: Severity, kind: Kind, cause: impl Into<String>, next: &str) -> Problem {
@@ -98,6 +102,7 @@ pub(super) fn problem(severity: Severity, kind: Kind, cause: impl Into<String>, 
         cause: cause.into(),
         next: next.to_owned(),
         commands: Vec::new(),
+        chooses_a_log: false,
     }
 }
 
@@ -132,6 +137,7 @@ impl Problem {
                 | SeveralPrimaries
                 | ShardsUnknown
                 | Ttl
+                | Unknown
                 | UnsavedUsers
                 | Unverified
                 | Users

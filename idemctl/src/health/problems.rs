@@ -2,6 +2,7 @@
 //!
 //! The thresholds are those of `packaging/monitoring/alerts.yml`.
 
+use idem_cli::info::Replica;
 use idem_cli::text::now_ms;
 use idem_protocol::clock;
 
@@ -12,7 +13,7 @@ use super::pair::{self, LAG_MS_MAX};
 use super::problem::{Kind, Problem, problem};
 use super::resources::{of_health, of_resources};
 use crate::output::{counted, duration, shell_word};
-use crate::survey::{Failure, FailureKind, Info, Node, Replica, Survey, UnreachablePrimary};
+use crate::survey::{Failure, FailureKind, Info, Node, Survey, UnreachablePrimary};
 
 /// An abandoned operation without KEEP that has less time left is critical.
 const TIME_LEFT_MS_MIN: u64 = 3_600_000;
@@ -36,14 +37,17 @@ pub(super) fn find(survey: &Survey, arguments: &str) -> Vec<Problem> {
         }
     }
     super::empty::explain(survey, &mut problems);
+    super::full::explain(survey, &mut problems);
+    super::unknown::withhold_steps(&mut problems);
     problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
     problems
 }
 
 fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
+    let losses = super::lost::find(survey);
     let mut problems = match &survey.primaries()[..] {
-        [(node, primary)] => {
-            let mut problems = of_operations(&node.address, primary, arguments);
+        [(_, primary)] => {
+            let mut problems = of_operations(primary, !losses.is_empty(), arguments);
             problems.extend(super::prefixes::of_limits(primary, arguments));
             problems.extend(
                 primary
@@ -76,10 +80,11 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
                 "{} are all primaries, so an operation can run on each.",
                 addresses.join(" and ")
             );
-            let next = "Check that ADDR names one deployment. If it does, pause the workers, stop the old primary, and `walctl merge` its directory into the new one. See restore.md.";
+            let next = "Check that ADDR names one deployment. If it does, pause the workers, stop the old primary, and `walctl merge` its directory into the new one. See undo-a-deletion.md.";
             vec![problem(Critical, Kind::SeveralPrimaries, cause, next)]
         }
     };
+    problems.splice(..0, losses);
     if (1..3).contains(&survey.voters.len()) {
         let cause = format!(
             "The cluster has {}, so it survives no failure.",
@@ -125,11 +130,9 @@ fn of_other_replica(replica: Replica, survey: &Survey) -> Option<Problem> {
     })
 }
 
-fn of_operations(address: &str, primary: &Info, arguments: &str) -> Vec<Problem> {
-    let mut problems = super::lost::of_primary(address, primary);
-    problems.extend(of_abandoned(primary, !problems.is_empty(), arguments));
-    let expired = primary.number("idem_expired_pending_records");
-    if expired > 0 {
+fn of_operations(primary: &Info, may_lack_records: bool, arguments: &str) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(of_abandoned(primary, may_lack_records, arguments));
+    if let Some(expired @ 1..) = primary.idem_expired_pending_records {
         let cause = format!(
             "{} expired without a result since the primary's start.",
             counted(expired, "operation")
@@ -145,25 +148,27 @@ fn of_operations(address: &str, primary: &Info, arguments: &str) -> Vec<Problem>
 }
 
 fn of_abandoned(primary: &Info, may_lack_records: bool, arguments: &str) -> Option<Problem> {
-    let abandoned = Some(primary.number("idem_abandoned_records")).filter(|count| *count > 0)?;
+    let abandoned = primary.idem_abandoned_records.filter(|count| *count > 0)?;
     let mut cause = format!(
         "The hold of {} has ended without a result.",
         counted(abandoned, "operation")
     );
-    let mut next = "Ask the other system whether each one took effect, and resolve it.".to_owned();
-    let forgotten = primary.number("idem_forgotten_records");
-    if forgotten > 0 {
+    let mut next =
+        "Inspect each one, then ask the provider whether it took effect, and resolve it.".to_owned();
+    if let Some(forgotten @ 1..) = primary.idem_forgotten_records {
         cause += &format!(
             " For {forgotten} of them, the record of an earlier attempt may be lost, and that attempt may have completed."
         );
         if may_lack_records {
-            next = "First pause the workers, and run the `walctl merge` below, which brings lost records back. Then ask the other system whether each \
-                    remaining operation took effect, and resolve it.".to_owned();
+            next = "First pause the workers, and run the `walctl merge` of this report, which brings lost records back. Then inspect each remaining operation, \
+                    ask the provider whether it took effect, and resolve it.".to_owned();
         }
     }
-    let left_ms = Some(primary.number("idem_abandoned_nearest_deadline_ms"))
+    let left_ms = primary
+        .idem_abandoned_nearest_deadline_ms
         .filter(|deadline_ms| *deadline_ms > 0)
-        .map(|deadline_ms| deadline_ms.saturating_sub(primary.now_ms()));
+        .zip(primary.now_ms())
+        .map(|(deadline_ms, now_ms)| deadline_ms.saturating_sub(now_ms));
     match left_ms {
         Some(left_ms) => {
             cause += &format!(
@@ -270,7 +275,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
         ];
     }
     if let Some(name) = info
-        .cluster_name()
+        .own_cluster()
         .filter(|name| Some(*name) != survey.cluster.as_deref())
     {
         let cause = format!(
@@ -287,11 +292,13 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     let removal = of_removal(node, survey);
     let state = of_state(node, info, arguments);
     // A removed node with a working link is not catching up.
-    let is_waiting = removal.is_some() && info.get("master_link_error").is_none();
+    let is_waiting = removal.is_some() && info.master_link_error.is_none();
     let mut problems = Vec::from_iter(state.filter(|state| !(is_waiting && state.kind == Kind::Syncing)));
     let health = info
-        .get("cluster_health")
+        .cluster_health
+        .as_deref()
         .filter(|health| removal.is_none() || *health != "recovering");
+    problems.extend(super::unknown::of_node(info));
     problems.extend(removal);
     problems.extend(health.and_then(of_health));
     problems.extend(of_clock(node, survey));
@@ -314,22 +321,26 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
 }
 
 /// The value for a voter in a field of the primary's INFO that lists `address=value`.
-fn listed_by_primary<'a>(field: &str, node: &Node, survey: &'a Survey) -> Option<&'a str> {
+fn listed_by_primary<'a, T>(
+    field: fn(&Info) -> &Option<Vec<(String, T)>>,
+    node: &Node,
+    survey: &'a Survey,
+) -> Option<&'a T> {
     let &(_, primary) = survey.primaries().first()?;
     let address = &node.voter.as_ref()?.address;
-    let mut entries = primary.get(field)?.split(',');
-    entries.find_map(|entry| entry.strip_prefix(address)?.strip_prefix('='))
+    let mut entries = field(primary).iter().flatten();
+    entries.find_map(|(listed, value)| (listed == address).then_some(value))
 }
 
 /// A voter whose system clock differs from those of the majority. Without a majority, the clock of this machine decides.
 fn of_clock(node: &Node, survey: &Survey) -> Option<Problem> {
-    let listed_ms = |field: &str| listed_by_primary(field, node, survey)?.parse::<i64>().ok();
-    let (lead_ms, reference) = match listed_ms("cluster_wrong_clocks") {
+    let listed_ms = |field| listed_by_primary(field, node, survey).copied();
+    let (lead_ms, reference) = match listed_ms(|info| &info.cluster_wrong_clocks) {
         Some(lead_ms) => (lead_ms, "those of the other voters"),
         None => {
-            let cluster_ms = survey.primaries().first()?.1.now_ms();
+            let cluster_ms = survey.primaries().first()?.1.now_ms()?;
             let (wall_ms, own_ms) = (
-                cluster_ms.saturating_add_signed(listed_ms("cluster_disputed_clocks")?),
+                cluster_ms.saturating_add_signed(listed_ms(|info| &info.cluster_disputed_clocks)?),
                 now_ms(),
             );
             if !clock::differ(wall_ms, own_ms) {
@@ -354,7 +365,9 @@ fn of_clock(node: &Node, survey: &Survey) -> Option<Problem> {
 
 /// The reason why the primary keeps a running node out of the members. The node reports any other reason itself.
 fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
-    let (kind, cause, next) = match listed_by_primary("cluster_former_members", node, survey)? {
+    let (kind, cause, next) = match listed_by_primary(|info| &info.cluster_former_members, node, survey)?
+        .as_str()
+    {
         "slow" => (
             Kind::Slow,
             "Replies no longer wait for this node, because its acks were behind by member-lag-ms.",
@@ -367,7 +380,7 @@ fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
         ),
         _ => return None,
     };
-    let wait_ms = listed_by_primary("cluster_rejoin_waits", node, survey).and_then(|ms| ms.parse().ok());
+    let wait_ms = listed_by_primary(|info| &info.cluster_rejoin_waits, node, survey).copied();
     let cause = match wait_ms {
         Some(ms) => format!("{cause} It rejoins in {} if it keeps up.", duration(ms)),
         None => cause.to_owned(),
@@ -378,14 +391,14 @@ fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
 /// The problem that `cluster_state` names.
 fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
     let address = shell_word(&node.address);
-    Some(match info.get("cluster_state")? {
+    Some(match info.cluster_state.as_deref()? {
         "forming" => problem(
             Warning,
             Kind::Forming,
             "A listed node is missing or has another list, or the cluster has not added this node.",
             "Start all listed nodes with the same cluster-nodes and cluster-name, also after a restore. The node's log says what it waits for. A node at a new address needs `idemctl nodes add`.",
         ),
-        "electing" if info.is("cluster_waits_for_member", "1") => problem(
+        "electing" if info.cluster_waits_for_member == Some(true) => problem(
             Critical,
             Kind::Electing,
             "This member has restarted, and no other member has proven that its log is complete.",
@@ -401,7 +414,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
         "noreplicas" => problem(Warning, Kind::Noreplicas, "The primary reaches too few members, so it answers NOREPLICAS.", "Bring back another data node, or its network."),
         "paused" => problem(Warning, Kind::Paused, "The primary is in a switchover, and commands wait.", "Wait. A switchover ends within seconds."),
         "syncing" => {
-            let error = info.get("master_link_error").filter(|error| !error.is_empty());
+            let error = info.master_link_error.as_ref().filter(|error| !error.is_empty());
             let link = error.map(|error| format!(" Its link is down: {error}."));
             let cause = format!("The node is copying or catching up.{}", link.unwrap_or_default());
             problem(Warning, Kind::Syncing, cause, "Wait, and stop no other node meanwhile.")
@@ -411,7 +424,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
             Critical,
             Kind::Conflict,
             "Committed records of this node are missing from the cluster's history, so operations may run twice.",
-            "Stop the applications and this node, and keep every directory. `walctl merge DIR --to PRIMARY` copies its records into the cluster. See restore.md.",
+            "Stop the applications and this node, and keep every directory. `walctl merge DIR --to PRIMARY` copies its records into the cluster. See undo-a-deletion.md.",
         ),
         "removed" => problem(Warning, Kind::Removed, "The cluster has removed this node.", "Stop it. It can return only with an empty directory."),
         _ => return None,

@@ -3,7 +3,6 @@
 use idem_protocol::option_limits::{MAX_TTL_MS_MIN, MAXMEMORY_MIN};
 
 use super::Severity::{Critical, Notice, Warning};
-use super::prefixes;
 use super::problem::{Kind, Problem, problem};
 use crate::output::{duration, size};
 use crate::survey::Info;
@@ -13,6 +12,10 @@ const ACK_DELAY_MS_MAX: u64 = 200;
 const USED_PERCENT_MAX: u64 = 85;
 const BACKUP_AGE_MS_MAX: u64 = 300_000;
 const CERTIFICATE_MS_MIN: u64 = 14 * 86_400_000;
+
+/// A server that lacks space gives up its old log by itself, so no option frees any.
+pub(super) const ADD_SPACE: &str = "Grow the volume, or delete other programs' files. Keep the data directory, and delete no file in it. \
+    See \"The disk is full\" in runbook.md.";
 
 /// The problem that `cluster_health` names. `conflict` is also a state.
 pub(super) fn of_health(health: &str) -> Option<Problem> {
@@ -32,11 +35,7 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
             "The primary's syncs are slower than the acks of all other members.",
             "Check its disk. A healthy member becomes the primary.",
         ),
-        "full" => (
-            Kind::Full,
-            "The disk has no space for new operations.",
-            "Add space or lower wal-keep-bytes. See \"The disk is full\" in runbook.md.",
-        ),
+        "full" => (Kind::Full, "The disk has no space for new operations.", ADD_SPACE),
         "stopping" => (
             Kind::Stopping,
             "The node shuts down.",
@@ -63,57 +62,22 @@ pub(super) fn of_health(health: &str) -> Option<Problem> {
 }
 
 pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
-    let wait_ms = info
-        .number("wal_write_wait_ms")
-        .max(info.number("wal_space_wait_ms"));
+    let wait_ms = info.wal_write_wait_ms.max(info.wal_space_wait_ms);
     let faults = [
-        (info.is("aof_last_write_status", "err") || info.is("result_disk_full", "1")).then_some("full"),
-        (wait_ms > WRITE_WAIT_MS_MAX).then_some("stalled"),
-        (info.number("damaged_files") > 0).then_some("damaged"),
+        (has_failed(&info.aof_last_write_status) || info.result_disk_full == Some(true)).then_some("full"),
+        (wait_ms > Some(WRITE_WAIT_MS_MAX)).then_some("stalled"),
+        (info.damaged_files > Some(0)).then_some("damaged"),
     ];
     let mut problems = Vec::from_iter(faults.into_iter().flatten().filter_map(of_health));
-    let is_almost_full = |used: u64, total: u64| total > 0 && used / USED_PERCENT_MAX > total / 100;
-    let (used, limit) = (info.number("used_memory"), info.number("maxmemory"));
-    let is_tiny = (1..MAXMEMORY_MIN).contains(&limit);
-    if is_tiny || is_almost_full(used, limit) {
-        let mut cause = format!(
-            "The data uses {} of maxmemory, {}. At that limit, BEGIN gets OOM.",
-            size(used),
-            size(limit)
-        );
-        let rows = prefixes::rows(info)
-            .into_iter()
-            .filter(|row| row.memory_bytes > 0);
-        if let Some(row) = rows.max_by_key(|row| row.memory_bytes) {
-            cause += &format!(" The prefix '{}' uses {}.", row.prefix, size(row.memory_bytes));
-        }
-        let severity = if (is_tiny || used >= limit) && info.is_serving() {
-            Critical
-        } else {
-            Notice
-        };
-        problems.push(problem(
-            severity,
-            Kind::Memory,
-            cause,
-            "Raise maxmemory, or raise the container's limit and restart the server. Deleting records would let operations run twice.",
-        ));
-    }
+    problems.extend(of_memory(info));
     problems.extend(of_admission(info));
-    let (available, total) = (
-        info.number("disk_available_bytes"),
-        info.number("disk_size_bytes"),
-    );
-    if is_almost_full(total.saturating_sub(available), total) {
+    if let Some((available, total)) = info.disk_available_bytes.zip(info.disk_size_bytes)
+        && is_almost_full(total.saturating_sub(available), total)
+    {
         let cause = format!("The disk is more than {USED_PERCENT_MAX}% full.");
-        problems.push(problem(
-            Notice,
-            Kind::Disk,
-            cause,
-            "Add space or lower wal-keep-bytes.",
-        ));
+        problems.push(problem(Notice, Kind::Disk, cause, ADD_SPACE));
     }
-    if info.is("rdb_last_bgsave_status", "err") {
+    if has_failed(&info.rdb_last_bgsave_status) {
         let cause = "The last snapshot has failed, so the log keeps growing.";
         problems.push(problem(
             Warning,
@@ -122,7 +86,7 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
             "Fix the cause that the node's log names, and send BGSAVE.",
         ));
     }
-    if info.is_serving() && info.number("cluster_ack_delay_ms") > ACK_DELAY_MS_MAX {
+    if info.is_serving() && info.cluster_ack_delay_ms > Some(ACK_DELAY_MS_MAX) {
         let cause = format!(
             "A member takes more than {ACK_DELAY_MS_MAX} ms to acknowledge, and every reply waits for it."
         );
@@ -134,15 +98,17 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
         );
         problems.push(slow);
     }
-    // A node that has never fed a backup reports -1, which is no number here.
-    let backup_age_ms = info.number("backup_age_ms");
-    if info.is_serving() && backup_age_ms > BACKUP_AGE_MS_MAX {
+    if let Some(Some(backup_age_ms)) = info.backup_age_ms
+        && info.is_serving()
+        && backup_age_ms > BACKUP_AGE_MS_MAX
+    {
         let cause = format!("No backup has been current for {}.", duration(backup_age_ms));
         let next = "Read the log of walctl fetch, and start it again. It stops by itself if the server runs on a wrong or an old volume.";
         problems.push(problem(Notice, Kind::Backup, cause, next));
     }
-    let expiry_ms = info.number("tls_cert_expiry_time").saturating_mul(1000);
-    if expiry_ms > 0 && expiry_ms < info.now_ms() + CERTIFICATE_MS_MIN {
+    if let Some((expiry_seconds, now_ms)) = info.tls_cert_expiry_time.zip(info.now_ms())
+        && expiry_seconds.saturating_mul(1000) < now_ms + CERTIFICATE_MS_MIN
+    {
         let cause = "The node's certificate expires within 14 days.";
         problems.push(problem(
             Notice,
@@ -154,12 +120,51 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
     problems
 }
 
+fn has_failed(status: &Option<String>) -> bool {
+    status.as_deref() == Some("err")
+}
+
+fn is_almost_full(used: u64, total: u64) -> bool {
+    total > 0 && used / USED_PERCENT_MAX > total / 100
+}
+
+fn of_memory(info: &Info) -> Option<Problem> {
+    let (used, limit) = (info.used_memory?, info.maxmemory?);
+    let is_tiny = (1..MAXMEMORY_MIN).contains(&limit);
+    if !is_tiny && !is_almost_full(used, limit) {
+        return None;
+    }
+    let mut cause = format!(
+        "The data uses {} of maxmemory, {}. At that limit, BEGIN gets OOM.",
+        size(used),
+        size(limit)
+    );
+    let prefixes = info.prefixes().filter(|prefix| prefix.memory_bytes > 0);
+    if let Some(prefix) = prefixes.max_by_key(|prefix| prefix.memory_bytes) {
+        cause += &format!(
+            " The prefix '{}' uses {}.",
+            prefix.name,
+            size(prefix.memory_bytes)
+        );
+    }
+    let severity = if (is_tiny || used >= limit) && info.is_serving() {
+        Critical
+    } else {
+        Notice
+    };
+    Some(problem(
+        severity,
+        Kind::Memory,
+        cause,
+        "Raise maxmemory, or raise the container's limit and restart the server. Deleting records would let operations run twice.",
+    ))
+}
+
 /// The settings that keep clients from a primary. On a replica, they wait for the next failover.
 fn of_admission(info: &Info) -> Vec<Problem> {
     let mut problems = Vec::new();
     let severity = if info.is_serving() { Critical } else { Warning };
-    let pause_ms = info.number("paused_timeout_milliseconds");
-    if pause_ms > 0 {
+    if let Some(pause_ms @ 1..) = info.paused_timeout_milliseconds {
         let cause = format!(
             "CLIENT PAUSE holds back all writes for another {}.",
             duration(pause_ms)
@@ -171,8 +176,9 @@ fn of_admission(info: &Info) -> Vec<Problem> {
             "Send CLIENT UNPAUSE, unless a failover tool has set the pause.",
         ));
     }
-    let (clients, limit) = (info.number("connected_clients"), info.number("maxclients"));
-    if limit > 0 && clients >= limit {
+    if let Some(limit @ 1..) = info.maxclients
+        && info.connected_clients >= Some(limit)
+    {
         let cause = format!("All {limit} connections are taken, so the node admits only operators.");
         problems.push(problem(
             severity,
@@ -181,8 +187,7 @@ fn of_admission(info: &Info) -> Vec<Problem> {
             "Close idle clients with CLIENT KILL, or raise maxclients with CONFIG SET.",
         ));
     }
-    let ttl_ms = info.number("data_option_idem-max-ttl-ms");
-    if (1..MAX_TTL_MS_MIN).contains(&ttl_ms) {
+    if let Some(ttl_ms @ 1..MAX_TTL_MS_MIN) = info.data_option("idem-max-ttl-ms") {
         let cause = format!("BEGIN gets an error for every TTL above {ttl_ms} milliseconds.");
         problems.push(problem(
             severity,

@@ -53,11 +53,7 @@ impl Status {
         let surveys = join_all(others.map(async |(id, entry)| {
             let mut shard = deployment.of_shard(addresses(entry));
             // An empty shard can have the address of a dead one.
-            let is_own = |survey: &Survey| {
-                survey
-                    .answering()
-                    .any(|(_, info)| info.is("shard_id", &id.to_string()))
-            };
+            let is_own = |survey: &Survey| survey.answering().any(|(_, info)| info.shard_id == Some(id));
             let survey = shard.survey().await.and_then(|survey| match is_own(&survey) {
                 true => Ok((Status::of(&survey, &shard.arguments(&survey)), survey)),
                 false => Err(Unreachable(Vec::new())),
@@ -158,6 +154,10 @@ impl Status {
         self.horizon = horizons.min_by_key(|horizon| horizon.age_ms);
         let horizons = self.horizon_to_explain.take().into_iter();
         self.horizon_to_explain = Horizon::to_explain(horizons.chain(other.horizon_to_explain));
+        // A sum without this shard's figures would look complete.
+        if other.primary.is_some() && other.operations.is_none() {
+            self.operations = None;
+        }
         if let (Some(sum), Some(more)) = (&mut self.operations, other.operations) {
             sum.records += more.records;
             sum.pending += more.pending;

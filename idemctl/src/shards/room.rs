@@ -22,12 +22,13 @@ const DISK_PER_MEMORY_BYTE: u64 = 4;
 pub(crate) async fn check(deployment: &Deployment, roster: &Roster, moves: &[Planned]) -> Result<()> {
     let mut needs = BTreeMap::<ShardId, (u64, u64)>::new();
     for source in roster.answering() {
-        let Some(info) = info(deployment, &source.dialed).await else {
+        let Some((memory, disk)) = info(deployment, &source.dialed).await.as_ref().and_then(size) else {
+            note(format!(
+                "the size of {} is unknown, so its keys may not fit on their target",
+                source.dialed
+            ));
             continue;
         };
-        let resident = info.number("results_in_memory_bytes");
-        let memory = info.number("used_memory_dataset").saturating_sub(resident);
-        let disk = info.number("results_on_disk_bytes") + resident + DISK_PER_MEMORY_BYTE * memory;
         for planned in moves
             .iter()
             .filter(|planned| planned.source == source.shard && source.keys > 0)
@@ -41,23 +42,21 @@ pub(crate) async fn check(deployment: &Deployment, roster: &Roster, moves: &[Pla
         let nodes = addresses(&roster.layout.shards[&target]);
         let infos = join_all(nodes.iter().map(|address| info(deployment, address))).await;
         for (address, info) in nodes.iter().zip(infos) {
-            if info.is_none() {
+            let Some(info) = info else {
                 note(format!(
                     "{address} does not answer, so the keys may not fit there when it returns"
                 ));
-            }
-            for (need, field, what, cure) in [
+                continue;
+            };
+            for (need, room, what, cure) in [
                 (
                     memory,
-                    "shard_memory_room_bytes",
+                    info.shard_memory_room_bytes,
                     "memory",
                     "raise its maxmemory or its container's limit",
                 ),
-                (disk, "shard_disk_room_bytes", "disk", "free space there"),
+                (disk, info.shard_disk_room_bytes, "disk", "free space there"),
             ] {
-                let room = info
-                    .as_ref()
-                    .and_then(|info| info.get(field)?.parse::<u64>().ok());
                 if let Some(room) = room.filter(|room| *room < need) {
                     return Err(Error::unresolved(format!(
                         "{address} would receive about {} for its {what}, and has room for {}; nothing was moved. \
@@ -71,6 +70,16 @@ pub(crate) async fn check(deployment: &Deployment, roster: &Roster, moves: &[Pla
         }
     }
     Ok(())
+}
+
+/// The memory and the disk space that all keys of a shard need on a target.
+fn size(info: &Info) -> Option<(u64, u64)> {
+    let resident = info.results_in_memory_bytes?;
+    let memory = info.used_memory_dataset?.saturating_sub(resident);
+    Some((
+        memory,
+        info.results_on_disk_bytes? + resident + DISK_PER_MEMORY_BYTE * memory,
+    ))
 }
 
 async fn info(deployment: &Deployment, address: &str) -> Option<Info> {

@@ -9,7 +9,7 @@ use std::fmt;
 use idem_client::internal::is_at_maxclients;
 use idem_client::redis::RedisError;
 
-pub(crate) use self::info::{Info, Replica, Voter};
+pub(crate) use self::info::{Info, Voter};
 pub(crate) use self::take::take;
 use crate::dialer::{describe, is_denied};
 use crate::exit::{Error, Result};
@@ -167,21 +167,24 @@ impl Survey {
                 .filter_map(|answer| Some((answer.info.as_ref().ok()?, &answer.voters)))
         };
         let cluster = answered()
-            .find_map(|(info, _)| info.cluster_name())
+            .find_map(|(info, _)| info.own_cluster())
             .map(String::from);
         let views = answered()
-            .filter(|(info, voters)| !voters.is_empty() && info.cluster_name() == cluster.as_deref());
-        let best = views.max_by_key(|(info, _)| (info.number("cluster_version"), info.is_serving()));
+            .filter(|(info, voters)| !voters.is_empty() && info.own_cluster() == cluster.as_deref());
+        let best = views.max_by_key(|(info, _)| (info.cluster_version, info.is_serving()));
         // A node that is forming lists only itself.
         let voters = best
-            .filter(|(info, _)| info.number("cluster_epoch") > 0)
+            .filter(|(info, _)| info.cluster_epoch > Some(0))
             .map(|(_, voters)| voters.clone());
         let voters = voters.unwrap_or_default();
 
         let mut nodes = Vec::<Node>::new();
         let mut processes = BTreeSet::new();
         for Answer { address, info, .. } in answers {
-            let id = info.as_ref().ok().and_then(|info| info.get("cluster_node_id"));
+            let id = info
+                .as_ref()
+                .ok()
+                .and_then(|info| info.cluster_node_id.as_deref());
             let by_id = voters.iter().find(|voter| Some(&*voter.id) == id);
             // A replaced node shares its address with its successor for a short time.
             let by_address = voters
@@ -191,7 +194,7 @@ impl Survey {
             let voter = by_id.or(by_address).cloned();
             let is_listed = match &info {
                 // Two addresses can lead to one process.
-                Ok(info) => processes.insert(info.get("run_id").map(String::from)),
+                Ok(info) => info.run_id.clone().is_none_or(|id| processes.insert(id)),
                 // A cluster does not miss a node that it has removed.
                 Err(failure) => voter.is_some() || voters.is_empty() || failure.kind == FailureKind::Foreign,
             };
@@ -232,7 +235,7 @@ impl Survey {
         let nodes = self.primary().into_iter().chain(self.answering());
         let mut nodes = nodes.filter(|(node, _)| !node.voter.as_ref().is_some_and(|voter| voter.is_witness));
         nodes
-            .find(|(_, info)| info.get("shard_id").is_some())
+            .find(|(_, info)| info.shard_id.is_some())
             .map(|(node, _)| &*node.dialed)
     }
 
@@ -242,8 +245,8 @@ impl Survey {
         let is_replaced = |old: &Info| {
             serving().any(|(_, new)| {
                 old.is_cluster_node()
-                    && new.get("master_replid") == old.get("master_replid")
-                    && new.number("cluster_epoch") > old.number("cluster_epoch")
+                    && new.master_replid == old.master_replid
+                    && new.cluster_epoch > old.cluster_epoch
             })
         };
         serving().filter(|(_, info)| !is_replaced(info)).collect()

@@ -58,7 +58,7 @@ fn is_listed_by_mistake(address: &str, info: &Info, earlier: &[Answer]) -> bool 
     let mut earlier = earlier.iter().filter_map(|answer| answer.info.as_ref().ok());
     let lister = earlier.find(|other| other.listed_nodes().any(|listed| listed == address));
     // A loading node has no cluster-name yet, and takes no command.
-    !info.is_loading() && lister.is_some_and(|lister| lister.cluster_name() != info.cluster_name())
+    !info.is_loading() && lister.is_some_and(|lister| lister.own_cluster() != info.own_cluster())
 }
 
 /// Asks again the nodes that have answered.
@@ -73,9 +73,9 @@ async fn refresh(dialer: &Dialer, identity: &Identity, answers: &mut [Answer]) {
 }
 
 fn to_answer(identity: &Identity, address: String, reply: RedisResult<(Info, Vec<Voter>)>) -> Answer {
-    let reply = reply.and_then(|reply| identity.admit(reply.0.deployment()).map(|()| reply));
+    let reply = reply.and_then(|reply| identity.admit(reply.0.deployment_id).map(|()| reply));
     let (info, voters) = match reply {
-        Ok((info, voters)) if info.is("server_name", "idemd") => (Ok(info), voters),
+        Ok((info, voters)) if info.is_idemd() => (Ok(info), voters),
         Ok(_) => {
             let failure = Failure {
                 kind: FailureKind::Unverified,
@@ -112,7 +112,7 @@ async fn ask(dialer: &Dialer, address: String) -> RedisResult<(Info, Vec<Voter>)
 ///
 /// Returns the survey of one shard, preferably a serving one. [`Survey::other_shards`] has the rest.
 fn by_shard(answers: Vec<Answer>) -> Survey {
-    let shard = |answer: &Answer| answer.info.as_ref().ok()?.get("shard_id").map(String::from);
+    let shard = |answer: &Answer| answer.info.as_ref().ok()?.shard_id;
     let mut groups = Vec::<Vec<usize>>::new();
     let is_placed = |groups: &[Vec<usize>], index| groups.iter().flatten().any(|placed| *placed == index);
     for (index, first) in answers.iter().enumerate() {
@@ -138,7 +138,7 @@ fn by_shard(answers: Vec<Answer>) -> Survey {
     surveys.sort_by_key(|survey| {
         survey
             .primary()
-            .is_none_or(|(_, info)| info.number("shard_slots") == 0)
+            .is_none_or(|(_, info)| info.shard_slots < Some(1))
     });
     let first = surveys.remove(0);
     Survey {

@@ -20,6 +20,20 @@ fn wait_for_problem(node: &Node, text: &str) {
 }
 
 #[test]
+fn the_cron_job_of_the_guide_fails_after_a_deletion_and_a_flush_outlasts_a_restart() {
+    for command in ["DEL k", "EXPIRE k 100", "FLUSHALL"] {
+        let mut node = Node::primary(options());
+        node.ask("IDEM k BEGIN f o 600000");
+        check(&idemctl(&node, "status ADDR --nodes-only"), 0, "healthy");
+        node.ask(command);
+        if command == "FLUSHALL" {
+            node.kill_and_start();
+        }
+        check(&idemctl(&node, "status ADDR --nodes-only"), 2, "critical: lost");
+    }
+}
+
+#[test]
 fn each_setting_that_stops_begin_is_critical() {
     let node = Node::primary(options());
     let mut open = node.client();

@@ -12,6 +12,7 @@ use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 
 use crate::cluster::support::REMOVALS_ONLY;
+use crate::replication::fixture::Report;
 
 const DISK_BYTES: usize = 48 << 20;
 
@@ -145,6 +146,7 @@ fn full_disks_on_both_members_refuse_begin_before_complete() {
         cluster[0].ask("SET k v").starts_with("-MISCONF")
     });
     assert!(cluster[0].ask("IDEM b BEGIN f o 1000").starts_with("-MISCONF"));
+    Report::of([&cluster[0]]).assert_only_full(&[&cluster[1], &cluster[2]]);
     let reply = client.call(&[b"IDEM", b"a", b"COMPLETE", b"f", b"o", &vec![0; 4 << 20]]);
     assert_eq!(reply.unwrap().as_int(), Some(1));
     fs::remove_file(disks[0].host_path().join("filler")).unwrap();

@@ -10,7 +10,7 @@ mod cuts;
 mod databases;
 mod epochs;
 mod fetch;
-mod fixture;
+pub(crate) mod fixture;
 mod kills;
 mod lasting_pair;
 mod loading;

@@ -10,7 +10,7 @@ use crate::cluster::{change, cluster_with_primary, one_cluster};
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Exit, Result};
 use crate::health::between_nodes;
-use crate::output::{Output, note};
+use crate::output::{Output, note, or_unknown};
 use crate::survey::Survey;
 
 const HELP: &str = "\
@@ -87,7 +87,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         let primary = survey
             .primary()
             .filter(|(node, info)| is_new(&node.address) && info.is_working());
-        let primary = primary.map(|(node, info)| (node.address.clone(), info.number("cluster_epoch")));
+        let primary = primary.map(|(node, info)| (node.address.clone(), info.cluster_epoch));
         primary.ok_or_else(|| {
             Error::unresolved("the failover has not finished; `idemctl status` shows the nodes")
         })
@@ -97,7 +97,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         .await?;
     out.print(
         &json!({ "primary": primary, "epoch": epoch }),
-        format!("{primary} is the primary of epoch {epoch}"),
+        format!("{primary} is the primary of epoch {}", or_unknown(epoch)),
     )?;
     Ok(Exit::Fine)
 }
@@ -122,7 +122,7 @@ async fn is_outside_cluster(deployment: &mut Deployment) -> Result<bool> {
 /// The shown and the dialed address of the member that `--force` applies to.
 fn waiting_member(survey: &Survey, wanted: Option<&str>) -> Result<(String, String)> {
     let waiting = survey.answering().filter(|(node, info)| {
-        info.is("cluster_waits_for_member", "1") && wanted.is_none_or(|wanted| wanted == node.address)
+        info.cluster_waits_for_member == Some(true) && wanted.is_none_or(|wanted| wanted == node.address)
     });
     match waiting.collect::<Vec<_>>()[..] {
         [(node, _)] if survey.primaries().is_empty() => Ok((node.address.clone(), node.dialed.clone())),

@@ -54,7 +54,7 @@ use crate::deployment::Deployment;
 use crate::dialer::{describe, is_denied, is_refused, normalize};
 use crate::exit::{Error, Exit, Result};
 use crate::health::discovery_obstacle;
-use crate::output::{Output, note};
+use crate::output::{Output, note, or_unknown};
 use crate::survey::Info;
 
 /// If idemctl dies during the pause, A's writes wait this long.
@@ -85,17 +85,17 @@ pub(super) async fn switch(deployment: &mut Deployment, to: &str, out: Output) -
         }
         promote(deployment, old, &mut new).await?;
     }
-    let epoch = new.info.number("wal_epoch");
+    let epoch = new.info.wal_epoch;
     out.print(
         &json!({ "primary": to, "epoch": epoch }),
-        format!("{to} is the primary of epoch {epoch}"),
+        format!("{to} is the primary of epoch {}", or_unknown(epoch)),
     )?;
-    if new.info.get("cluster_name").is_none() {
+    if new.info.cluster_name.is_none() {
         note(format!(
             "{to} does not name itself as the primary to clients, so give them its address"
         ));
     }
-    if new.info.is("replicaof_is_set", "1") {
+    if new.info.replicaof_is_set == Some(true) {
         note(format!(
             "{to} was started with replicaof, so its next start would be refused; {SEE_STATUS}"
         ));
@@ -110,7 +110,7 @@ pub(super) async fn switch(deployment: &mut Deployment, to: &str, out: Output) -
 /// A switch cannot mend two primaries, and its success would hide them.
 async fn require_no_other_primary(deployment: &mut Deployment, expected: &Server) -> Result<()> {
     let survey = deployment.reach().await?;
-    let is_other = |info: &Info| info.get("run_id") != expected.info.get("run_id");
+    let is_other = |info: &Info| info.run_id.is_none() || info.run_id != expected.info.run_id;
     match survey.primaries().into_iter().find(|(_, info)| is_other(info)) {
         None => Ok(()),
         Some((other, _)) => Err(Error::unresolved(format!(
@@ -122,10 +122,10 @@ async fn require_no_other_primary(deployment: &mut Deployment, expected: &Server
 
 /// Finds the reasons for which the pair would not serve after step 2, while A still serves, and waits until B is close behind.
 async fn check_successor(deployment: &Deployment, old: &Server, new: &mut Server) -> Result<()> {
-    let end = old.info.number("wal_lsn");
+    let end = old.info.wal_lsn;
     let has_caught_up = |info: &Info| {
         follows(info)?;
-        match info.number("wal_synced_lsn") >= end {
+        match end.is_some() && info.wal_synced_lsn >= end {
             true => Ok(()),
             false => Err("is behind its primary".to_owned()),
         }
@@ -145,7 +145,7 @@ async fn check_successor(deployment: &Deployment, old: &Server, new: &mut Server
             new.address
         )));
     }
-    if new.info.is("primaryauth_is_set", "1") && old.info.is("primaryauth_is_set", "0") {
+    if new.info.primaryauth_is_set == Some(true) && old.info.primaryauth_is_set == Some(false) {
         return Err(Error::unresolved(format!(
             "{} has no primaryauth, so it could not follow its successor; nothing was changed",
             old.address
@@ -234,7 +234,7 @@ async fn promote(deployment: &Deployment, old: &mut Server, new: &mut Server) ->
 
 /// The proof for step 4. The error continues a sentence about A.
 fn final_position<'a>(old: &'a Info, new: &Info, to: &str) -> std::result::Result<&'a str, String> {
-    let (Some(successor), Some(position)) = (old.upstream(), old.get("wal_position")) else {
+    let (Some(successor), Some(position)) = (old.upstream(), old.wal_position.as_deref()) else {
         return Err("is not demoted; run the command again".to_owned());
     };
     if successor != to {
@@ -245,7 +245,7 @@ fn final_position<'a>(old: &'a Info, new: &Info, to: &str) -> std::result::Resul
         Err(format!(
             "was not the last primary; pass --to with its address to finish a switch to it, or else {SEE_STATUS}"
         ))
-    } else if new.get("wal_position") != Some(position) {
+    } else if new.wal_position.as_deref() != Some(position) {
         Err(format!(
             "has another log, so a promotion could lose writes; {SEE_STATUS}"
         ))
@@ -255,13 +255,13 @@ fn final_position<'a>(old: &'a Info, new: &Info, to: &str) -> std::result::Resul
 }
 
 fn synced_position(info: &Info) -> Option<&str> {
-    info.get("wal_position")
-        .filter(|_| !info.is_loading() && info.number("wal_synced_lsn") == info.number("wal_lsn"))
+    let is_synced = !info.is_loading() && info.wal_synced_lsn? == info.wal_lsn?;
+    info.wal_position.as_deref().filter(|_| is_synced)
 }
 
 fn follows(replica: &Info) -> std::result::Result<(), String> {
-    match replica.get("master_link_error") {
-        _ if replica.is("master_link_status", "up") => Ok(()),
+    match replica.master_link_error.as_deref() {
+        _ if replica.is_linked() => Ok(()),
         None | Some("") => Err("has no link to its primary yet".to_owned()),
         Some(reason) => Err(format!("does not follow its primary: {reason}")),
     }
@@ -269,7 +269,8 @@ fn follows(replica: &Info) -> std::result::Result<(), String> {
 
 /// With `sync-replicas 1`, the new primary accepts commands from then on. Further replicas need the operator.
 fn counts_a_replica(primary: &Info) -> std::result::Result<(), String> {
-    match primary.number("sync_replicas_missing") < primary.number("sync_replicas").max(1) {
+    let counts = primary.sync_replicas_missing.zip(primary.sync_replicas);
+    match counts.is_some_and(|(missing, required)| missing < required.max(1)) {
         true => Ok(()),
         false => Err("has no ack from the old primary yet, so it answers NOREPLICAS".to_owned()),
     }
@@ -306,7 +307,7 @@ impl Server {
                 "{address} is a cluster node, and ADDR is not; correct ADDR or --to"
             )));
         }
-        if !info.is("server_name", "idemd") {
+        if !info.is_idemd() {
             return Err(Error::new(format!("{address} is not idemd; check the address")));
         }
         let mut server = Server {

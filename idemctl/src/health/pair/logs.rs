@@ -4,7 +4,7 @@
 //! epochs, so a comparison can fail. Each answer then errs towards a merge, which costs time but loses nothing.
 
 use idem_protocol::wal::{EpochReason, Record};
-use idem_protocol::{Epoch, NodeId};
+use idem_protocol::{Epoch, Lsn, NodeId};
 
 use super::steps::OldLog;
 use crate::survey::{Info, Node};
@@ -24,54 +24,54 @@ impl<'a> Server<'a> {
 
     /// Whether this replica has found that a primary of its own deployment lacks some of its records.
     pub(super) fn is_ahead(self) -> bool {
-        self.info.is("replica_is_ahead", "1") && !self.info.is("primary_has_other_log", "1")
+        self.info.replica_is_ahead == Some(true) && self.info.primary_has_other_log == Some(false)
     }
 
     /// Whether this primary answers NOREPLICAS.
     pub(super) fn lacks_replicas(self) -> bool {
-        self.info.number("sync_replicas_missing") > 0
+        self.info.sync_replicas_missing > Some(0)
     }
 
     /// The recent epochs, the oldest first, each with the lsn of its end.
-    fn epochs(self) -> Vec<(&'a str, u64)> {
-        let entries = self.info.list("wal_epoch_ends");
-        let parse = |entry: &'a str| {
-            let (epoch, end) = entry.split_once('=')?;
-            Some((epoch, end.parse().ok()?))
-        };
-        entries.filter_map(parse).collect()
+    fn epochs(self) -> &'a [(Epoch, Lsn)] {
+        self.info.wal_epoch_ends.as_deref().unwrap_or_default()
     }
 
-    fn end_of(self, epoch: &str) -> Option<u64> {
-        let found = self.epochs().into_iter().find(|(own, _)| *own == epoch);
-        found.map(|(_, end)| end)
+    fn end_of(self, epoch: Epoch) -> Option<Lsn> {
+        let found = self.epochs().iter().find(|(own, _)| *own == epoch);
+        found.map(|(_, end)| *end)
     }
 
     /// The epoch of the log's last promotion or planned switch.
-    fn last_promotion(self) -> Option<&'a str> {
-        self.info.list("wal_promotions").next()
+    fn last_promotion(self) -> Option<Epoch> {
+        self.info.wal_promotions.as_ref()?.first().copied()
     }
 
     /// Orders servers by their last promotion. Their present epochs do not show which log is old, because each start begins one.
     pub(super) fn promotion_number(self) -> Option<u64> {
-        self.last_promotion()?.split_once('/')?.0.parse().ok()
+        Some(self.last_promotion()?.number)
     }
 
     /// Whether this log has a promotion that `other` lacks. A log that has the last promotion also has all earlier ones.
     pub(super) fn was_promoted_after(self, other: Server<'_>) -> bool {
-        self.last_promotion()
-            .is_some_and(|last| other.info.list("wal_promotions").all(|epoch| epoch != last))
+        self.last_promotion().is_some_and(|last| {
+            other
+                .info
+                .wal_promotions
+                .as_ref()
+                .is_some_and(|others| !others.contains(&last))
+        })
     }
 
     /// Whether this primary has had no replica since its promotion, and has not restarted.
     pub(super) fn was_just_promoted(self) -> bool {
         let present = self.epochs().last().map(|(epoch, _)| *epoch);
-        present.is_some() && present == self.last_promotion() && self.info.is("has_had_replica", "0")
+        present.is_some() && present == self.last_promotion() && self.info.has_had_replica == Some(false)
     }
 
     /// Whether this log has every record of the replica `other`.
     pub(super) fn contains(self, other: Server<'_>) -> bool {
-        let has = |(epoch, end): &(&str, u64)| self.end_of(epoch).is_some_and(|own| own >= *end);
+        let has = |(epoch, end): &(Epoch, Lsn)| self.end_of(*epoch).is_some_and(|own| own >= *end);
         // The epochs do not show that a reverted primary's log differs within one epoch. Only its replicas have seen that.
         (self.is_ahead() || !other.is_ahead()) && other.epochs().last().is_some_and(has)
     }
@@ -86,11 +86,12 @@ impl<'a> Server<'a> {
             .iter()
             .rev()
             .enumerate()
-            .find_map(|(later, (epoch, end))| Some((later, other.end_of(epoch)?.min(*end))));
+            .find_map(|(later, (epoch, end))| Some((later, other.end_of(*epoch)?.min(*end))));
         let (Some((later_epochs, common_end)), Some((_, end))) = (common, epochs.last()) else {
             return OldLog::Merged;
         };
-        let has_only_started = end.saturating_sub(common_end) <= later_epochs as u64 * start_bytes();
+        let has_only_started =
+            end.get().saturating_sub(common_end.get()) <= later_epochs as u64 * start_bytes();
         match later_epochs > 0 && has_only_started && self.lacks_replicas() {
             true => OldLog::Unneeded,
             false => OldLog::Merged,

@@ -27,7 +27,7 @@ pub(super) const LAG_MS_MAX: u64 = 5000;
 /// The next step if a replica and its primary belong to different deployments. idemctl reads only one of them.
 pub(super) const OTHER_LOG_ADVICE: &str = "If these servers are a pair, one has begun a new log on an empty directory, or \
     follows a wrong address. Run status with each address alone, to see which server lacks your records. Pause the workers, stop \
-    that server, and run status again. If it has served clients, merge its directory as in \"A wrong volume\" in restore.md. \
+    that server, and run status again. If it has served clients, merge its directory as in \"A wrong volume\" in undo-a-deletion.md. \
     Restart the clients that have started meanwhile, because they have pinned its id. \
     Start the other server empty only if you have restored its primary on purpose.";
 
@@ -45,9 +45,8 @@ fn primary_elsewhere<'a>(replica: &Info, survey: &'a Survey) -> Option<Server<'a
 /// The problems that only a primary reports.
 pub(super) fn of_primary(primary: (&Node, &Info), survey: &Survey) -> Vec<Problem> {
     let (node, info) = primary;
-    let required = info.number("sync_replicas");
     let mut problems = Vec::new();
-    if let missing @ 1.. = info.number("sync_replicas_missing") {
+    if let (Some(missing @ 1..), Some(required)) = (info.sync_replicas_missing, info.sync_replicas) {
         let cause = format!(
             "The primary needs {} more for sync-replicas {required}, so it answers NOREPLICAS.",
             counted(missing, "replica"),
@@ -65,7 +64,9 @@ pub(super) fn of_primary(primary: (&Node, &Info), survey: &Survey) -> Vec<Proble
         problems.push(problem(Critical, Kind::Noreplicas, cause, next));
     }
     let following = info.replicas().count() as u64;
-    if required > 0 && following > required {
+    if let Some(required @ 1..) = info.sync_replicas
+        && following > required
+    {
         let cause = format!(
             "{following} replicas follow this primary, but sync-replicas is {required}. Any one of them can lack records that \
              clients have seen, and one that is not promoted keeps an old primary in service."
@@ -75,10 +76,7 @@ pub(super) fn of_primary(primary: (&Node, &Info), survey: &Survey) -> Vec<Proble
         );
         problems.push(problem(Warning, Kind::ExtraReplica, cause, &next));
     }
-    for (replica, copy) in info
-        .list("replica_copies_refused")
-        .filter_map(|pair| pair.split_once('='))
-    {
+    for (replica, copy) in info.replica_copies_refused.iter().flatten() {
         let cause = format!(
             "The replicas {replica} and {copy} have the same id, so one directory is a copy of the other. The primary refuses \
              {copy}, which therefore lacks records that clients have seen."
@@ -86,15 +84,7 @@ pub(super) fn of_primary(primary: (&Node, &Info), survey: &Survey) -> Vec<Proble
         let next = "Stop one of the two for good, and promote neither until status is healthy.";
         problems.push(problem(Critical, Kind::SameId, cause, next));
     }
-    if info.is("sync_replicas_lack_space", "1") {
-        problems.push(problem(
-            Critical,
-            Kind::Full,
-            "The disk of a replica is nearly full, so the primary refuses new operations. Running ones can still complete.",
-            "Free or add space on that replica, and keep its directory.",
-        ));
-    }
-    if info.is("replicaof_is_set", "1") {
+    if info.replicaof_is_set == Some(true) {
         problems.push(problem(
             Warning,
             Kind::Replicaof,
@@ -128,14 +118,14 @@ pub(super) fn of_replica(replica: (&Node, &Info), survey: &Survey) -> Option<Pro
     let replica = Server::new(replica);
     let info = replica.info;
     let upstream = info.upstream()?;
-    let Some(error) = info.get("master_link_error") else {
+    let Some(error) = &info.master_link_error else {
         return of_lag(info);
     };
     let is_upstream_silent = survey
         .nodes
         .iter()
         .any(|node| node.address == upstream && node.is_silent());
-    if info.is("primary_has_other_log", "1") && !is_upstream_silent {
+    if info.primary_has_other_log == Some(true) && !is_upstream_silent {
         let cause = format!(
             "The replica is ahead of its primary {upstream}, which has another log and none of its records. \
              The replica keeps its data, serves reads, and does not follow."
@@ -144,7 +134,7 @@ pub(super) fn of_replica(replica: (&Node, &Info), survey: &Survey) -> Option<Pro
     }
     let mut cause = format!("The replica does not follow {upstream}: {error}.");
     let steps = Steps::default();
-    let steps = match (survey.primary().map(Server::new), info.get("master_link_refusal")) {
+    let steps = match (survey.primary().map(Server::new), info.refusal()) {
         (None, _) => steps.say(FOLLOW_OTHER_STEPS),
         _ if let Some(primary) = primary_elsewhere(info, survey) => steps
             .send_address(replica.address, primary.address)
@@ -163,7 +153,7 @@ pub(super) fn of_replica(replica: (&Node, &Info), survey: &Survey) -> Option<Pro
 }
 
 fn of_lag(replica: &Info) -> Option<Problem> {
-    let lag_ms = replica.number("replica_lag_ms");
+    let lag_ms = replica.replica_lag_ms?;
     let cause = format!("The replica's data is {} old.", duration(lag_ms));
     let next = "Check its disk and its network, and do not promote it meanwhile.";
     (lag_ms > LAG_MS_MAX).then(|| problem(Warning, Kind::Lagging, cause, next))

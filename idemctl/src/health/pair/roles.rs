@@ -120,7 +120,7 @@ fn steps_to_a_primary(survey: &Survey, arguments: &str) -> Steps {
     // Among several servers that are down, the replica's own primary is the one to ask for.
     let silent = survey.nodes.iter().filter(|node| node.is_silent());
     match silent.max_by_key(|node| best.info.upstream().as_ref() == Some(&node.address)) {
-        _ if best.info.is("master_is_cluster", "1") => steps.say(format!(
+        _ if best.info.master_is_cluster == Some(true) => steps.say(format!(
             "{} follows a cluster, whose replies do not wait for it. Start the nodes of that cluster. If they are lost for good, see repair.md.",
             best.address
         )),
@@ -139,7 +139,7 @@ fn steps_to_a_primary(survey: &Survey, arguments: &str) -> Steps {
 
 /// The steps if the primary `old` does not answer.
 fn steps_after_a_loss(old: &str, candidates: &Candidates<'_>) -> Steps {
-    let directory = match candidates.best.info.is("primary_has_other_log", "1") {
+    let directory = match candidates.best.info.primary_has_other_log == Some(true) {
         true => "its directory from before the new log",
         false => "its directory",
     };
@@ -148,12 +148,12 @@ fn steps_after_a_loss(old: &str, candidates: &Candidates<'_>) -> Steps {
     ));
     // The option on the replica stands for that of the lost primary, because status warns while they differ.
     let best = candidates.best.info;
-    let (reason, old_log) = if best.number("data_option_sync-replicas") == 0 {
+    let (reason, old_log) = if !best.is_synchronous() {
         (
             "Without sync-replicas, a replica can lack the last records.",
             OldLog::MergedOrBackup,
         )
-    } else if best.is("master_link_refusal", "same_id") {
+    } else if best.refusal() == Some("same_id") {
         let reason = "The primary had refused this replica, because a copy of its directory followed instead. That copy has later \
                       records, so run status with its address too, if it still exists.";
         (reason, OldLog::MergedOrBackup)
@@ -171,15 +171,14 @@ pub(in crate::health) fn of_silent_server(down: Problem, address: &str, survey: 
     // A replica that does not follow may have records that the primary lacks, or may only have brought this address along.
     let has_other_steps = survey
         .answering()
-        .any(|(_, info)| info.get("master_link_error").is_some());
+        .any(|(_, info)| info.master_link_error.is_some());
     let steps = Steps::default();
     let steps = match survey.primary().map(Server::new).filter(|_| !has_other_steps) {
         None => steps.say(FOLLOW_OTHER_STEPS).say("Its log says why it has stopped."),
         Some(primary) if primary.was_just_promoted() => {
-            let is_synchronous = primary.info.number("data_option_sync-replicas") > 0;
             steps
                 .say(format!("{} was promoted, and has no replica yet.", primary.address))
-                .start_empty(address, primary.address, backup_unless(is_synchronous))
+                .start_empty(address, primary.address, backup_unless(primary.info.is_synchronous()))
         }
         // A primary that waits for a replica may have been replaced or reverted. Only the silent server's log could show that.
         Some(primary) => steps

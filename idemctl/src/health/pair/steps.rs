@@ -86,8 +86,9 @@ impl Steps {
                 _ => "When they follow, merge each OLD",
             };
             self.actions.insert(0, "Pause the workers.".to_owned());
-            self.actions
-                .push(format!("{merge} into {primary}, and resume the workers."));
+            self.actions.push(format!(
+                "{merge} into {primary}, and resume the workers as its verdict says."
+            ));
             self.commands
                 .push(format!("walctl merge OLD --to {}", shell_word(primary)));
         }
@@ -100,6 +101,7 @@ impl Steps {
                 .push("If that directory is lost, merge the backup instead.".to_owned());
         }
         Problem {
+            chooses_a_log: !self.commands.is_empty(),
             commands: self.commands,
             ..problem(
                 severity,

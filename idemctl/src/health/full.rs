@@ -1,0 +1,54 @@
+//! Reduces the problems of full disks to their one cause.
+//!
+//! A full node also fails its snapshots, falls behind and loses its link, and its primary then refuses work. Each of those has
+//! advice of its own, but only space helps. A primary with room refuses BEGIN too if it needs the acks of a full node.
+
+use super::Severity::Critical;
+use super::problem::{Kind, Problem, problem};
+use super::resources::ADD_SPACE;
+use crate::survey::Survey;
+
+/// The problems that end by themselves when their node has space again.
+const CONSEQUENCES: [Kind; 8] = [
+    Kind::Disconnected,
+    Kind::Disk,
+    Kind::Lagging,
+    Kind::Late,
+    Kind::Slow,
+    Kind::Snapshot,
+    Kind::Stalled,
+    Kind::Syncing,
+];
+
+pub(super) fn explain(survey: &Survey, problems: &mut Vec<Problem>) {
+    let full = problems.iter().filter(|problem| problem.kind == Kind::Full);
+    let mut full = Vec::from_iter(full.flat_map(|problem| problem.nodes.clone()));
+    full.sort();
+    problems.retain_mut(|problem| {
+        let is_consequence = CONSEQUENCES.contains(&problem.kind);
+        problem
+            .nodes
+            .retain(|node| !(is_consequence && full.contains(node)));
+        !(is_consequence && problem.nodes.is_empty())
+    });
+
+    let Some((primary, info)) = survey.primary() else {
+        return;
+    };
+    let has_lost_a_full_replica = info.sync_replicas_missing > Some(0)
+        && survey.answering().any(|(node, info)| {
+            full.contains(&node.address) && !info.is_linked() && info.upstream().is_some()
+        });
+    let cause = if full.contains(&primary.address) {
+        "The primary's disk is full, so BEGIN gets MISCONF. Running operations can still complete."
+    } else if has_lost_a_full_replica {
+        problems.retain(|problem| problem.kind != Kind::Noreplicas);
+        "The primary needs a replica whose disk is full, so it answers NOREPLICAS."
+    } else if info.replicas_lack_space == Some(true) {
+        "The primary needs a replica whose disk is full, so BEGIN gets MISCONF. Running operations can still complete."
+    } else {
+        return;
+    };
+    problems.retain(|problem| problem.kind != Kind::Full);
+    problems.insert(0, problem(Critical, Kind::Full, cause, ADD_SPACE).on(full));
+}
