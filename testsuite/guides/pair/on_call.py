@@ -25,6 +25,8 @@ class Operator:
         """Each action that has changed something. Reading status is not a step."""
         self.followed = []
         """The kind of each problem that has led to a step."""
+        self.merges = []
+        """For each merge, the reasons why records could still be missing."""
         self._machines = machines
         self._shop = shop
         self._commands = []
@@ -74,7 +76,7 @@ class Operator:
             r"(?:Stop|Keep \S+, and stop) (\S+)\.": self._stop,
             r"Promote (\S+) with REPLICAOF NO ONE\.": self._promote,
             r"Start (\S+) empty: .*": self._start_empty,
-            r"When it follows, merge OLD into (\S+), and resume the workers\.": self._merge,
+            r"When it follows, merge OLD into (\S+), and resume the workers as its verdict says\.": self._merge,
             # No fault of the test leaves a replica stopped, so this one is only slow to answer.
             r"Start the server, or check its network, and keep its directory\.": lambda: False,
         }
@@ -134,11 +136,13 @@ class Operator:
     def _merge(self, primary):
         self.wait_for(lambda status: all(node["state"] == "ok" for node in status["nodes"]))
         # With 11, the operator looks the listed orders up at the provider, as the test does for all of them.
-        # With 12, walctl cannot rule out a later directory, and the operator has no other one.
         printed = self._run_next_command("--yes", "--json", OLD=self._old, exit_codes=(0, 11, 12))
         report = json.loads(printed.splitlines()[-1])
         print(f"the merge reports {report}")
-        assert report["unreadable_parts"] == 0
+        # A primary that was reverted to a snapshot no longer has the log that its replica has left. With sync-replicas, no
+        # better source is needed. Every other old primary must give an all-clear.
+        self.merges.append([reason["reason"] for reason in report["reasons"]])
+        assert self.merges[-1] in ([], ["ends_early"])
         self._shop.resume_workers()
         self.steps += ["merge", "resume the workers"]
         return True

@@ -8,6 +8,8 @@ use idem_testsuite::process::Timeouts;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
+use crate::merge::support::{assert_stored, merge};
+
 const A: usize = 0;
 const B: usize = 1;
 
@@ -134,8 +136,14 @@ fn the_runbook_keeps_the_running_side_of_a_conflict() {
     let aside = cluster[A].dir.path().join("other-side");
     fs::rename(&cluster[A].data, &aside).unwrap();
     assert_eq!(keys_from(&aside, &lsn), ["lost"]);
+    assert_stored(&merge(&aside, &cluster[B], ""), 0, 0, 1);
     cluster[A].start();
-    assert!(begin(&cluster[cluster.wait_until_whole()], "new").contains("pending"));
+    let primary = &cluster[cluster.wait_until_whole()];
+    assert!(
+        ["new", "lost"]
+            .iter()
+            .all(|key| begin(primary, key).contains("pending"))
+    );
     cluster.stop_and_compare();
 }
 

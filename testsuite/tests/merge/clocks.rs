@@ -2,7 +2,7 @@
 
 use idem_testsuite::nodes::{Node, options, with_shifted_clock};
 
-use super::support::{INCOMPLETE, assert_stored, assert_valid_log, consent, merge};
+use super::support::{assert_stored, assert_valid_log, consent, merge, stop_with_consent};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -41,8 +41,13 @@ fn with_operations(node: Node) -> Node {
 #[ignore = "needs faketime"]
 fn a_source_whose_clock_is_behind_keeps_its_remaining_times() {
     let (source, target) = (with_operations(with_offset("-2h")), Node::primary(options()));
-    assert_stored(&merge(&source.data, &target, &consent(&source)), 0, 1, 1);
     let [deadline, hold, created] = times(&source);
+    assert_stored(
+        &merge(&source.data, &target, &stop_with_consent(&source)),
+        0,
+        1,
+        1,
+    );
     assert_eq!(
         times(&target),
         [deadline + 2 * HOUR_MS, hold + 2 * HOUR_MS, created]
@@ -54,8 +59,14 @@ fn a_source_whose_clock_is_behind_keeps_its_remaining_times() {
 #[ignore = "needs faketime"]
 fn a_source_whose_clock_is_ahead_keeps_its_deadlines_and_its_ages() {
     let (source, target) = (with_operations(with_offset("+2h")), Node::primary(options()));
-    assert_stored(&merge(&source.data, &target, &consent(&source)), 0, 1, 1);
-    let ([deadline, hold, created], merged) = (times(&source), times(&target));
+    let [deadline, hold, created] = times(&source);
+    assert_stored(
+        &merge(&source.data, &target, &stop_with_consent(&source)),
+        0,
+        1,
+        1,
+    );
+    let merged = times(&target);
     assert_eq!(merged[..2], [deadline, hold]);
     assert_eq!(merged[2], created - 2 * HOUR_MS);
     assert_valid_log(&target);
@@ -75,7 +86,7 @@ fn the_preview_counts_what_has_expired_since_the_end_of_the_source() {
         source.resume();
         idem_testsuite::wait::wait_until("the record has expired", || target.ask("EXISTS timer") == ":0");
         let report = merge(&copy, &target, &flag);
-        assert_stored(&report, INCOMPLETE, 0, 0);
+        assert_stored(&report, 0, 0, 0);
         // On a busy machine, the record can expire before the copy ends.
         report.stderr.contains("1 expired since").then_some(())
     });

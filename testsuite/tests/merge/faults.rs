@@ -14,7 +14,8 @@ use idem_testsuite::{files, walctl};
 use rustix::process::Signal;
 
 use super::support::{
-    LISTED, arguments, assert_valid_log, consent, listed, merge, start_merge, undelete_from_now,
+    INCOMPLETE, LISTED, arguments, assert_valid_log, consent, listed, merge, start_merge, stop_with_consent,
+    undelete_from_now,
 };
 use crate::results::support::{
     HOUR_MS, all_on_disk, assert_replays, complete, complete_large, fill, result, result_files, shrink_disk,
@@ -22,10 +23,12 @@ use crate::results::support::{
 
 const OPERATIONS: u32 = 3000;
 
-fn source() -> Node {
+/// A stopped source, and the flag with which any servers accept it.
+fn source() -> (Node, String) {
     let source = Node::primary(options());
     fill(&source, 0..OPERATIONS);
-    source
+    let flag = stop_with_consent(&source);
+    (source, flag)
 }
 
 /// Leaves the node memory for about a third of the results, and no way to move them to the disk.
@@ -57,10 +60,10 @@ fn a_merge_waits_for_memory_while_running_operations_complete() {
     let evicts = options()
         .option("maxmemory-policy", "volatile-ttl")
         .option("idem-evictable", "yes");
-    let (source, target) = (source(), Node::primary(evicts));
+    let ((source, flag), target) = (source(), Node::primary(evicts));
     target.ask("IDEM running BEGIN f a 600000");
     limit_memory(&target);
-    let merge = start_merge(&source.data, &target, &consent(&source));
+    let merge = start_merge(&source.data, &target, &flag);
     wait_until_stuck(&merge, &target);
     assert_eq!(target.number("evicted_keys"), 0);
     assert_eq!(target.ask("CONFIG SET maxmemory-policy noeviction"), "OK");
@@ -75,7 +78,7 @@ fn a_merge_waits_for_memory_while_running_operations_complete() {
 #[test]
 #[ignore = "needs a mount namespace"]
 fn a_merge_waits_for_disk_space() {
-    let (source, mut target) = (source(), Node::new("target", options().spilling()));
+    let ((source, flag), mut target) = (source(), Node::new("target", options().spilling()));
     let disk = shrink_disk(&mut target, 120);
     target.start();
     disk.leave(0);
@@ -84,7 +87,7 @@ fn a_merge_waits_for_disk_space() {
     while complete_large(&mut client, &format!("filler:{filled}"), HOUR_MS).is_some() {
         filled += 1;
     }
-    let merge = start_merge(&source.data, &target, &consent(&source));
+    let merge = start_merge(&source.data, &target, &flag);
     merge.logged("MISCONF");
     disk.remove_filler();
     assert_succeeds(&merge);
@@ -94,10 +97,10 @@ fn a_merge_waits_for_disk_space() {
 #[test]
 #[ignore = "slow"]
 fn a_merge_follows_a_failover_from_the_only_address_that_it_was_given() {
-    let (source, mut cluster) = (source(), Cluster::three(&options().spilling()));
+    let ((source, flag), mut cluster) = (source(), Cluster::three(&options().spilling()));
     let old = cluster.wait_until_whole();
     limit_memory(&cluster[old]);
-    let merge = start_merge(&source.data, &cluster[old], &consent(&source));
+    let merge = start_merge(&source.data, &cluster[old], &flag);
     wait_until_stuck(&merge, &cluster[old]);
     cluster[old].kill();
     cluster.allow_failover(old);
@@ -111,13 +114,13 @@ fn a_merge_follows_a_failover_from_the_only_address_that_it_was_given() {
 
 #[test]
 fn a_merge_follows_a_slot_move() {
-    let (source, shards) = (source(), Shards::start(&[1, 1], &options().spilling()));
+    let ((source, flag), shards) = (source(), Shards::start(&[1, 1], &options().spilling()));
     shards.create(&[0]);
     shards.add(1);
     let first = shards[0].primary();
     limit_memory(first);
     // The given shard has no slots yet.
-    let merge = start_merge(&source.data, shards[1].primary(), &consent(&source));
+    let merge = start_merge(&source.data, shards[1].primary(), &flag);
     wait_until_stuck(&merge, first);
     shards.move_slots(0, 1, "0-9999");
     assert_eq!(first.ask("CONFIG SET maxmemory 0"), "OK");
@@ -144,7 +147,11 @@ fn a_merge_keeps_the_files_that_its_source_removes() {
     node.settle_with_new_snapshots();
     assert!(flushed.iter().all(|file| !file.exists()));
     assert_eq!(target.ask("CONFIG SET maxmemory 0"), "OK");
-    assert_succeeds(&merge);
+    // The source still runs, and has those later records.
+    assert_eq!(
+        merge.wait_exit(TIMEOUT).and_then(|status| status.code()),
+        Some(INCOMPLETE)
+    );
     assert_eq!(target.ask("DBSIZE"), format!(":{OPERATIONS}"));
     assert_replays(&target, 0..OPERATIONS);
 }
@@ -171,14 +178,14 @@ fn a_merge_keeps_the_files_of_a_stopped_source() {
 /// The killed run has replaced attempts that the second run can no longer find on the server.
 #[test]
 fn the_run_after_a_kill_still_lists_every_second_attempt() {
-    let (source, target) = (source(), Node::primary(options()));
+    let ((source, flag), target) = (source(), Node::primary(options()));
     let mut client = target.client();
     let keys = BTreeSet::from_iter((0..OPERATIONS).step_by(10).map(|n| format!("op:{n}")));
     let begins = Vec::from_iter(keys.iter().map(|key| format!("IDEM {key} BEGIN f second 600000")));
     let count = send(&mut client, &begins.join("; "));
     receive(&mut client, count);
     limit_memory(&target);
-    let first = start_merge(&source.data, &target, &consent(&source));
+    let first = start_merge(&source.data, &target, &flag);
     first.logged("waiting for space or memory");
     let newest = OPERATIONS - 10;
     assert_eq!(
@@ -186,7 +193,7 @@ fn the_run_after_a_kill_still_lists_every_second_attempt() {
         format!("[completed {}]", result(newest))
     );
     assert!(
-        merge(&source.data, &target, &consent(&source))
+        merge(&source.data, &target, &flag)
             .stderr
             .contains("another merge")
     );
@@ -202,7 +209,7 @@ fn the_run_after_a_kill_still_lists_every_second_attempt() {
     let torn = fs::read_to_string(&unfinished).unwrap() + "{\"db\":0,\"ke";
     fs::write(&unfinished, torn).unwrap();
     assert_eq!(target.ask("CONFIG SET maxmemory 0"), "OK");
-    let report = merge(&source.data, &target, &consent(&source));
+    let report = merge(&source.data, &target, &flag);
     assert_eq!(report.code, LISTED, "{report:?}");
     assert_eq!(listed(&report), keys);
     assert_eq!(report.last()["listed"], keys.len());
@@ -219,7 +226,7 @@ fn no_failed_read_leaves_records_out_of_a_successful_merge() {
     source.stop();
     let target = Node::primary(options());
     let segment = &files::segments(&source.data)[0];
-    let arguments = arguments(&target, &consent);
+    let arguments = arguments(&target, &format!("{consent} --no-undelete"));
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     for nth in 1.. {
         assert_eq!(target.ask("FLUSHALL"), "OK");

@@ -8,7 +8,9 @@ use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
 use super::sources::damage;
-use super::support::{Backup, INCOMPLETE, assert_stored, merge, undelete_from_now, writes};
+use super::support::{
+    Backup, INCOMPLETE, assert_stored, explanation, merge, reasons, undelete_from_now, writes,
+};
 use crate::results::support::{assert_replays, fill, result};
 
 fn restored(source: &Path) -> Node {
@@ -54,8 +56,9 @@ fn every_ancestor_is_accepted_also_by_a_promoted_replica_and_a_drill_or_staging_
     assert!(assert_refused(&drill.data, &replica).contains("10 would be added, 10 agree, 0 differ\n"));
     assert!(assert_refused(&staging.data, &replica).contains("1 would be added, 0 agree, 2 differ\n"));
     assert_refused(&third.data, &first);
+    // Neither is the primary that the promotion has replaced.
     for ancestor in [&first, &second] {
-        assert_stored(&merge(&ancestor.data, &replica, ""), 0, 10, 0);
+        assert_stored(&merge(&ancestor.data, &replica, ""), INCOMPLETE, 10, 0);
     }
     assert_replays(&replica, 0..30);
 }
@@ -118,11 +121,8 @@ fn a_folder_supplies_its_earlier_logs_and_they_hide_no_later_loss() {
     backup.catch_up(&second);
     drop(backup);
     let report = merge(&folder, &second, "");
-    assert_stored(&report, 0, 10, 0);
-    assert!(
-        report.stderr.contains("If that primary's directory still exists"),
-        "{report:?}"
-    );
+    assert_stored(&report, INCOMPLETE, 10, 0);
+    assert_eq!(reasons(&report), ["backup"]);
     let sources = Vec::from_iter(report.stderr.lines().filter(|line| line.contains(": source: ")));
     assert!(sources.len() == 2 && sources[1].contains(".until-"), "{report:?}");
 
@@ -158,7 +158,7 @@ fn a_foreign_log_in_a_folder_is_named_and_the_others_are_merged() {
 
     let report = merge(&folder, &target, "");
     assert_stored(&report, INCOMPLETE, 10, 0);
-    assert!(report.stderr.contains("current is refused"), "{report:?}");
+    assert!(explanation(&report).contains("current is refused"), "{report:?}");
     assert_eq!(target.ask("DBSIZE"), ":10");
 }
 
@@ -186,12 +186,11 @@ fn an_old_primary_gives_no_all_clear_for_a_deletion_on_the_new_one_however_often
     new.ask("DEL op:20");
     for flags in [&since, &since, ""] {
         let report = merge(&old.data, &new, flags);
-        assert!(
-            report.code == INCOMPLETE && report.stderr.contains("that primary's own directory"),
-            "{report:?}"
-        );
+        assert_eq!(reasons(&report), ["deletion_not_in_source"]);
     }
-    assert_stored(&merge(&new.data, &new, &since), 0, 1, 0);
+    // The promotion is within that time, and only the old primary covers it.
+    assert_stored(&merge(&new.data, &new, &since), INCOMPLETE, 1, 0);
+    assert_stored(&merge(&old.data, &new, ""), 0, 0, 0);
     assert_replays(&new, 0..30);
 }
 
@@ -219,7 +218,7 @@ fn an_intact_copy_supplies_the_record_that_a_repair_has_lost() {
         "--list-dir",
         folder.to_str().unwrap(),
     ];
-    assert_stored(&walctl::run("merge", &folder, &flags), 0, 1, 0);
+    assert_stored(&walctl::run("merge", &folder, &flags), INCOMPLETE, 1, 0);
     assert_replays(&node, 0..20);
 }
 
@@ -247,7 +246,7 @@ fn a_repair_in_an_earlier_epoch_stops_the_backup_and_its_merge_still_works() {
         refusal.code == 6 && refusal.stderr.contains("--new-log"),
         "{refusal:?}"
     );
-    assert_stored(&merge(&folder, &node, ""), 0, 1, 0);
+    assert_stored(&merge(&folder, &node, ""), INCOMPLETE, 1, 0);
     assert_replays(&node, 0..30);
 }
 
@@ -267,6 +266,6 @@ fn a_promotion_that_loses_the_undo_of_an_expire_gets_the_deadlines_from_the_old_
     replica.start();
     replica.promote();
 
-    assert_stored(&merge(&old.data, &replica, "--no-undelete"), 0, 1, 2);
+    assert_stored(&merge(&old.data, &replica, ""), 0, 1, 2);
     assert_eq!(deadlines(&replica), promised);
 }

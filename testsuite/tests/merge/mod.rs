@@ -7,3 +7,4 @@ mod refusals;
 mod sources;
 pub(crate) mod support;
 mod undelete;
+mod verdict;

@@ -3,7 +3,7 @@
 use idem_testsuite::nodes::{Node, options, reserve_port};
 use idem_testsuite::{files, walctl};
 
-use super::support::{INCOMPLETE, assert_stored, consent, merge, writes};
+use super::support::{INCOMPLETE, assert_stored, consent, merge, stop_with_consent, writes};
 
 #[test]
 fn each_refusal_gives_its_reason_and_changes_nothing() {
@@ -29,7 +29,7 @@ fn each_refusal_gives_its_reason_and_changes_nothing() {
         (
             &source.data,
             format!("{flag} --prefix k --dry-run"),
-            0,
+            INCOMPLETE,
             "offered: 0 results and 1 pending",
         ),
         (
@@ -42,7 +42,7 @@ fn each_refusal_gives_its_reason_and_changes_nothing() {
             &source.data,
             format!("{flag} --prefix k*"),
             INCOMPLETE,
-            "Next: the source offers no record",
+            "offered: 0 results and 0 pending",
         ),
         (&empty, flag.clone(), 1, "contains no log"),
         (&empty.join("missing"), flag.clone(), 1, "missing"),
@@ -98,17 +98,14 @@ fn the_operator_of_the_guides_may_merge_and_a_worker_may_not() {
     );
     let users = "ACL SETUSER worker on >secret ~* +@all -@admin; ACL SETUSER operator on >secret ~* &* +@all -@write +idem -debug -idemrepl";
     assert_eq!(target.ask(users), "OK; OK");
+    let flag = stop_with_consent(&source);
     let password = target.dir.path().join("password");
     std::fs::write(&password, "secret").unwrap();
     let run = |user| {
         merge(
             &source.data,
             &target,
-            &format!(
-                "{} --user {user} --password-file {}",
-                consent(&source),
-                password.display()
-            ),
+            &format!("{} --user {user} --password-file {}", flag, password.display()),
         )
     };
     for (user, words) in [("worker", "NOPERM"), ("stranger", "WRONGPASS")] {

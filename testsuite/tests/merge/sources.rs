@@ -9,7 +9,8 @@ use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::{files, walctl};
 
 use super::support::{
-    Backup, INCOMPLETE, LISTED, assert_stored, assert_valid_log, consent, listed, merge, writes,
+    Backup, INCOMPLETE, LISTED, assert_stored, assert_valid_log, consent, explanation, listed, merge,
+    reasons, stop_with_consent, writes,
 };
 use crate::results::support::{HOUR_MS, all_on_disk, assert_replays, complete, fill, fill_file, result};
 
@@ -107,11 +108,12 @@ fn two_sources_complete_the_same_keys_in_either_order() {
             }
         }
     }
+    let flags = sources.each_ref().map(stop_with_consent);
     for order in [[0, 1], [1, 0]] {
         let target = Node::primary(options());
         // The second source has some keys under another owner than the first.
-        for (source, code) in order.map(|index| &sources[index]).into_iter().zip([0, LISTED]) {
-            let report = merge(&source.data, &target, &consent(source));
+        for (index, code) in order.into_iter().zip([0, LISTED]) {
+            let report = merge(&sources[index].data, &target, &flags[index]);
             assert_eq!(report.code, code, "{report:?}");
         }
         let is_completed = |number: &usize| {
@@ -158,8 +160,8 @@ fn a_damaged_source_gives_what_is_readable_and_names_the_rest() {
 
     let target = Node::primary(options());
     let report = merge(&source.data, &target, &flag);
-    assert_stored(&report, 4, 308, 1);
-    let named = Vec::from_iter(report.lines.iter().filter_map(|line| line["unreadable"].as_str())).join("\n");
+    assert_stored(&report, INCOMPLETE, 308, 1);
+    let named = explanation(&report);
     for words in ["key op:100", "up to 10 keys", "corrupt record"] {
         assert!(named.contains(words), "{named}");
     }
@@ -168,11 +170,12 @@ fn a_damaged_source_gives_what_is_readable_and_names_the_rest() {
         assert_replays(&target, readable);
     }
 
-    // A second charge is more urgent than damage, so it decides the exit code.
+    // A second charge does not hide the damage.
     target.ask("DEL op:10; IDEM op:10 BEGIN f second 600000");
     let report = merge(&source.data, &target, &flag);
-    assert_stored(&report, LISTED, 1, 0);
-    assert_eq!(report.last()["unreadable_parts"], 3);
+    assert_stored(&report, INCOMPLETE, 1, 0);
+    assert_eq!(reasons(&report), ["unreadable"]);
+    assert_eq!(listed(&report), BTreeSet::from(["op:10".to_owned()]));
 }
 
 #[test]
@@ -187,7 +190,9 @@ fn damage_in_the_last_record_of_a_live_source_is_named() {
     // Without the proof frame, a damaged last record looks like a write that is still under way.
     source.settle();
     damage(&files::segments(&source.data).pop().unwrap(), &result(9));
-    assert_stored(&merge(&source.data, &target, &consent(&source)), 4, 9, 1);
+    let report = merge(&source.data, &target, &consent(&source));
+    assert_stored(&report, INCOMPLETE, 9, 1);
+    assert_eq!(reasons(&report), ["running", "unreadable"]);
 }
 
 #[test]
@@ -216,7 +221,7 @@ fn a_source_that_may_have_lost_its_end_gets_no_all_clear() {
         files::copy(&source.data, &copy);
         lose(&copy, &files::segments(&copy).pop().unwrap());
         let report = merge(&copy, &Node::primary(options()), &flag);
-        assert_eq!(report.code, 4, "{index}: {report:?}");
+        assert!(reasons(&report).contains(&"unreadable"), "{index}: {report:?}");
     }
 }
 
@@ -237,11 +242,8 @@ fn broken_copies_beside_a_backup_are_named_and_do_not_stop_its_merge() {
 
     let report = merge(&folder, &target, &consent(&source));
     assert_stored(&report, INCOMPLETE, 10, 0);
-    for words in [
-        "Next: an older copy of the backup is unusable",
-        "140500Z is unusable",
-    ] {
-        assert!(report.stderr.contains(words), "{report:?}");
+    for words in ["an older copy of the backup is unusable", "140500Z is unusable"] {
+        assert!(explanation(&report).contains(words), "{report:?}");
     }
 }
 
@@ -269,7 +271,8 @@ fn a_result_that_the_server_cannot_read_stays_and_is_listed() {
     damage(&file, &result(7));
     target.start();
     let report = merge(&copy, &target, "");
-    assert_stored(&report, LISTED, 0, 0);
+    assert_stored(&report, INCOMPLETE, 0, 0);
+    assert!(reasons(&report).contains(&"overwritten"), "{report:?}");
     assert_eq!(listed(&report), BTreeSet::from(["op:7".to_owned()]));
 }
 
@@ -282,5 +285,7 @@ fn a_partial_copy_does_not_pass_as_a_log_from_diverged() {
     source.kill();
     fs::remove_file(&files::segments(&source.data)[0]).unwrap();
     fs::remove_file(source.data.join("control")).unwrap();
-    assert_stored(&merge(&source.data, &Node::primary(options()), &flag), 4, 10, 0);
+    let report = merge(&source.data, &Node::primary(options()), &flag);
+    assert_stored(&report, INCOMPLETE, 10, 0);
+    assert!(reasons(&report).contains(&"unreadable"), "{report:?}");
 }

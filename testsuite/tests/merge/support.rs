@@ -49,11 +49,33 @@ pub(crate) fn consent(source: &Node) -> String {
     format!("--source-deployment {}", source.ask("DEPLOYMENT"))
 }
 
+/// Stops `source`, so that its merge can give an all-clear, and returns its [`consent`].
+pub(crate) fn stop_with_consent(source: &Node) -> String {
+    let flag = consent(source);
+    source.stop();
+    flag
+}
+
 #[track_caller]
 pub(crate) fn assert_stored(report: &Output, code: i32, results: u64, pending: u64) {
     assert_eq!(report.code, code, "{report:?}");
     let stored = ["stored_results", "stored_pending"].map(|field| report.last()[field].as_u64());
     assert_eq!(stored, [Some(results), Some(pending)], "{report:?}");
+}
+
+/// The words for the reasons why records can still be missing. The exit code must agree with them.
+#[track_caller]
+pub(crate) fn reasons(report: &Output) -> Vec<&str> {
+    let entries = report.last()["reasons"].as_array().unwrap().iter();
+    let mut words = Vec::from_iter(entries.map(|entry| entry["reason"].as_str().unwrap()));
+    words.dedup();
+    assert_eq!(report.code == INCOMPLETE, !words.is_empty(), "{report:?}");
+    words
+}
+
+/// The details and the next steps of all reasons.
+pub(crate) fn explanation(report: &Output) -> String {
+    report.last()["reasons"].to_string()
 }
 
 /// The keys that may have run twice. The printed report and the file must agree.

@@ -9,7 +9,8 @@ use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
 use super::support::{
-    Backup, INCOMPLETE, LISTED, assert_stored, assert_valid_log, listed, merge, undelete_from_now, writes,
+    Backup, INCOMPLETE, LISTED, assert_stored, assert_valid_log, explanation, listed, merge, reasons,
+    undelete_from_now, writes,
 };
 use crate::results::support::{all_on_disk, assert_replays, fill};
 
@@ -80,9 +81,10 @@ fn only_the_deletions_since_the_time_and_within_the_prefix_are_undone() {
     assert_eq!(node.ask("DEL op:0 op:30"), ":2");
     let since = undelete_from_now(&node);
     let nothing = merge(&node.data, &node, &since);
-    assert!(
-        nothing.code == INCOMPLETE && nothing.stderr.contains("no command since"),
-        "{nothing:?}"
+    assert_eq!(reasons(&nothing), ["deletion_left_out"]);
+    assert_eq!(
+        reasons(&merge(&node.data, &node, &format!("{since} --no-undelete"))),
+        ["own_log"]
     );
 
     let keys = Vec::from_iter((1..30).chain(31..60).map(|n| format!("op:{n}"))).join(" ");
@@ -187,7 +189,7 @@ fn every_shortened_life_is_given_back_whether_or_not_the_key_has_expired() {
         node.ask("DEL op:5");
         let report = merge(&node.data, &node, &later);
         assert_stored(&report, INCOMPLETE, 1, 0);
-        assert!(report.stderr.contains("EXPIRE have hit"), "{report:?}");
+        assert!(explanation(&report).contains("EXPIRE have hit"), "{report:?}");
 
         let report = merge(&node.data, &node, &since);
         assert_eq!(report.code, 0, "{report:?}");
@@ -222,15 +224,13 @@ fn overwritten_keys_are_listed_and_return_after_their_deletion() {
     let since = undelete_from_now(&node);
     node.ask("SET op:0 junk; SET running junk; DEL op:1");
     let report = merge(&node.data, &node, &since);
-    assert_stored(&report, LISTED, 1, 0);
+    assert_stored(&report, INCOMPLETE, 1, 0);
     assert_eq!(
         listed(&report),
         BTreeSet::from(["op:0", "running"].map(String::from))
     );
-    assert!(
-        report.stderr.contains("2 keys in") && !report.stderr.contains("run twice"),
-        "{report:?}"
-    );
+    assert_eq!(reasons(&report), ["overwritten"]);
+    assert!(explanation(&report).contains("2 keys in"), "{report:?}");
     node.ask("DEL op:0 running");
     assert_stored(&merge(&node.data, &node, &since), 0, 1, 1);
     assert_replays(&node, 0..3);
@@ -257,16 +257,17 @@ fn the_log_of_one_shard_gives_no_all_clear_for_a_deletion_on_another() {
         let assert_names_second = |stored| {
             let report = merge(&first.data, first, &since);
             assert_stored(&report, INCOMPLETE, 0, stored);
-            let names_second =
-                |line: &str| line.contains(&second.address.to_string()) && line.contains("own directory");
-            assert!(report.stderr.lines().any(names_second), "{report:?}");
+            let advice = format!("own directory of {}", second.address);
+            assert!(explanation(&report).contains(&advice), "{report:?}");
         };
         assert_names_second(1);
         assert_names_second(0);
-        assert_stored(&merge(&second.data, first, &since), INCOMPLETE, 0, 1);
+        assert_stored(&merge(&second.data, first, &since), 0, 0, 1);
         assert_eq!(second.ask(&format!("EXISTS {}", keys[0])), ":1");
-        // The server cannot tell that merge from a partial one.
-        assert_names_second(0);
+        match restarts {
+            true => assert_names_second(0),
+            false => assert_stored(&merge(&first.data, first, &since), 0, 0, 0),
+        }
     }
 }
 
@@ -316,7 +317,7 @@ fn a_backup_supplies_a_flush_from_its_previous_generation() {
 
     let own = merge(&node.data, &node, &since);
     assert!(
-        own.code == 4 && own.stderr.contains("no snapshot from before"),
+        reasons(&own).contains(&"unreadable") && explanation(&own).contains("no snapshot from before"),
         "{own:?}"
     );
 
@@ -329,8 +330,8 @@ fn a_backup_supplies_a_flush_from_its_previous_generation() {
     backup.catch_up(&node);
     assert!(merge(&backup.folder, &node, "").stderr.contains("has a flush"));
     let report = merge(&backup.folder, &node, &since);
-    assert_stored(&report, 4, 151, 0);
-    assert!(report.stderr.contains("no copy has the log"), "{report:?}");
+    assert_stored(&report, INCOMPLETE, 151, 0);
+    assert!(explanation(&report).contains("no copy has the log"), "{report:?}");
     assert_replays(&node, 0..160);
     assert!(!files::result_files(&backup.folder.join("current.previous")).is_empty());
     assert_valid_log(&node);
@@ -347,12 +348,12 @@ fn a_merge_names_the_deletions_that_it_leaves_out() {
     for (flags, stored, left_out) in [("", 0, 4), (&since, 1, 3)] {
         let report = merge(&node.data, &node, flags);
         assert_stored(&report, INCOMPLETE, stored, 0);
-        let text = report.stderr;
+        let text = explanation(&report);
         assert!(
             text.contains(&format!("EXPIRE have hit {left_out} operations")),
             "{text}"
         );
-        let before = &text[..text.rfind(" brings").unwrap()];
+        let before = &text[..text.rfind(". If those").unwrap()];
         advice = before[before.rfind("--undelete").unwrap()..].to_owned();
     }
     assert_stored(&merge(&node.data, &node, &advice), 0, 2, 1);
@@ -390,10 +391,7 @@ fn a_stopped_backup_gives_no_all_clear_and_names_a_source_that_does() {
         for flags in ["", &since] {
             let report = merge(&folder, &node, flags);
             assert_eq!(report.code, INCOMPLETE, "{stops_at} {flags}: {report:?}");
-            assert!(
-                report.stderr.contains("merge the primary's own directory"),
-                "{report:?}"
-            );
+            assert!(explanation(&report).contains("own directory"), "{report:?}");
         }
         // The merge has stored what the backup had.
         assert_replays(&node, 0..10);
@@ -448,6 +446,13 @@ fn the_refusal_has_the_time_of_the_first_flush_and_the_lsn_of_the_last() {
     assert_stored(&merge(&node.data, &node, &since), 0, 20, 0);
 }
 
+#[track_caller]
+fn assert_unreadable(node: &Node, since: &str) {
+    let report = merge(&node.data, node, since);
+    assert_stored(&report, INCOMPLETE, 1, 0);
+    assert_eq!(reasons(&report), ["unreadable"]);
+}
+
 #[test]
 fn a_removal_that_is_older_than_the_log_is_reported() {
     let node = Node::primary(all_on_disk());
@@ -456,12 +461,15 @@ fn a_removal_that_is_older_than_the_log_is_reported() {
     node.ask("DEL op:0");
     outrun_the_log(&node);
     node.ask("DEL op:1");
-    assert_stored(&merge(&node.data, &node, &since), 4, 1, 0);
+    assert_unreadable(&node, &since);
 
     node.ask("FLUSHALL");
     outrun_the_log(&node);
     let report = merge(&node.data, &node, "");
-    assert!(report.stderr.contains("only a backup can undo it"), "{report:?}");
+    assert!(
+        explanation(&report).contains("is older than this log"),
+        "{report:?}"
+    );
 }
 
 #[test]
@@ -475,6 +483,6 @@ fn a_pending_record_that_only_a_removed_snapshot_had_is_reported() {
         node.ask(command);
         node.settle_with_new_snapshots();
         node.ask("DEL op:0");
-        assert_stored(&merge(&node.data, &node, &since), 4, 1, 0);
+        assert_unreadable(&node, &since);
     }
 }

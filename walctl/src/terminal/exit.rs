@@ -19,9 +19,9 @@ pub(crate) enum Exit {
     ReadError = 9,
     /// `verify --max-age` has rejected a directory on which a server could start.
     BadBackup = 10,
-    /// `merge` has found a second attempt of an operation.
+    /// After `merge`, no record is missing, but it has found a second attempt of an operation.
     MayHaveRunTwice = 11,
-    /// `merge` knows of records that it has left out, or that its source cannot have.
+    /// After `merge`, records can still be missing.
     Incomplete = 12,
     WrongFlag = idem_options::WRONG_FLAG as isize,
 }

@@ -155,8 +155,7 @@ impl Audit {
         }
         self.sync()?;
         self.each_entry(|entry| out.print(entry))?;
-        let time = Timestamp::now().strftime("%Y-%m-%dT%H%M%S%.3fZ");
-        let finished = self.path.with_file_name(format!("merge-{time}.jsonl"));
+        let finished = self.path.with_file_name(dated_name("merge"));
         output_guard::publish(&self.path, &finished).context(finished.display())?;
         Ok(Some(finished))
     }
@@ -193,6 +192,14 @@ impl Audit {
             valid_bytes += line.len() as u64;
         }
     }
+}
+
+/// The name of a list that is finished now.
+pub(super) fn dated_name(kind: &str) -> String {
+    format!(
+        "{kind}-{}.jsonl",
+        Timestamp::now().strftime("%Y-%m-%dT%H%M%S%.3fZ")
+    )
 }
 
 impl From<Attempt<'_>> for ListedAttempt {

@@ -7,10 +7,11 @@ use std::fmt;
 
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemRecord;
-use idem_protocol::idem::merge::{self, Existing, Merge, Timed};
+use idem_protocol::idem::merge::{self, Existing, Merge, Shift, Timed};
 use idem_protocol::resp::value::Value;
 
-use super::connection::{Failure, put_command};
+use super::connection::Connection;
+use super::corrections::is_correction;
 use super::offers::{BATCH_BYTES_MAX, BATCH_OFFERS_MAX, Counts, Offer, Offers, each_batch_while};
 use super::target::Target;
 use crate::terminal::exit::Result;
@@ -24,7 +25,7 @@ pub(super) struct Comparison {
     added: usize,
     added_bytes: usize,
     agreeing: usize,
-    /// The servers have another attempt or another value.
+    /// The servers have another attempt, another result or another value.
     differing: usize,
     has_all_offers: bool,
     has_all_undeleted: bool,
@@ -37,9 +38,19 @@ impl Comparison {
         // A key that was deleted twice has two offers.
         let mut added_keys = HashSet::new();
         each_batch_while(offers, |batch| {
-            for (offer, outcome) in
-                target.retry(|target| predict(target, &batch, offers.clock_offset_ms()))?
-            {
+            let batch = Vec::from_iter(&batch);
+            let outcomes = each_existing(
+                target,
+                &batch,
+                |offer| offer.place(),
+                |offer, existing, primary| {
+                    (
+                        *offer,
+                        predict(offer, existing, primary.shift_from(offers.clock_offset_ms())),
+                    )
+                },
+            )?;
+            for (offer, outcome) in outcomes {
                 compared += 1;
                 undeleted += u64::from(offer.is_undeleted);
                 match outcome {
@@ -90,55 +101,40 @@ impl fmt::Display for Comparison {
     }
 }
 
-/// What IDEMMERGE would do with each offer at present.
-fn predict<'a>(
-    target: &mut Target,
-    batch: &'a [Offer],
-    source_offset_ms: Option<i64>,
-) -> Result<Vec<(&'a Offer, Merge)>, Failure> {
-    let mut outcomes = Vec::new();
-    for ((primary, db), offers) in target.group(batch.iter(), |offer| *offer)? {
-        let connection = target.connection(&primary)?;
-        connection.select(db)?;
-        let shift = connection.info.shift_from(source_offset_ms);
-        let mut commands = Vec::new();
-        for offer in &offers {
-            for name in [&b"GET"[..], b"PEXPIRETIME"] {
-                put_command(&mut commands, [name, &offer.key].into_iter());
-            }
-        }
-        let replies = connection.exchange(&commands, 2 * offers.len())?;
-        for (offer, replies) in offers.into_iter().zip(replies.chunks(2)) {
-            let existing =
-                existing(&replies[0], &replies[1]).map_err(|error| Failure::of_reply(&primary, error))?;
-            let offered = offer.shifted(shift);
-            let outcome = match offer.restores_deadline(shift) && merge::prolongs(existing, offered) {
-                true => Merge::Store,
-                false => merge::decide(existing, offered.record),
-            };
-            outcomes.push((offer, outcome));
-        }
+/// What IDEMMERGE would do with an offer. Another result of the same attempt counts as [`Merge::Differs`].
+fn predict(offer: &Offer, existing: Existing<'_>, shift: Shift) -> Merge {
+    let offered = offer.shifted(shift);
+    match existing {
+        _ if offer.restores_deadline(shift) && merge::prolongs(existing, offered) => Merge::Store,
+        Existing::Record(found) if is_correction(found.record, offered.record) => Merge::Differs,
+        _ => merge::decide(existing, offered.record),
     }
-    Ok(outcomes)
 }
 
-/// Reads the replies to GET and PEXPIRETIME. Fails with an error reply that says nothing about the key.
-fn existing<'a>(value: &'a Value, deadline: &'a Value) -> Result<Existing<'a>, &'a str> {
-    match (value, deadline) {
-        (Value::Error(error), _) if error.starts_with("WRONGTYPE") || error.starts_with("IOERR") => {
-            Ok(Existing::Other)
+/// Reads what the servers have under the key of each item, as [`Target::read_each`] does.
+pub(super) fn each_existing<T, R>(
+    target: &mut Target,
+    items: &[T],
+    place: impl Fn(&T) -> (u8, &[u8]),
+    judge: impl Fn(&T, Existing<'_>, &Connection) -> R,
+) -> Result<Vec<R>> {
+    target.read_each(items, place, &["GET", "PEXPIRETIME"], |item, replies, primary| {
+        judge(item, existing(&replies[0], &replies[1]), primary)
+    })
+}
+
+/// Reads the replies to GET and PEXPIRETIME.
+fn existing<'a>(value: &'a Value, deadline: &Value) -> Existing<'a> {
+    match value.as_bytes().map(IdemRecord::decode_stored) {
+        _ if matches!(value, Value::Error(_)) => Existing::Other,
+        None => Existing::Nothing,
+        Some(Err(_)) => Existing::Other,
+        Some(Ok(record)) => {
+            let deadline_ms = deadline.as_int().and_then(|ms| u64::try_from(ms).ok());
+            Existing::Record(Timed {
+                record,
+                deadline: deadline_ms.map_or(Deadline::NONE, Deadline::at),
+            })
         }
-        (Value::Error(error), _) | (_, Value::Error(error)) => Err(error),
-        _ => Ok(match value.as_bytes().map(IdemRecord::decode_stored) {
-            None => Existing::Nothing,
-            Some(Err(_)) => Existing::Other,
-            Some(Ok(record)) => {
-                let deadline_ms = deadline.as_int().and_then(|ms| u64::try_from(ms).ok());
-                Existing::Record(Timed {
-                    record,
-                    deadline: deadline_ms.map_or(Deadline::NONE, Deadline::at),
-                })
-            }
-        }),
     }
 }

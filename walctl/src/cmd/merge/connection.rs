@@ -3,13 +3,13 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 
+use idem_cli::info::Info;
 use idem_protocol::Address;
+use idem_protocol::idem::merge::Shift;
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_transport::{Dialer, Stream};
-
-use super::info::Info;
 
 /// Longer than a failover. A server that is only slow gets the same commands again, which is harmless.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,6 +51,8 @@ pub(super) struct Connection {
     db: u8,
     /// As it was when the connection began.
     pub(super) info: Info,
+    /// The node's clock minus its system clock.
+    pub(super) clock_offset_ms: i64,
 }
 
 impl Connection {
@@ -69,13 +71,29 @@ impl Connection {
             decoder: ReplyDecoder::new(),
             db: 0,
             info: Info::default(),
+            clock_offset_ms: 0,
         };
         let info = connection.call(&["INFO"])?;
         connection.info = Info::parse(info.as_bytes().unwrap_or_default());
-        if connection.info.get("clock_offset_ms").is_none() {
+        if !connection.info.is_idemd() {
             return Err(Failure::Rejected(format!("{address} is not idemd; check --to")));
         }
+        connection.clock_offset_ms = connection.info.clock_offset_ms.ok_or_else(|| {
+            Failure::Rejected(format!(
+                "{address} does not report clock_offset_ms; use the walctl of its version"
+            ))
+        })?;
         Ok(connection)
+    }
+
+    /// Converts times from a clock with the offset `source_offset_ms` to this node's clock.
+    pub(super) fn shift_from(&self, source_offset_ms: Option<i64>) -> Shift {
+        let difference_ms = source_offset_ms.map_or(0, |source| self.clock_offset_ms.saturating_sub(source));
+        // Offsets vary by the network's delay. Whole seconds keep that noise out of the deadlines, so a second merge offers the same.
+        let seconds = difference_ms.saturating_add(500).div_euclid(1000);
+        Shift {
+            ahead_ms: seconds.saturating_mul(1000),
+        }
     }
 
     /// Sends one command. An error reply is a failure.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use idem_protocol::{ClusterId, Lsn};
+use idem_protocol::{ClusterId, Lsn, NodeId};
 use idem_wal::recovery::Verdict;
 
 use crate::read::generations;
@@ -16,6 +16,9 @@ pub(super) struct History {
     /// At least one, the newest first.
     pub(super) generations: Vec<Generation>,
     pub(super) cluster: ClusterId,
+    pub(super) node: NodeId,
+    /// The position at which the oldest generation's log begins.
+    pub(super) start: Lsn,
     /// A sentence for each older generation that cannot be read.
     pub(super) unusable: Vec<String>,
 }
@@ -44,10 +47,13 @@ impl History {
             }
         }
         let newest = &generations[0].source;
-        let (cluster, _) = newest.identity().ok_or_else(|| newest.no_log())?;
+        let (cluster, node) = newest.identity().ok_or_else(|| newest.no_log())?;
+        let start = generations[generations.len() - 1].source.first_lsn()?;
         Ok(History {
             generations,
             cluster,
+            node,
+            start,
             unusable,
         })
     }

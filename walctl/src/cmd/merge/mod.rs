@@ -22,7 +22,7 @@
 //!    deadline or KEEP, and has not expired. Forgotten and released records stay behind, as do all keys that are not IDEM
 //!    records. A DEL, a SET, an EXPIRE or a flush in the source's log hides a record too, so `--undelete-since` adds those
 //!    [`removals`]. Without that flag, the merge of a flushed log would succeed and look like a repair. walctl therefore refuses
-//!    a log that still has the flush, unless it gets `--no-undelete`. A DEL can be intended, so it is only an omission ([`left_out`]).
+//!    a log with a flush that is not undone, unless it gets `--no-undelete`. A DEL can be intended, so it is only an omission ([`left_out`]).
 //! 3. **Preview and ask** ([`preview`], [`comparison`]). A source that the servers do not know needs `--source-deployment`,
 //!    because its keys may name other operations. Nothing is written before this point.
 //! 4. **Raise the horizon,** on each primary that will get offers. A merge can take hours, and a retry can arrive before its
@@ -32,11 +32,15 @@
 //! 5. **Send the offers** ([`sender`], [`target`]). The removed records go first, because the servers most likely lack them.
 //!    Within each replay, pending records precede the results, and newer results older ones. The two clocks can differ, so [`Shift`](idem_protocol::idem::merge::Shift) moves each
 //!    time only in its safe direction.
+//! 6. **Give the verdict** ([`report`]). Each reason to believe that records can still be missing is an [*omission*](omissions), and
+//!    makes the exit code 12. [`coverage`] has the rules. walctl asks the servers again for this, because the merge has changed
+//!    what they lack, and a promotion or a DEL may have happened meanwhile.
 //!
 //! # Two attempts under one key
 //!
 //! If the server has another attempt than the source, the operation may have run twice. No merge can undo that, so the
-//! operator must hear of each such key. walctl appends it to a *list* on disk ([`audit`]), and exits with 11.
+//! operator must hear of each such key. walctl appends it to a *list* on disk ([`audit`]). Another result of the same attempt is
+//! no second run, so such [`corrections`] have a list of their own.
 //!
 //! Usually the server replies `differs` and retains its attempt, so a repeated merge would find the key again. But an offered
 //! result outranks the pending record of another owner, and replacing that record destroys the evidence. The server
@@ -44,11 +48,6 @@
 //! offer with `SUPERSEDE owner`. If yet another attempt has the key by then, the owner does not match, and that attempt is
 //! listed too. The replaced worker may still run, and its COMPLETE then gets 0. An unfinished list is named after the oldest source's
 //! cluster and the target's deployment, so the run after a kill continues it, if it has the same `--list-dir`.
-//!
-//! # Omissions
-//!
-//! Each reason to believe that records are still missing is an [*omission*](omissions), which names the next step. The merge
-//! stores what it can, and then exits with 12.
 //!
 //! # What a merge cannot do
 //!
@@ -62,16 +61,20 @@
 mod audit;
 mod comparison;
 mod connection;
+mod corrections;
+mod coverage;
 mod history;
-mod info;
 mod items;
 mod left_out;
 mod offers;
 mod omissions;
+mod origin;
 mod preview;
 mod removals;
 mod replay;
+mod report;
 mod sender;
+mod server_log;
 mod sources;
 mod target;
 
@@ -85,12 +88,14 @@ use idem_protocol::{Address, DeploymentId, UnixMs};
 
 use self::audit::Audit;
 use self::offers::each_batch;
+use self::omissions::Omission;
 use self::preview::Preview;
-use self::sender::{Sender, Totals};
+use self::report::{List, Report};
+use self::sender::Sender;
 use self::sources::Selection;
 use self::target::{Primaries, Target};
 use crate::terminal::exit::{Exit, Result};
-use crate::terminal::output::{Output, confirm, note, object};
+use crate::terminal::output::{Output, confirm, note};
 use crate::terminal::parse;
 use crate::write::output_guard;
 
@@ -98,28 +103,27 @@ const HELP: &str = "\
 The source offers each key's last IDEM record, if it is pending or completed and has not expired. A result outranks a pending \
 record, and a pending record outranks none. The servers keep serving, and recent records go first. The command shows a \
 preview and asks before it writes. It can be killed and run again. Its user needs +idemmerge and +horizon, and must read INFO. \
-The preview's comparison with the servers also needs +get and +pexpiretime.
+The preview's comparison with the servers, and the check of deletions and results also need +get and +pexpiretime.
 
 A backup brings the backups of earlier logs beside it, such as current.until-TIME. The servers accept their own log, the logs \
 from which they were restored or repaired, and those of their present and former shards. Any other source may belong to \
 staging or to a drill, whose results would replay for real operations, so walctl refuses it.
 
 If the servers have another attempt of an operation, that operation may have run twice. walctl writes it to a file \
-merge-TIME.jsonl, and prints it. That list also has the keys that a command such as SET has overwritten.
+merge-TIME.jsonl, and prints it. That list also has the keys that a command such as SET has overwritten. If they have the same \
+attempt with another result, that result was corrected or erased, and walctl writes the key to corrections-TIME.jsonl.
 
-Exit codes:
-  0   walctl knows of no omission
-  4   parts of the source are unreadable; the rest is merged
-  6   the servers do not know the source, so nothing is merged
-  11  operations may have run twice, or keys are overwritten; everything readable is merged
-  12  records may still be missing; the last lines name a better source or flag
+The exit code of a finished merge says whether records can still be missing:
+  0   no
+  11  no, and the listed operations may have run twice
+  12  yes; the last line names the next step
 
-If several codes apply, 11 takes precedence over 4, and 4 over 12. The merge is complete if its report counts no \
-unreadable parts and no omissions.
+After a promotion or a restore, only the lost primary's stopped directory gives 0 or 11. A slightly older copy of it looks the \
+same, so check the time of the last record in the verdict. A source that the servers do not know gives 6, and nothing is merged.
 
 Examples:
   walctl merge /var/lib/idemd --to 10.0.0.1:6379 --undelete-since 2026-01-31T14:05:00Z
-  walctl merge /var/lib/idemd/diverged/3-81920 --to 10.0.0.1:6379";
+  walctl merge /var/lib/idemd.old --to 10.0.0.1:6379";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -141,10 +145,10 @@ pub(crate) struct Args {
     /// Accept the unknown source with this id. Use it only if that source has served the same callers, as a wrong volume has.
     #[arg(long, value_name = "ID")]
     source_deployment: Option<DeploymentId>,
-    /// The directory for the list of operations that may have run twice.
+    /// The directory for the lists of keys.
     #[arg(long, value_name = "DIR", default_value = ".")]
     list_dir: PathBuf,
-    /// Print the preview and write nothing.
+    /// Print the preview and write nothing. The exit code is 12 if the merge is expected to give 12, and otherwise 0.
     #[arg(long)]
     dry_run: bool,
     /// Do not ask.
@@ -160,10 +164,14 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         undelete_since: args.undelete_since,
         no_undelete: args.no_undelete,
     };
-    let mut omissions = Vec::new();
-    let opened = sources::open(&args.source, selection, &mut omissions)?;
-    let mut target = Target::find(&args.to, &args.connect)?;
-    let mut sources = sources::preview(opened, selection, &mut target, &mut omissions)?;
+    // The omissions of the sources that take no part.
+    let mut skipped = Vec::new();
+    let opened = sources::open(&args.source, selection, &mut skipped)?;
+    // A restore to the moment before a flush needs its lsn while the servers are stopped.
+    let mut target =
+        Target::find(&args.to, &args.connect).map_err(|error| opened[0].flush_refusal().unwrap_or(error))?;
+    opened[0].refuse_missing_flush(&mut target)?;
+    let mut sources = sources::preview(opened, selection, &mut target, &mut skipped)?;
     let slots = BTreeSet::from_iter(
         sources
             .iter()
@@ -175,26 +183,38 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         &primaries,
         target.deployment(),
         args.source_deployment,
-        &mut omissions,
+        &mut skipped,
     )?;
     sources
         .iter()
         .try_for_each(|source| source.check_databases(&mut target))?;
-    omissions.extend(sources.iter().flat_map(|source| source.omissions.iter().cloned()));
-    omissions.extend(omissions::find(&sources, &primaries, selection));
-    let next_steps = [omissions::reminders(&sources, &primaries), omissions.clone()].concat();
+    let find_omissions = |target: &mut Target| -> Result<Vec<Omission>> {
+        let mut omissions = skipped.clone();
+        for source in &sources {
+            omissions.extend(source.omissions(target)?);
+        }
+        omissions.extend(coverage::find(&sources, &target.survey(&slots)?, selection));
+        omissions.sort();
+        Ok(omissions)
+    };
 
     print_plan(&sources, &primaries, &target);
-    if args.dry_run {
-        note!("Next: repeat the command without --dry-run.");
-        next_steps.iter().for_each(|step| note!("Next: {step}."));
-        let has_unreadable = sources
-            .iter()
-            .any(|source| !source.offers.unreadable().is_empty());
-        return Ok(exit(false, has_unreadable, &omissions));
-    }
-    if !args.yes {
-        omissions.iter().for_each(|omission| note!("{omission}"));
+    if args.dry_run || !args.yes {
+        let omissions = find_omissions(&mut target)?;
+        for omission in &omissions {
+            note!(
+                "records may still be missing afterwards, for the {omission}. {}",
+                omission.next
+            );
+        }
+        if args.dry_run {
+            note!("Next: repeat the command without --dry-run.");
+            return Ok(if omissions.is_empty() {
+                Exit::Clean
+            } else {
+                Exit::Incomplete
+            });
+        }
         confirm("merge these records")?;
     }
 
@@ -204,14 +224,25 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     }
     let mut sender = Sender::new(&mut target, &mut audit, out);
     let mut unreadable = Vec::new();
-    for Preview { offers, .. } in sources {
-        let offset_ms = offers.clock_offset_ms();
-        unreadable.extend(each_batch(offers, |batch| sender.send(batch, offset_ms))?);
+    for Preview { offers, .. } in &sources {
+        unreadable.extend(each_batch(offers, |batch| {
+            sender.send(batch, offers.clock_offset_ms())
+        })?);
     }
-    let totals = sender.totals;
-    let exit = report(&totals, audit, &unreadable, &omissions, out)?;
-    next_steps.iter().for_each(|step| note!("Next: {step}."));
-    Ok(exit)
+    let (totals, corrections) = (sender.totals, sender.corrections);
+    let mut omissions = find_omissions(&mut target)?;
+    omissions.extend(unreadable.into_iter().map(Omission::unreadable));
+    let (count, overwritten) = (audit.len(), audit.other_values());
+    let report = Report {
+        totals,
+        corrections_list: corrections.finish(&args.list_dir, out)?,
+        corrections: corrections.count(),
+        list: audit.finish(out)?.map(|path| List { path, count }),
+        overwritten,
+        omissions,
+        source_end: sources[0].offers.end().time,
+    };
+    report.print(out)
 }
 
 fn print_plan(sources: &[Preview<'_>], primaries: &Primaries, target: &Target) {
@@ -243,67 +274,4 @@ fn open_list(args: &Args, sources: &[Preview<'_>], target: &Target) -> Result<Au
         list.display()
     );
     Ok(audit)
-}
-
-fn report(
-    totals: &Totals,
-    audit: Audit,
-    unreadable: &[String],
-    omissions: &[String],
-    out: &mut Output,
-) -> Result<Exit> {
-    let (listed, other_values) = (audit.len(), audit.other_values());
-    let list = audit.finish(out)?;
-    for part in unreadable {
-        out.json_or_text(&object! { unreadable: part }, format_args!("unreadable: {part}"))?;
-    }
-    out.print(&object! {
-        stored_results: totals.stored_results,
-        stored_pending: totals.stored_pending,
-        unchanged: totals.unchanged,
-        listed: listed,
-        list: list.as_ref().map(|path| path.display().to_string()),
-        unreadable_parts: unreadable.len(),
-        omissions: omissions.len(),
-    })?;
-    out.flush()?;
-
-    if let Some(list) = &list {
-        let list = list.display();
-        if listed > other_values {
-            let count = listed - other_values;
-            note!("Next: {count} operations may have run twice. Check each one in {list} with its provider.");
-        }
-        if other_values > 0 {
-            note!(
-                "Next: {other_values} keys in {list} are overwritten or unreadable on the servers, so their callers get errors. \
-                 Follow \"The listed keys\" in undo-a-deletion.md, because deleting an unreadable one can hide a second run."
-            );
-        }
-    }
-    if !unreadable.is_empty() {
-        note!(
-            "Next: the unreadable records are still missing, so their operations can run again. Repeat the command with another copy, \
-             such as the backup's folder."
-        );
-    }
-    if totals.stored_pending > 0 {
-        note!("Next: resolve the pending operations that no worker completes; `idemctl pending` lists them.");
-    }
-    if totals.stored_results > 0 {
-        note!("Next: repeat any erasure of a result that came after the source had it.");
-    }
-    Ok(exit(list.is_some(), !unreadable.is_empty(), omissions))
-}
-
-fn exit(has_list: bool, has_unreadable: bool, omissions: &[String]) -> Exit {
-    if has_list {
-        Exit::MayHaveRunTwice
-    } else if has_unreadable {
-        Exit::Rot
-    } else if !omissions.is_empty() {
-        Exit::Incomplete
-    } else {
-        Exit::Clean
-    }
 }

@@ -8,10 +8,11 @@ use idem_protocol::horizon::HorizonCause;
 use idem_protocol::idem::merge::{Shift, Timed};
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::slot::slot;
-use idem_protocol::{ClusterId, Deadline, DeploymentId, Epoch, Lsn, UnixMs, clock};
+use idem_protocol::{ClusterId, Deadline, DeploymentId, Epoch, Lsn, NodeId, UnixMs, clock};
 
 use super::history::History;
 use super::items::{self, Item};
+use super::origin::Origin;
 use super::removals::is_offered_pending;
 use super::replay::{self, Reason, Replay};
 use crate::read::source::Source;
@@ -54,6 +55,11 @@ impl Offer {
         self.is_undeleted || self.shifted(shift).deadline == self.deadline
     }
 
+    /// The database and the key.
+    pub(super) fn place(&self) -> (u8, &[u8]) {
+        (self.db, &self.key)
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.key.len() + self.packed.len()
     }
@@ -64,6 +70,8 @@ pub(super) struct Offers<'a> {
     removed: Vec<Replay>,
     prefix: &'a [u8],
     cluster: ClusterId,
+    node: NodeId,
+    start: Lsn,
     clock_offset_ms: Option<i64>,
     /// The time that the source's clock would show now.
     now: UnixMs,
@@ -91,6 +99,8 @@ pub(super) struct Counts {
     pub(super) released: u64,
     /// ONCE, LIMIT, strings, hashes, and IDEM records without a deadline.
     pub(super) other_keys: u64,
+    /// The last records of all other keys, which the merge leaves out.
+    pub(super) outside_prefix: u64,
     pub(super) databases: BTreeSet<u8>,
     pub(super) slots: BTreeSet<u16>,
 }
@@ -102,6 +112,16 @@ pub(super) struct SystemTime {
     pub(super) time: UnixMs,
     /// The target's clock minus that.
     pub(super) offset_ms: i64,
+}
+
+impl SystemTime {
+    /// The time that the clock of `source` would show now.
+    ///
+    /// A positive offset may be outdated. As at a start, the earlier time counts, which leaves out no live record.
+    pub(super) fn of_source(self, source: &Source) -> UnixMs {
+        let offset_ms = source.control().map(|control| control.clock_offset_ms);
+        clock::after_start(self.time, offset_ms.unwrap_or(self.offset_ms))
+    }
 }
 
 impl<'a> Offers<'a> {
@@ -117,14 +137,14 @@ impl<'a> Offers<'a> {
             None => Vec::new(),
         };
         let clock_offset_ms = last.source.control().map(|control| control.clock_offset_ms);
-        // A positive offset may be outdated. As at a start, the earlier time counts, which leaves out no live record.
-        let now = clock::after_start(system.time, clock_offset_ms.unwrap_or(system.offset_ms));
         Ok(Offers {
-            now: now.max(last.state.time),
+            now: system.of_source(&last.source).max(last.state.time),
             last,
             removed,
             prefix,
             cluster: history.cluster,
+            node: history.node,
+            start: history.start,
             clock_offset_ms,
         })
     }
@@ -155,13 +175,26 @@ impl<'a> Offers<'a> {
         }
     }
 
-    /// Whether the source's history has the epoch with this `number/nonce`.
-    pub(super) fn has_epoch(&self, name: &str) -> bool {
-        self.last
-            .state
-            .history
+    /// Whether the source has the record at `lsn` of its log.
+    pub(super) fn has_log_at(&self, lsn: Lsn) -> bool {
+        (self.start..self.last.state.lsn).contains(&lsn)
+    }
+
+    pub(super) fn origin(&self) -> Origin<'_> {
+        Origin {
+            node: self.node,
+            history: &self.last.state.history,
+            end: self.last.state.lsn,
+            tail_start: self.last.is_tail.then_some(self.start),
+        }
+    }
+
+    /// Whether an operator has promoted, restored or repaired the source's log since `--undelete-since`.
+    pub(super) fn has_recovery_since(&self) -> bool {
+        self.removed
             .iter()
-            .any(|entry| entry.epoch.to_string() == name)
+            .flat_map(|replay| &replay.removals)
+            .any(|removals| removals.has_recovery)
     }
 
     /// The time of the last flush, if the source's horizon still shows it. The log may no longer do so.
@@ -193,7 +226,7 @@ impl<'a> Offers<'a> {
                 }
             }
             items::each_key(replay, &mut |item| match self.reason(replay, item) {
-                None => {}
+                None => counts.outside_prefix += u64::from(self.is_outside_prefix(replay, item)),
                 Some(_) if replay.deadline(item.place, item.deadline).has_expired(self.now) => {
                     counts.expired += 1
                 }
@@ -203,9 +236,11 @@ impl<'a> Offers<'a> {
                 }
             })?;
         }
-        let entries = self.last.state.live().map(|(_, entry)| entry);
-        for entry in entries.filter(|entry| entry.key().starts_with(self.prefix)) {
+        for (_, entry) in self.last.state.live() {
             match idem_record(entry).map(|record| record.state) {
+                _ if !entry.key().starts_with(self.prefix) => {
+                    counts.outside_prefix += u64::from(is_offered_pending(entry))
+                }
                 Some(state) if state.is_forgotten() => counts.forgotten += 1,
                 Some(IdemState::Released(_)) => counts.released += 1,
                 Some(_) if entry.deadline().is_some() => {}
@@ -252,6 +287,11 @@ impl<'a> Offers<'a> {
             return None;
         }
         replay.reason(item.db, item.key, item.place, item.deadline)
+    }
+
+    fn is_outside_prefix(&self, replay: &Replay, item: Item<'_>) -> bool {
+        !item.key.starts_with(self.prefix)
+            && replay.reason(item.db, item.key, item.place, item.deadline) == Some(Reason::Last)
     }
 
     /// The pending records with the prefix that a replay offers, including those that have expired since its end.
@@ -311,7 +351,7 @@ fn bytes_to_read(replay: &Replay) -> u64 {
 ///
 /// Another thread reads them, so that the next batch is ready when the servers have answered the last one.
 pub(super) fn each_batch(
-    offers: Offers<'_>,
+    offers: &Offers<'_>,
     visit: impl FnMut(Vec<Offer>) -> Result<()>,
 ) -> Result<Vec<String>> {
     progress::begin("merging", offers.replays().map(bytes_to_read).sum());
@@ -319,7 +359,7 @@ pub(super) fn each_batch(
     let (sender, batches) = sync_channel(0);
     thread::scope(|scope| {
         let reader = scope.spawn(move || {
-            read_batches(&offers, |batch| {
+            read_batches(offers, |batch| {
                 sender
                     .send(batch)
                     .map_err(|_| Error::usage("the merge has ended"))

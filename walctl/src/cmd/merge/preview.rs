@@ -5,7 +5,10 @@ use idem_protocol::UnixMs;
 
 use super::comparison::Comparison;
 use super::connection::Failure;
+use super::left_out::LeftOut;
 use super::offers::{Counts, Offers};
+use super::omissions::Omission;
+use super::server_log::ServerLog;
 use super::target::{Primaries, Target};
 use crate::terminal::exit::Result;
 use crate::terminal::output::note;
@@ -15,14 +18,16 @@ pub(super) struct Preview<'a> {
     pub(super) counts: Counts,
     /// A user who may not read the keys can still merge.
     comparison: Result<Comparison>,
-    /// The removals and the parts of this source that the merge leaves out.
-    pub(super) omissions: Vec<String>,
+    pub(super) left_out: LeftOut<'a>,
+    /// The omissions that do not depend on the servers.
+    own_omissions: Vec<Omission>,
 }
 
 impl<'a> Preview<'a> {
     pub(super) fn make(
         offers: Offers<'a>,
-        omissions: Vec<String>,
+        left_out: LeftOut<'a>,
+        own_omissions: Vec<Omission>,
         target: &mut Target,
     ) -> Result<Preview<'a>> {
         let counts = offers.count()?;
@@ -30,8 +35,17 @@ impl<'a> Preview<'a> {
             comparison: Comparison::make(&offers, &counts, target),
             offers,
             counts,
-            omissions,
+            left_out,
+            own_omissions,
         })
+    }
+
+    /// The removals and the parts of this source that the merge leaves out.
+    pub(super) fn omissions(&self, target: &mut Target) -> Result<Vec<Omission>> {
+        let mut omissions = self.left_out.omissions(target)?;
+        omissions.extend(self.own_omissions.iter().cloned());
+        omissions.extend(self.offers.unreadable().into_iter().map(Omission::unreadable));
+        Ok(omissions)
     }
 
     pub(super) fn check_databases(&self, target: &mut Target) -> Result<()> {
@@ -80,9 +94,6 @@ impl<'a> Preview<'a> {
                 "  also left out: the other keys that were removed, such as ONCE, LIMIT and records that PERSIST had made unusable"
             );
         }
-        for part in self.offers.unreadable() {
-            note!("  unreadable: {part}");
-        }
     }
 
     /// The time of the source's clock before which the servers may lack operations while the merge runs, or afterwards.
@@ -107,10 +118,7 @@ impl<'a> Preview<'a> {
             return Ok(());
         };
         target.each_primary(&self.counts.slots, |primary| {
-            let time = primary
-                .info
-                .shift_from(self.offers.clock_offset_ms())
-                .event(horizon);
+            let time = primary.shift_from(self.offers.clock_offset_ms()).event(horizon);
             primary.call(&["HORIZON", "RAISE", &time.to_string()]).map(drop)
         })
     }

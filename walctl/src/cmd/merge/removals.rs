@@ -22,6 +22,8 @@ pub(super) struct Removals {
     pub(super) since: UnixMs,
     /// The replay has read a record from before `since`, so it has missed no removal.
     pub(super) began_earlier: bool,
+    /// An operator has promoted, restored or repaired the log since that time.
+    pub(super) has_recovery: bool,
     /// A command has deleted a key or set its deadline, and the table lacks that key. Without a base, it may be a pending record.
     has_hit_unknown_key: bool,
     /// The edits that have hidden an item, by its position.
@@ -41,6 +43,8 @@ pub(super) struct Edit {
     /// The deadline of the result that has replaced the item, if one has. Only the item shows whether that deadline is
     /// earlier, because a compaction logs the same records as an EXPIRE.
     pub(super) new_deadline: Option<Deadline>,
+    /// The database and the key, if no result has replaced the item.
+    pub(super) deleted_key: Option<(u8, Box<[u8]>)>,
 }
 
 pub(super) struct Heir {
@@ -84,6 +88,7 @@ impl Removals {
             prefix: prefix.into(),
             since,
             began_earlier: false,
+            has_recovery: false,
             has_hit_unknown_key: false,
             edits: BTreeMap::new(),
             last_hidden: None,
@@ -138,6 +143,10 @@ impl Removals {
     /// Notes what `part` is about to remove from `state`.
     pub(super) fn note(&mut self, state: &State, part: &Part<'_>, position: Lsn) {
         let hidden = self.last_hidden.take();
+        self.has_recovery |= part
+            .record
+            .history_entry(position)
+            .is_some_and(|entry| entry.is_recovery);
         if part.key().is_some_and(|key| !key.starts_with(&self.prefix)) {
             return;
         }
@@ -148,6 +157,10 @@ impl Removals {
                 let edit = Edit {
                     time: state.time,
                     new_deadline: part.item().map(|(_, deadline, _)| deadline),
+                    deleted_key: part
+                        .key()
+                        .filter(|_| part.item().is_none())
+                        .map(|key| (part.db, key.into())),
                 };
                 self.edits.insert(item.position, edit);
             }

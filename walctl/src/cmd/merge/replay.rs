@@ -28,6 +28,8 @@ pub(super) struct Replay {
     pub(super) epoch: Epoch,
     /// `None` if the replay looks for the last records.
     pub(super) removals: Option<Removals>,
+    /// The source is a log in `diverged/` that has only the records which its cluster has dropped.
+    pub(super) is_tail: bool,
     /// What the replay has needed, and could not read.
     pub(super) unreadable: Vec<String>,
     /// The gaps of the log among those parts.
@@ -73,6 +75,7 @@ pub(super) fn last_records(history: &History) -> Result<Replay> {
     let base = base.unwrap_or_else(|| without_base(source, first));
     let mut replay = Replay::run(source, base, *end, None)?;
     replay.unreadable.extend(unreadable);
+    replay.is_tail = is_tail;
     Ok(replay)
 }
 
@@ -184,6 +187,7 @@ impl Replay {
             epoch: base.history.last().map_or(Epoch::default(), |entry| entry.epoch),
             state: base,
             removals,
+            is_tail: false,
             unreadable: Vec::new(),
             gaps: Vec::new(),
         };

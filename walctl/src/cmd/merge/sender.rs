@@ -6,6 +6,7 @@ use idem_protocol::resp::value::Value;
 
 use super::audit::{Attempt, Audit, Finding};
 use super::connection::{Failure, put_command};
+use super::corrections::Corrections;
 use super::offers::Offer;
 use super::target::Target;
 use crate::terminal::exit::{Error, Result};
@@ -23,7 +24,10 @@ pub(super) struct Sender<'a> {
     target: &'a mut Target,
     audit: &'a mut Audit,
     out: &'a mut Output,
+    /// The results of this batch that the servers have answered with `unchanged`.
+    known_results: Vec<Offer>,
     pub(super) totals: Totals,
+    pub(super) corrections: Corrections,
 }
 
 struct Request {
@@ -40,7 +44,9 @@ impl<'a> Sender<'a> {
             target,
             audit,
             out,
+            known_results: Vec::new(),
             totals: Totals::default(),
+            corrections: Corrections::new(),
         }
     }
 
@@ -61,6 +67,8 @@ impl<'a> Sender<'a> {
             // This sync must precede each SUPERSEDE.
             self.audit.sync()?;
         }
+        self.corrections
+            .compare(&std::mem::take(&mut self.known_results), self.target);
         Ok(())
     }
 
@@ -100,6 +108,10 @@ impl<'a> Sender<'a> {
                 )?;
             }
             [b"stored"] => self.totals.stored_results += 1,
+            [b"unchanged"] if !record.state.is_pending() => {
+                self.totals.unchanged += 1;
+                self.known_results.push(request.offer);
+            }
             [b"unchanged" | b"expired"] => self.totals.unchanged += 1,
             [b"differs"] => self.audit.add(&finding(None, false))?,
             [outcome @ (b"differs" | b"contested"), state, fingerprint, owner] => {
@@ -128,12 +140,12 @@ fn exchange(
     source_offset_ms: Option<i64>,
 ) -> Result<(), Failure> {
     let unanswered = batch.iter_mut().filter(|request| request.reply.is_none());
-    let groups = target.group(unanswered, |request| &request.offer)?;
+    let groups = target.group(unanswered, |request| request.offer.place())?;
     let mut first_failure = None;
     for ((primary, db), requests) in groups {
         let connection = target.connection(&primary)?;
         connection.select(db)?;
-        let shift = connection.info.shift_from(source_offset_ms);
+        let shift = connection.shift_from(source_offset_ms);
         let mut commands = Vec::new();
         requests
             .iter()

@@ -14,14 +14,16 @@ use idem_wal::storage::{Dir, Storage};
 use super::history::History;
 use super::left_out::LeftOut;
 use super::offers::Offers;
+use super::omissions::{Omission, Reason};
 use super::preview::Preview;
+use super::server_log::ServerLog;
 use super::target::{Primaries, Target};
 use crate::read::generations;
 use crate::terminal::exit::{Error, Exit, Result};
 use crate::terminal::output::note;
 
 /// The records that the operator has asked for.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Selection<'a> {
     pub(super) prefix: &'a [u8],
     pub(super) undelete_since: Option<UnixMs>,
@@ -29,35 +31,38 @@ pub(super) struct Selection<'a> {
     pub(super) no_undelete: bool,
 }
 
+impl Selection<'_> {
+    /// Whether the merge undoes a removal of `key` at `time`.
+    pub(super) fn undeletes(&self, key: &[u8], time: UnixMs) -> bool {
+        key.starts_with(self.prefix) && self.undelete_since.is_some_and(|since| time >= since)
+    }
+}
+
 /// A source before any server was asked.
-pub(super) struct Opened {
+pub(super) struct Opened<'a> {
     history: History,
-    left_out: LeftOut,
+    left_out: LeftOut<'a>,
 }
 
 /// Opens `path`, and then the backups of earlier logs that belong to it, the newest first. Returns at least one source.
-pub(super) fn open(
+pub(super) fn open<'a>(
     path: &Path,
-    selection: Selection<'_>,
-    omissions: &mut Vec<String>,
-) -> Result<Vec<Opened>> {
+    selection: Selection<'a>,
+    omissions: &mut Vec<Omission>,
+) -> Result<Vec<Opened<'a>>> {
     let paths = [vec![path.to_owned()], generations::earlier_logs(path)].concat();
-    let opened = usable(
+    usable(
         paths.into_iter().map(|path| (Opened::at(&path, selection), path)),
         omissions,
-    )?;
-    if selection.undelete_since.is_none() {
-        opened[0].left_out.refuse_flush()?;
-    }
-    Ok(opened)
+    )
 }
 
 /// Reads the sources, and prints what each one offers. Returns at least one.
 pub(super) fn preview<'a>(
-    opened: Vec<Opened>,
+    opened: Vec<Opened<'a>>,
     selection: Selection<'a>,
     target: &mut Target,
-    omissions: &mut Vec<String>,
+    omissions: &mut Vec<Omission>,
 ) -> Result<Vec<Preview<'a>>> {
     let previews = opened.into_iter().map(|source| {
         let path = source.history.newest().source.path().to_owned();
@@ -69,17 +74,17 @@ pub(super) fn preview<'a>(
 /// One broken backup must not keep the records of the others from the servers, so it only adds to `omissions`. Fails if all do.
 fn usable<T>(
     sources: impl Iterator<Item = (Result<T>, PathBuf)>,
-    omissions: &mut Vec<String>,
+    omissions: &mut Vec<Omission>,
 ) -> Result<Vec<T>> {
     let (mut usable, mut first_error) = (Vec::new(), None);
     for (source, path) in sources {
         match source {
             Ok(source) => usable.push(source),
             Err(error) => {
-                omissions.push(format!(
+                omissions.push(Omission::unreadable(format!(
                     "{} is unusable, so it is not merged: {error}",
                     path.display()
-                ));
+                )));
                 first_error.get_or_insert(error);
             }
         }
@@ -90,8 +95,20 @@ fn usable<T>(
     }
 }
 
-impl Opened {
-    fn at(path: &Path, selection: Selection<'_>) -> Result<Opened> {
+impl<'a> Opened<'a> {
+    pub(super) fn flush_refusal(&self) -> Option<Error> {
+        self.left_out.flush_refusal()
+    }
+
+    /// Fails with [`Opened::flush_refusal`], unless the servers have the flushed keys again.
+    pub(super) fn refuse_missing_flush(&self, target: &mut Target) -> Result<()> {
+        match self.flush_refusal() {
+            Some(refusal) if self.left_out.is_flush_missing(target)? => Err(refusal),
+            _ => Ok(()),
+        }
+    }
+
+    fn at(path: &Path, selection: Selection<'a>) -> Result<Opened<'a>> {
         let history = History::open(path)?;
         let source = &history.newest().source;
         if source.list(Dir::Diverged).is_ok_and(|names| !names.is_empty()) {
@@ -103,31 +120,31 @@ impl Opened {
         }
         let left_out = match selection.no_undelete {
             true => LeftOut::default(),
-            false => LeftOut::find(&history, selection.prefix, selection.undelete_since)?,
+            false => LeftOut::find(&history, selection)?,
         };
         Ok(Opened { history, left_out })
     }
 
-    fn preview<'a>(self, selection: Selection<'a>, target: &mut Target) -> Result<Preview<'a>> {
+    fn preview(self, selection: Selection<'a>, target: &mut Target) -> Result<Preview<'a>> {
         let offers = Offers::read(
             &self.history,
             selection.prefix,
             selection.undelete_since,
             target.system_time()?,
         )?;
-        let mut omissions = self.history.unusable;
-        omissions.extend(self.left_out.warnings());
+        let mut omissions = Vec::from_iter(self.history.unusable.into_iter().map(Omission::unreadable));
         let is_asked = selection.undelete_since.is_some() || selection.no_undelete;
         if let Some(time) = offers
             .flush_time()
             .filter(|_| !is_asked && !self.left_out.has_flush())
         {
-            omissions.push(format!(
-                "the flush at {} is older than this log; if it is not undone yet, only a backup can undo it, and otherwise add --no-undelete",
-                Time::from(time)
+            omissions.push(Omission::new(
+                Reason::DeletionLeftOut,
+                format!("the flush at {} is older than this log", Time::from(time)),
+                "If that flush is not undone yet, merge a backup that reaches further back, with --undelete-since. Otherwise add --no-undelete.",
             ));
         }
-        Preview::make(offers, omissions, target)
+        Preview::make(offers, self.left_out, omissions, target)
     }
 }
 
@@ -137,7 +154,7 @@ pub(super) fn refuse_foreign(
     primaries: &Primaries,
     own_deployment: DeploymentId,
     named: Option<DeploymentId>,
-    omissions: &mut Vec<String>,
+    omissions: &mut Vec<Omission>,
 ) -> Result<()> {
     let has_id = |source: &Preview<'_>, id| source.offers.cluster() == id || source.offers.deployment() == id;
     if let Some(named) = named.filter(|named| !sources.iter().any(|source| has_id(source, *named))) {
@@ -166,12 +183,11 @@ pub(super) fn refuse_foreign(
         ));
     }
     for refusal in refusals {
-        omissions.push(format!(
-            "{refusal}. {DANGER}. Otherwise move it out of the backup's folder"
-        ));
+        let next = format!("{DANGER}. Otherwise move it out of the backup's folder, and repeat the command.");
+        omissions.push(Omission::new(Reason::Foreign, refusal, next));
     }
     Ok(())
 }
 
-const DANGER: &str = "It may belong to staging or to a drill. Its results would then replay for real operations with the same keys, \
-                      and those would never run. Only if it has served the same callers, follow \"A wrong volume\" in restore.md";
+const DANGER: &str = "Such a source may belong to staging or to a drill. Its results would then replay for real operations with the same keys, \
+                      and those would never run. Only if it has served the same callers, follow \"A wrong volume\" in undo-a-deletion.md";

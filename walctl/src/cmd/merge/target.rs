@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use idem_cli::ConnectArgs;
+use idem_cli::info::Info;
 use idem_protocol::resp::value::Value;
 use idem_protocol::slot::{SLOT_COUNT, slot};
 use idem_protocol::{Address, DeploymentId, UnixMs};
 use idem_transport::Dialer;
 
-use super::connection::{Connection, Failure};
-use super::info::Info;
-use super::offers::{Offer, SystemTime};
+use super::connection::{Connection, Failure, put_command};
+use super::offers::SystemTime;
 use crate::cmd::login;
 use crate::terminal::exit::{Error, Result};
 use crate::terminal::output::note;
@@ -82,7 +82,7 @@ impl Target {
             let (seconds, microseconds) = seconds
                 .zip(microseconds)
                 .ok_or_else(|| unexpected(connection, "TIME"))?;
-            let offset_ms = connection.info.clock_offset_ms();
+            let offset_ms = connection.clock_offset_ms;
             let server_ms = seconds.saturating_mul(1000).saturating_add(microseconds / 1000);
             Ok(SystemTime {
                 time: UnixMs::new(server_ms.saturating_add_signed(offset_ms.saturating_neg())),
@@ -136,19 +136,56 @@ impl Target {
             .ok_or_else(|| Failure::Unavailable(format!("no shard serves the slot {slot}")))
     }
 
-    /// Divides `items` by the primary and the database of their offers.
+    /// Divides `items` by the primary and the database of their keys. `place` returns an item's database and key.
     pub(super) fn group<T>(
         &mut self,
         items: impl Iterator<Item = T>,
-        offer: impl Fn(&T) -> &Offer,
+        place: impl Fn(&T) -> (u8, &[u8]),
     ) -> Result<BTreeMap<(Address, u8), Vec<T>>, Failure> {
         let mut groups: BTreeMap<_, Vec<T>> = BTreeMap::new();
         for item in items {
-            let Offer { db, key, .. } = offer(&item);
-            let place = (self.owner(slot(key))?.clone(), *db);
-            groups.entry(place).or_default().push(item);
+            let (db, key) = place(&item);
+            let group = (self.owner(slot(key))?.clone(), db);
+            groups.entry(group).or_default().push(item);
         }
         Ok(groups)
+    }
+
+    /// Sends each of `commands` with the key of each item. Returns what `judge` makes of an item's replies, in no particular order.
+    ///
+    /// `judge` gets an error reply only if it concerns the key's value: WRONGTYPE or IOERR.
+    pub(super) fn read_each<T, R>(
+        &mut self,
+        items: &[T],
+        place: impl Fn(&T) -> (u8, &[u8]),
+        commands: &[&str],
+        judge: impl Fn(&T, &[Value], &Connection) -> R,
+    ) -> Result<Vec<R>> {
+        self.retry(|target| {
+            let mut judged = Vec::new();
+            for ((primary, db), items) in target.group(items.iter(), |item| place(item))? {
+                let connection = target.connection(&primary)?;
+                connection.select(db)?;
+                let mut request = Vec::new();
+                for item in &items {
+                    for name in commands {
+                        put_command(&mut request, [name.as_bytes(), place(item).1].into_iter());
+                    }
+                }
+                let replies = connection.exchange(&request, commands.len() * items.len())?;
+                for reply in &replies {
+                    if let Value::Error(error) = reply
+                        && !error.starts_with("WRONGTYPE")
+                        && !error.starts_with("IOERR")
+                    {
+                        return Err(Failure::of_reply(&primary, error));
+                    }
+                }
+                let answered = items.into_iter().zip(replies.chunks(commands.len()));
+                judged.extend(answered.map(|(item, replies)| judge(item, replies, connection)));
+            }
+            Ok(judged)
+        })
     }
 
     pub(super) fn connection(&mut self, address: &Address) -> Result<&mut Connection, Failure> {
@@ -240,7 +277,7 @@ impl Target {
     fn ask(&mut self, address: &Address) -> Result<(), Failure> {
         let mut connection = Connection::open(&self.dialer, address)?;
         let deployment = self.check_deployment(&connection)?;
-        if connection.info.get("cluster_state").is_some() {
+        if connection.info.is_cluster_node() {
             let nodes = connection.call(&["NODES"])?;
             for node in nodes.as_items().unwrap_or_default() {
                 self.learn(
@@ -250,18 +287,14 @@ impl Target {
                 );
             }
         }
-        let owners = if connection.info.get("cluster_enabled") == Some("1") {
+        let owners = if connection.info.cluster_enabled == Some(true) {
             let ranges = connection.call(&["CLUSTER", "SLOTS"])?;
             self.read_slots(&ranges)
                 .ok_or_else(|| unexpected(&connection, "CLUSTER SLOTS"))?
-        } else if connection.info.get("role") == Some("master") {
+        } else if connection.info.has_role("master") {
             vec![Some(address.clone()); usize::from(SLOT_COUNT)]
         } else {
-            let primary = connection
-                .info
-                .get("master_host")
-                .zip(connection.info.get("master_port"));
-            self.learn(primary.and_then(|(host, port)| Address::new(host, port).ok()));
+            self.learn(connection.info.primary());
             return Err(Failure::Unavailable(format!("{address} is not the primary")));
         };
         self.deployment = Some(deployment);
@@ -272,11 +305,7 @@ impl Target {
 
     fn check_deployment(&self, connection: &Connection) -> Result<DeploymentId, Failure> {
         let address = &connection.address;
-        let Some(found) = connection
-            .info
-            .get("deployment_id")
-            .and_then(|id| id.parse().ok())
-        else {
+        let Some(found) = connection.info.deployment_id else {
             return Err(Failure::Unavailable(format!(
                 "{address} is loading, or has not joined its cluster"
             )));

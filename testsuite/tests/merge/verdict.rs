@@ -1,0 +1,329 @@
+//! Goal: the exit codes 0 and 11 mean that no record is missing, and the right source gives one of them.
+//!
+//! Method: after each kind of loss, a script merges one source after the other, and resumes the workers at the first 0 or 11.
+//! The workers retry every paid order.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::{binaries, program};
+use idem_testsuite::shards::{Shard, Shards, key_in};
+use idem_testsuite::{files, walctl};
+
+use super::support::{
+    Backup, INCOMPLETE, LISTED, arguments, assert_stored, listed, merge, reasons, undelete_from_now,
+};
+use crate::results::support::{assert_replays, fill};
+
+/// Every copy that an operator may have after the loss of a primary.
+struct Copies {
+    primary: Node,
+    /// It has stopped first, after the orders before 10.
+    first_replica: Node,
+    /// These have the orders before 20.
+    second_replica: Node,
+    backup: PathBuf,
+    /// A copy of the primary's directory from before the first replica's end.
+    early_copy: PathBuf,
+}
+
+impl Copies {
+    /// The primary still runs, and has also paid the orders `late`.
+    fn new(late: Range<u32>) -> Copies {
+        let mut primary = Node::primary(options());
+        fill(&primary, 0..5);
+        primary.stop();
+        let early_copy = primary.dir.path().join("early");
+        files::copy(&primary.data, &early_copy);
+        primary.start();
+        let backup = Backup::start(std::slice::from_ref(&primary), "");
+        let [first_replica, second_replica] = [5..10, 10..20].map(|orders| {
+            let replica = Node::replica(primary.address, options());
+            fill(&primary, orders);
+            replica.catch_up(&primary);
+            replica.stop();
+            replica
+        });
+        backup.catch_up(&primary);
+        let folder = backup.folder.clone();
+        drop(backup);
+        fill(&primary, late);
+        Copies {
+            primary,
+            first_replica,
+            second_replica,
+            backup: folder,
+            early_copy,
+        }
+    }
+
+    /// Merges the wrong sources, and then the right one. `paid` has all orders.
+    #[track_caller]
+    fn recover(&self, servers: &Node, paid: Range<u32>) {
+        let assert_incomplete = |source: &Path, reason: &str| {
+            for flags in ["", "--no-undelete", "--undelete-since 1"] {
+                let report = merge(source, servers, flags);
+                assert!(reasons(&report).contains(&reason), "{flags}: {report:?}");
+            }
+        };
+        assert_incomplete(&servers.data, "own_log");
+        assert_incomplete(&self.early_copy, "ends_early");
+        assert_incomplete(&self.backup, "backup");
+        assert_incomplete(&self.second_replica.data, "replica");
+        assert_eq!(
+            reasons(&merge(&self.primary.data, servers, "--prefix other:")),
+            ["running", "prefix"]
+        );
+        self.primary.kill();
+        assert_eq!(
+            reasons(&merge(&self.primary.data, servers, "--prefix op:1")),
+            ["prefix"]
+        );
+
+        let report = merge(&self.primary.data, servers, "");
+        assert_eq!(
+            (report.code, report.last()["verdict"].as_str()),
+            (0, Some("complete")),
+            "{report:?}"
+        );
+        let last_record = walctl::dump(&self.primary.data, &[]).last()["time_ms"].clone();
+        assert_eq!(report.last()["source_end_ms"], last_record);
+        assert_replays(servers, paid);
+    }
+}
+
+fn restored(source: &Path) -> Node {
+    let mut node = Node::new("restored", options());
+    let report = walctl::run(
+        "restore",
+        source,
+        &["--into", node.data.to_str().unwrap(), "--yes"],
+    );
+    assert_eq!(report.code, 0, "{report:?}");
+    node.start();
+    node
+}
+
+#[test]
+fn after_a_promotion_only_the_lost_primary_gives_an_all_clear() {
+    let mut copies = Copies::new(20..40);
+    copies.first_replica.start();
+    copies.first_replica.promote();
+    copies.recover(&copies.first_replica, 0..40);
+}
+
+#[test]
+fn after_a_restore_only_the_lost_primary_gives_an_all_clear_also_if_both_have_restarted() {
+    let mut copies = Copies::new(20..30);
+    copies.primary.kill_and_start();
+    fill(&copies.primary, 30..40);
+    let mut servers = restored(&copies.first_replica.data);
+    servers.kill_and_start();
+    assert_eq!(servers.ask("HORIZON CLEAR"), "OK");
+    copies.recover(&servers, 0..40);
+}
+
+/// A pair whose replica is promoted with every record. Returns the old primary and the new one.
+fn promotion_without_loss(before: impl FnOnce(&Node)) -> (Node, Node) {
+    let old = Node::primary(options());
+    let new = Node::replica(old.address, options());
+    fill(&old, 0..10);
+    before(&old);
+    old.settle();
+    new.catch_up(&old);
+    old.kill();
+    new.promote();
+    (old, new)
+}
+
+#[test]
+fn the_lost_primary_gives_an_all_clear_if_nothing_was_lost_and_the_last_two_lines_say_so() {
+    let (old, new) = promotion_without_loss(|_| {});
+    for (source, code, verdict, next) in [
+        (
+            &old,
+            0,
+            "No record is missing. The source's last record is from 2",
+            "Resume the workers.",
+        ),
+        (
+            &new,
+            INCOMPLETE,
+            "Records can still be missing.",
+            "Merge the stopped directory",
+        ),
+    ] {
+        let mut command = Command::new("sh");
+        command
+            .args(["-c", r#"exec "$0" merge "$@" 2>&1"#])
+            .arg(binaries::walctl())
+            .arg(&source.data);
+        let output = program::run(command.args(arguments(&new, "")), b"");
+        let text = output.stdout;
+        let lines = Vec::from_iter(text.lines().rev());
+        assert_eq!(output.code, Some(code), "{text}");
+        assert!(lines[1].starts_with(&format!("Verdict: {verdict}")), "{text}");
+        assert!(lines[0].starts_with(&format!("Next: {next}")), "{text}");
+        assert_eq!(text.matches("Next:").count(), 1, "{text}");
+    }
+}
+
+#[test]
+fn a_removal_whose_keys_are_back_is_no_omission() {
+    for removal in [
+        "DEL op:0 running",
+        "EXPIRE op:0 300; EXPIRE running 300",
+        "FLUSHALL",
+    ] {
+        let (old, new) = promotion_without_loss(|node| {
+            node.ask("IDEM running BEGIN f a 600000 HOLD 600000 KEEP");
+            let since = undelete_from_now(node);
+            node.ask(removal);
+            assert_ne!(merge(&node.data, node, "").code, 0, "{removal}");
+            assert_eq!(merge(&node.data, node, &since).code, 0, "{removal}");
+            assert_eq!(node.ask("IDEM running COMPLETE f a done"), ":1");
+            assert_stored(&merge(&node.data, node, ""), 0, 0, 0);
+
+            let later = undelete_from_now(node);
+            node.ask("DEL op:1");
+            assert_stored(&merge(&node.data, node, &later), 0, 1, 0);
+        });
+        assert_stored(&merge(&old.data, &new, ""), 0, 0, 0);
+
+        // The promotion is older than this deletion, so it does not count.
+        fill(&new, 10..11);
+        let since = undelete_from_now(&new);
+        new.ask("DEL op:10");
+        assert_eq!(
+            reasons(&merge(&new.data, &new, "")),
+            ["deletion_left_out", "own_log"]
+        );
+        assert_stored(&merge(&new.data, &new, &since), 0, 1, 0);
+        assert_stored(&merge(&old.data, &new, ""), 0, 0, 0);
+        assert_replays(&new, 0..11);
+    }
+}
+
+#[test]
+fn an_undelete_within_a_prefix_names_the_deletions_outside_it() {
+    let node = Node::primary(options());
+    fill(&node, 0..2);
+    let since = undelete_from_now(&node);
+    node.ask("DEL op:0 op:1");
+    assert_eq!(
+        reasons(&merge(&node.data, &node, &format!("{since} --prefix op:0"))),
+        ["deletion_left_out"]
+    );
+    assert_stored(
+        &merge(&node.data, &node, &format!("{since} --prefix op:1")),
+        0,
+        1,
+        0,
+    );
+}
+
+#[test]
+fn a_server_that_has_started_on_an_old_copy_gets_an_all_clear_only_from_the_later_directory() {
+    let mut node = Node::primary(options());
+    let [old, later] = ["old", "later"].map(|name| node.dir.path().join(name));
+    fill(&node, 0..10);
+    node.stop();
+    files::copy(&node.data, &old);
+    node.start();
+    fill(&node, 10..20);
+    node.stop();
+    fs::rename(&node.data, &later).unwrap();
+    files::copy(&old, &node.data);
+    node.start();
+
+    for source in [&node.data, &old] {
+        assert!(reasons(&merge(source, &node, "")).contains(&"own_log"));
+    }
+    assert_stored(&merge(&later, &node, ""), 0, 10, 0);
+    assert_replays(&node, 0..20);
+}
+
+#[test]
+fn after_the_restore_of_all_shards_only_the_last_merge_gives_an_all_clear() {
+    let mut shards = Shards::created(&[1, 1], &options());
+    let keys = [key_in("k", "0"), key_in("k", "16383")];
+    for (index, key) in keys.iter().enumerate() {
+        let successor = Shard::new(1, &options(), None);
+        let (lost, into) = (
+            shards[index].primary(),
+            successor.nodes()[0].data.to_str().unwrap(),
+        );
+        assert_eq!(walctl::run("restore", &lost.data, &["--into", into]).code, 0);
+        lost.ask(&format!(
+            "IDEM {key} BEGIN f o 600000; IDEM {key} COMPLETE f o receipt"
+        ));
+        shards.all.push(successor);
+    }
+    (0..2).for_each(|index| shards[index].nodes()[0].kill());
+    (2..4).for_each(|index| shards[index].start());
+    shards.run("shards adopt @2 @3 --all-lost");
+
+    let merge_lost = |index: usize| merge(&shards[index].nodes()[0].data, shards[2].primary(), "");
+    assert_eq!(reasons(&merge_lost(0)), ["other_shard"]);
+    assert_stored(&merge_lost(1), 0, 1, 0);
+    for (index, key) in keys.iter().enumerate() {
+        assert_eq!(
+            shards[2 + index]
+                .primary()
+                .ask(&format!("IDEM {key} BEGIN f p 1")),
+            "[completed receipt]"
+        );
+    }
+}
+
+#[test]
+fn corrections_and_erasures_are_listed_apart_from_the_duplicates() {
+    let old = Node::primary(options());
+    let complete = |node: &Node, key: &str, owner: &str| {
+        node.ask(&format!(
+            "IDEM {key} BEGIN f {owner} 600000; IDEM {key} COMPLETE f {owner} wrong"
+        ))
+    };
+    let corrected = BTreeSet::from_iter((0..20).map(|n| format!("order:{n}")));
+    corrected.iter().for_each(|key| _ = complete(&old, key, "a"));
+    complete(&old, "same", "a");
+    let servers = restored(&old.data);
+    let result = old.dir.path().join("result");
+    fs::write(&result, "\"erased\"").unwrap();
+    for key in &corrected {
+        let mut command = Command::new(binaries::idemctl());
+        command.args(["replace", &old.address.to_string(), key, "--yes", "--completed"]);
+        assert_eq!(program::run(command.arg(&result), b"").code, Some(0));
+    }
+    complete(&old, "twice", "a");
+    old.stop();
+
+    let preview = merge(&old.data, &servers, "--dry-run");
+    assert!(
+        preview.stderr.contains("1 would be added, 1 agree, 20 differ"),
+        "{preview:?}"
+    );
+    for (code, duplicates) in [(0, vec![]), (LISTED, vec!["twice".to_owned()])] {
+        let report = merge(&old.data, &servers, "");
+        assert_eq!(
+            (report.code, Vec::from_iter(listed(&report))),
+            (code, duplicates),
+            "{report:?}"
+        );
+        let file = fs::read_to_string(report.last()["corrections_list"].as_str().unwrap()).unwrap();
+        let key = |line| {
+            serde_json::from_str::<serde_json::Value>(line).unwrap()["key"]
+                .as_str()
+                .unwrap()
+                .to_owned()
+        };
+        assert_eq!(BTreeSet::from_iter(file.lines().map(key)), corrected);
+        assert!(!file.contains("wrong") && report.last()["next"].to_string().contains("correct-results.md"));
+        servers.ask("DEL twice");
+        complete(&servers, "twice", "b");
+    }
+}

@@ -1,0 +1,128 @@
+//! The end of a merge's output: its figures, one verdict, and one next step.
+//!
+//! The verdict and the exit code answer one question: can records still be missing? An operator or a script resumes the workers
+//! on "no", so nothing else may hide a "yes", not even a list of second charges.
+
+use std::path::{Path, PathBuf};
+
+use idem_cli::text::Time;
+use idem_protocol::UnixMs;
+
+use super::omissions::{Omission, Reason};
+use super::sender::Totals;
+use crate::terminal::exit::{Exit, Result};
+use crate::terminal::output::{Output, note, object};
+
+/// A file with keys for the operator.
+pub(super) struct List {
+    pub(super) path: PathBuf,
+    pub(super) count: usize,
+}
+
+pub(super) struct Report {
+    pub(super) totals: Totals,
+    /// The duplicates and the overwritten keys.
+    pub(super) list: Option<List>,
+    /// The entries of `list` under which the servers have no readable record.
+    pub(super) overwritten: usize,
+    pub(super) corrections_list: Option<PathBuf>,
+    /// `None` if the number is unknown.
+    pub(super) corrections: Option<usize>,
+    pub(super) omissions: Vec<Omission>,
+    /// The time of the newest source's last record.
+    pub(super) source_end: UnixMs,
+}
+
+impl Report {
+    pub(super) fn print(mut self, out: &mut Output) -> Result<Exit> {
+        self.omissions.extend(self.overwritten_keys());
+        self.omissions.sort();
+        self.omissions.dedup();
+        if self.totals.stored_pending > 0 {
+            note!("some records are pending; `idemctl pending` lists those that no worker completes");
+        }
+        if self.totals.stored_results > 0 {
+            note!("a stored result is as the source had it, so repeat any later correction or erasure of it");
+        }
+
+        let shown = |path: &Path| path.display().to_string();
+        let figures = object! {
+            stored_results: self.totals.stored_results,
+            stored_pending: self.totals.stored_pending,
+            unchanged: self.totals.unchanged,
+            listed: self.list.as_ref().map_or(0, |list| list.count),
+            list: self.list.as_ref().map(|list| shown(&list.path)),
+            corrections: self.corrections,
+            corrections_list: self.corrections_list.as_deref().map(shown),
+        };
+        let (verdict, next) = (self.verdict(), self.next_step());
+        let reasons = String::from_iter(self.omissions.iter().map(|omission| format!("{omission}\n")));
+        let text = format!("{figures}\n\n{reasons}Verdict: {verdict}\nNext: {next}");
+        let conclusion = object! {
+            verdict: if self.omissions.is_empty() { "complete" } else { "incomplete" },
+            source_end_ms: self.source_end.get(),
+            reasons: self.omissions,
+            next: next,
+        };
+        out.json_or_text(&figures.and(conclusion), text)?;
+        Ok(match (self.omissions.is_empty(), &self.list) {
+            (false, _) => Exit::Incomplete,
+            (true, Some(_)) => Exit::MayHaveRunTwice,
+            (true, None) => Exit::Clean,
+        })
+    }
+
+    fn overwritten_keys(&self) -> Option<Omission> {
+        let list = self.list.as_ref().filter(|_| self.overwritten > 0)?;
+        let detail = format!(
+            "{} keys in {} have another value or an unreadable result on the servers",
+            self.overwritten,
+            list.path.display()
+        );
+        let next = "Follow \"Overwritten keys\" in undo-a-deletion.md, because deleting an unreadable one can hide a second run.";
+        Some(Omission::new(Reason::Overwritten, detail, next))
+    }
+
+    fn verdict(&self) -> String {
+        let mut verdict = match self.omissions.is_empty() {
+            true => "No record is missing",
+            false => "Records can still be missing",
+        }
+        .to_owned();
+        verdict += &format!(
+            ". The source's last record is from {}.",
+            Time::from(self.source_end)
+        );
+        if let Some(list) = self.list.as_ref().filter(|list| list.count > self.overwritten) {
+            verdict += &format!(
+                " {} operations may have run twice; see {}.",
+                list.count - self.overwritten,
+                list.path.display()
+            );
+        }
+        if let Some((count, path)) = self.corrections.zip(self.corrections_list.as_ref()) {
+            verdict += &format!(
+                " {count} results were corrected or erased on one side; see {}.",
+                path.display()
+            );
+        }
+        verdict
+    }
+
+    fn next_step(&self) -> String {
+        let resume = match self.corrections_list {
+            Some(_) => {
+                "Follow \"After a restore or a merge\" in correct-results.md, and then resume the workers"
+            }
+            None => "Resume the workers",
+        };
+        match (self.omissions.first(), &self.list) {
+            (Some(first), _) => format!(
+                "{} Keep the workers paused meanwhile. Without a better source, see undo-a-deletion.md.",
+                first.next
+            ),
+            (None, Some(_)) => format!("{resume}, and check each listed operation with its provider."),
+            (None, None) => format!("{resume}."),
+        }
+    }
+}
