@@ -1,29 +1,16 @@
-//! The owner of an attempt, in the format that all libraries share:
-//!
-//! ```text
-//! idemd1:[enc-RING-][http-|http-gateway-][repeatable-]TOKEN@HOST:PID
-//! ```
-//!
-//! The parts in brackets are its *marks*. A plain driver can send any owner, so an owner has marks only if all of it has this format.
+//! The random token of an attempt, and the host and the process that its [owner](idem_protocol::idem::owner) names.
 
 use std::sync::LazyLock;
 use std::{env, fs, process};
 
-use idem_protocol::idem::keep::FORGOTTEN_SUFFIX;
+pub(crate) use idem_protocol::idem::owner::RING_MARK_BYTES;
+use idem_protocol::idem::owner::TOKEN_DIGITS;
+pub use idem_protocol::idem::owner::{OwnerKind, OwnerMarks};
 
 use crate::error::{Error, ErrorKind};
-use crate::validate::TOKEN_BYTES;
 
-const VERSION: &[u8] = b"idemd1:";
 const HEX_DIGITS: &[u8] = b"0123456789abcdef";
-const RANDOM_BYTES: usize = 16;
-pub(crate) const RING_MARK_BYTES: usize = 8;
-const REPEATABLE_MARK: &[u8] = b"repeatable-";
-/// The server needs room for its suffix.
-const OWNER_BYTES_MAX: usize = TOKEN_BYTES - FORGOTTEN_SUFFIX.len();
-/// A shortened host keeps its end, because the names of one service's pods differ only there.
-const HOST_END_BYTES: usize = 10;
-const PID_DIGITS_MAX: usize = 10;
+const RANDOM_BYTES: usize = TOKEN_DIGITS / 2;
 
 /// The standard library has no call for the host's name. Linux has it in a file, and Windows and many shells in a variable.
 static HOST: LazyLock<Vec<u8>> = LazyLock::new(|| match fs::read("/proc/sys/kernel/hostname") {
@@ -82,126 +69,9 @@ impl std::fmt::Debug for OwnerToken {
     }
 }
 
-/// The facts that an executor writes before its random token. A pending record has no other place for them, and idemctl needs them
-/// to resolve it correctly.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OwnerMarks<'a> {
-    /// The [mark of the key ring](crate::internal::ring_mark), if the attempt encrypts its result.
-    pub ring: Option<&'a [u8]>,
-    /// What has begun the attempt.
-    pub kind: OwnerKind,
-    /// The whole work is safe to run again, so a repeatable retry may take the attempt over.
-    pub is_repeatable: bool,
-}
-
-/// What has begun an attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OwnerKind {
-    /// An ordinary call, or a client without one of our libraries.
-    Plain,
-    /// An HTTP adapter. The key contains a hash, and the result is an envelope.
-    Http,
-    /// The gateway, which is an HTTP adapter with one known derived key.
-    Gateway,
-}
-
-impl OwnerKind {
-    fn mark(self) -> &'static [u8] {
-        match self {
-            OwnerKind::Plain => b"",
-            OwnerKind::Http => b"http-",
-            OwnerKind::Gateway => b"http-gateway-",
-        }
-    }
-}
-
-impl<'a> OwnerMarks<'a> {
-    const NONE: OwnerMarks<'static> = OwnerMarks {
-        ring: None,
-        kind: OwnerKind::Plain,
-        is_repeatable: false,
-    };
-
-    /// The marks of `owner`. An owner in another format has no marks.
-    pub fn of(owner: &'a [u8]) -> OwnerMarks<'a> {
-        OwnerMarks::parse(owner).unwrap_or(OwnerMarks::NONE)
-    }
-
-    fn parse(owner: &'a [u8]) -> Option<OwnerMarks<'a>> {
-        let owner = owner.strip_suffix(FORGOTTEN_SUFFIX).unwrap_or(owner);
-        let mut rest = owner.strip_prefix(VERSION)?;
-        let mut marks = OwnerMarks::NONE;
-        if let Some(after) = rest.strip_prefix(b"enc-") {
-            let (ring, after) = split_hex(after, RING_MARK_BYTES)?;
-            marks.ring = Some(ring);
-            rest = after.strip_prefix(b"-")?;
-        }
-        // The gateway's mark begins with that of `Http`, so it comes first.
-        marks.kind = [OwnerKind::Gateway, OwnerKind::Http]
-            .into_iter()
-            .find(|kind| rest.starts_with(kind.mark()))
-            .unwrap_or(OwnerKind::Plain);
-        rest = &rest[marks.kind.mark().len()..];
-        if let Some(after) = rest.strip_prefix(REPEATABLE_MARK) {
-            marks.is_repeatable = true;
-            rest = after;
-        }
-        let (_token, rest) = split_hex(rest, 2 * RANDOM_BYTES)?;
-        let (host, pid) = str::from_utf8(rest).ok()?.strip_prefix('@')?.split_once(':')?;
-        let is_host = !host.is_empty() && host.bytes().all(is_host_byte);
-        let is_pid =
-            (1..=PID_DIGITS_MAX).contains(&pid.len()) && pid.bytes().all(|byte| byte.is_ascii_digit());
-        (is_host && is_pid).then_some(marks)
-    }
-
-    /// The owner of an attempt of this process.
-    pub(crate) fn owner_here(self, token: OwnerToken) -> Vec<u8> {
-        self.owner(token.as_bytes(), &HOST, process::id())
-    }
-
-    /// The owner with these marks. `token` must have 32 lowercase hexadecimal digits.
-    pub fn owner(self, token: &[u8], host: &[u8], pid: u32) -> Vec<u8> {
-        let mut owner = Vec::with_capacity(OWNER_BYTES_MAX);
-        owner.extend(VERSION);
-        if let Some(ring) = self.ring {
-            owner.extend([b"enc-", ring, b"-"].concat());
-        }
-        owner.extend(self.kind.mark());
-        if self.is_repeatable {
-            owner.extend(REPEATABLE_MARK);
-        }
-        owner.extend(token);
-        owner.push(b'@');
-        let end = format!(":{pid}");
-        let room_bytes = OWNER_BYTES_MAX - owner.len() - end.len();
-        let host = fit_host(host, room_bytes).into_iter().flatten();
-        owner.extend(host.map(|&byte| if is_host_byte(byte) { byte } else { b'_' }));
-        owner.extend(end.as_bytes());
-        owner
-    }
-}
-
-/// The pieces of a name for `host` that has 1 to `room_bytes` bytes.
-fn fit_host(host: &[u8], room_bytes: usize) -> [&[u8]; 3] {
-    match host.len() {
-        0 => [b"unknown", b"", b""],
-        bytes if bytes <= room_bytes => [host, b"", b""],
-        bytes => {
-            let start_bytes = room_bytes - "..".len() - HOST_END_BYTES;
-            [&host[..start_bytes], b"..", &host[bytes - HOST_END_BYTES..]]
-        }
-    }
-}
-
-fn is_host_byte(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"._-".contains(&byte)
-}
-
-/// Splits `bytes` after its first `digits` bytes, if those are lowercase hexadecimal digits.
-fn split_hex(bytes: &[u8], digits: usize) -> Option<(&[u8], &[u8])> {
-    bytes
-        .split_at_checked(digits)
-        .filter(|(start, _)| start.iter().all(|byte| HEX_DIGITS.contains(byte)))
+/// The owner of an attempt of this process.
+pub(crate) fn owner_here(marks: OwnerMarks<'_>, token: OwnerToken) -> Vec<u8> {
+    marks.owner(token.as_bytes(), &HOST, process::id())
 }
 
 #[cfg(test)]

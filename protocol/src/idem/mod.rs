@@ -1,8 +1,9 @@
-//! The IDEM record: its encoding, its state transitions and its fencing token.
+//! The IDEM record: its encoding, its state transitions, its owner and its fencing token.
 
 mod fence;
 pub mod keep;
 pub mod merge;
+pub mod owner;
 mod record;
 mod state;
 pub mod transition;

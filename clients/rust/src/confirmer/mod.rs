@@ -41,7 +41,7 @@ pub(crate) use report::count_outcome;
 use crate::encryption::{Encryption, is_encrypted, ring_mark};
 use crate::error::{Error, ErrorKind};
 use crate::outcome::{Abandoned, Begin, BeginOptions};
-use crate::owner::{OwnerKind, OwnerMarks, OwnerToken};
+use crate::owner::{OwnerKind, OwnerMarks, OwnerToken, owner_here};
 use crate::store::Store;
 use crate::validate;
 use backlog::Backlog;
@@ -318,7 +318,7 @@ impl<S: Store> Confirmer<S> {
         };
         let mut pauses = Pauses::within(self.retry_for);
         loop {
-            let owner = marks.owner_here(OwnerToken::random()?);
+            let owner = owner_here(marks, OwnerToken::random()?);
             let record = Record {
                 is_takeover: repeat.is_some(),
                 ..Record::of(claim, &owner)?
