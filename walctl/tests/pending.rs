@@ -112,3 +112,29 @@ fn a_hold_is_shown_by_every_command_and_survives_a_restore() {
         json!(["acquired", "pending", 0])
     );
 }
+
+#[test]
+fn pending_and_history_name_the_worker_of_a_librarys_attempt() {
+    let owner = "idemd1:9f86d081884c7d659a2feaa0c55ad015@web-3:4711";
+    let asker = format!("{owner}-forgotten");
+    let mut log = TestLog::new(0);
+    log.group(&[
+        (1, 0, pending(b"library", FAR_MS, b"fp", owner.as_bytes())),
+        (1, 0, pending(b"lost", FAR_MS, b"fp", asker.as_bytes())),
+        (1, 0, begin("opaque")),
+    ]);
+    let sandbox = Sandbox::copy_of(&log);
+    for command in ["pending data --prefix", "history data"] {
+        let worker = |key: &str| {
+            let line = sandbox.json(&format!("{command} {key}"), 0);
+            json!([line["worker_host"], line["worker_pid"]])
+        };
+        assert_eq!(worker("library"), json!(["web-3", 4711]));
+        assert_eq!(
+            [worker("lost"), worker("opaque")],
+            [json!([null, null]), json!([null, null])]
+        );
+        let text = stdout(&sandbox.run(&format!("{command} library"), 0));
+        assert_contains(&text, "worker web-3 (pid 4711)");
+    }
+}

@@ -6,6 +6,8 @@
 //!
 //! The parts in brackets are its *marks*. A plain driver can send any owner, so an owner has marks only if all of it has this format.
 
+use std::fmt;
+
 use super::TOKEN_BYTES_MAX;
 use super::keep::FORGOTTEN_SUFFIX;
 
@@ -45,6 +47,33 @@ pub enum OwnerKind {
     Gateway,
 }
 
+/// The process that has begun an attempt. The owner does not say whether that process still runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Worker<'a> {
+    /// The host's name, which may be shortened. It has only the bytes `A-Za-z0-9._-`, so it needs no escaping.
+    pub host: &'a str,
+    /// The process id on that host.
+    pub pid: u64,
+}
+
+impl<'a> Worker<'a> {
+    /// The worker that `owner` names. An owner in another format names no worker.
+    ///
+    /// Neither does the owner of a forgotten record, which comes from the caller that has asked, and not from the lost attempt.
+    /// The process id 0 marks a record that idemctl has written.
+    pub fn of(owner: &'a [u8]) -> Option<Worker<'a>> {
+        let (_, worker) = OwnerMarks::parse(owner)?;
+        (!owner.ends_with(FORGOTTEN_SUFFIX) && worker.pid != 0).then_some(worker)
+    }
+}
+
+/// `web-3 (pid 4711)`. The owner's own `web-3:4711` would look like a port.
+impl fmt::Display for Worker<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (pid {})", self.host, self.pid)
+    }
+}
+
 impl OwnerKind {
     fn mark(self) -> &'static [u8] {
         match self {
@@ -64,10 +93,10 @@ impl<'a> OwnerMarks<'a> {
 
     /// The marks of `owner`. An owner in another format has no marks.
     pub fn of(owner: &'a [u8]) -> OwnerMarks<'a> {
-        OwnerMarks::parse(owner).unwrap_or(OwnerMarks::NONE)
+        OwnerMarks::parse(owner).map_or(OwnerMarks::NONE, |(marks, _)| marks)
     }
 
-    fn parse(owner: &'a [u8]) -> Option<OwnerMarks<'a>> {
+    fn parse(owner: &'a [u8]) -> Option<(OwnerMarks<'a>, Worker<'a>)> {
         let owner = owner.strip_suffix(FORGOTTEN_SUFFIX).unwrap_or(owner);
         let mut rest = owner.strip_prefix(VERSION)?;
         let mut marks = OwnerMarks::NONE;
@@ -91,7 +120,8 @@ impl<'a> OwnerMarks<'a> {
         let is_host = !host.is_empty() && host.bytes().all(is_host_byte);
         let is_pid =
             (1..=PID_DIGITS_MAX).contains(&pid.len()) && pid.bytes().all(|byte| byte.is_ascii_digit());
-        (is_host && is_pid).then_some(marks)
+        let pid = pid.parse().ok()?;
+        (is_host && is_pid).then_some((marks, Worker { host, pid }))
     }
 
     /// The owner with these marks. `token` must have 32 lowercase hexadecimal digits.
@@ -137,4 +167,30 @@ fn split_hex(bytes: &[u8], digits: usize) -> Option<(&[u8], &[u8])> {
     bytes
         .split_at_checked(digits)
         .filter(|(start, _)| start.iter().all(|byte| HEX_DIGITS.contains(byte)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Worker;
+
+    #[test]
+    fn only_the_owner_of_a_librarys_attempt_names_a_worker() {
+        for (owner, expected) in [
+            ("idemd1:TOKEN@web-3:4711", Some("web-3 (pid 4711)")),
+            (
+                "idemd1:enc-87d0629b-http-gateway-repeatable-TOKEN@a.b:9999999999",
+                Some("a.b (pid 9999999999)"),
+            ),
+            ("idemd1:TOKEN@web-3:4711-forgotten", None),
+            ("idemd1:TOKEN@idemctl:0", None),
+            ("idemd1:TOKEN@web-3:+1", None),
+            ("idemd1:TOKEN@\x1b[2J:1", None),
+            ("idemd2:TOKEN@web-3:4711", None),
+            ("TOKEN@web-3:4711", None),
+        ] {
+            let owner = owner.replace("TOKEN", "9f86d081884c7d659a2feaa0c55ad015");
+            let worker = Worker::of(owner.as_bytes()).map(|worker| worker.to_string());
+            assert_eq!(worker.as_deref(), expected, "{owner}");
+        }
+    }
 }

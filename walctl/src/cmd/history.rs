@@ -23,7 +23,8 @@ use crate::terminal::output::{Output, note};
 use crate::terminal::parse::{self, Bytes};
 
 const HELP: &str = "\
-Columns: lsn, time (UTC), event, database, details.
+Columns: lsn, time (UTC), event, database, details. If a client library has begun the attempt, the details name its worker's \
+host and process id. A forgotten record names no worker, because its owner comes from the caller that has asked.
 
 Events:
   acquired, completed, aborted  a successful IDEM BEGIN, COMPLETE or ABORT

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use idem_cli::text::{Escaped, Time, now_ms};
+use idem_protocol::idem::owner::Worker;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use serde::Serialize;
@@ -19,7 +20,7 @@ use crate::terminal::output::{Output, note};
 use crate::terminal::parse::{self, Bytes};
 
 const HELP: &str = "\
-Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner, end of the hold. Keys and tokens are \
+Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner, end of the hold, and a client library's worker. Keys and tokens are \
 quoted where needed, so that you can paste them at the redis-cli prompt.
 
 A record that was begun with KEEP stores the time of its BEGIN. For another record whose BEGIN has left the retained log, that time is unknown (null in JSON). These operations come first, and \
@@ -47,6 +48,10 @@ struct Operation<'a> {
     db: u8,
     key: Escaped<'a>,
     owner: Escaped<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    worker_host: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    worker_pid: Option<u64>,
     fingerprint: Escaped<'a>,
     since_ms: Option<u64>,
     hold_until_ms: Option<u64>,
@@ -80,7 +85,8 @@ impl fmt::Display for Operation<'_> {
             quoted(self.owner)
         )?;
         self.hold_until_ms
-            .map_or(Ok(()), |until_ms| write!(f, "  {}", hold_text(until_ms)))
+            .map_or(Ok(()), |until_ms| write!(f, "  {}", hold_text(until_ms)))?;
+        Worker::of(self.owner.0).map_or(Ok(()), |worker| write!(f, "  worker {worker}"))
     }
 }
 
@@ -119,10 +125,13 @@ fn pending_operations<'a>(state: &'a State, prefix: &[u8]) -> Vec<Operation<'a>>
     let entries = state.live().filter(|(_, entry)| entry.key().starts_with(prefix));
     let operations = entries.filter_map(|(db, entry)| {
         let record = idem_record(entry).filter(|record| record.state.is_pending())?;
+        let worker = Worker::of(record.owner);
         Some(Operation {
             db,
             key: Escaped(entry.key()),
             owner: Escaped(record.owner),
+            worker_host: worker.map(|worker| worker.host),
+            worker_pid: worker.map(|worker| worker.pid),
             fingerprint: Escaped(record.fingerprint),
             since_ms: record.state.origin().map(|origin| origin.begun_ms),
             forgotten: record.state.is_forgotten(),

@@ -5,6 +5,7 @@ use std::fmt::{self, Display};
 use idem_cli::text::{Escaped, Time};
 use idem_engine::keyspace::ValueRef;
 use idem_protocol::horizon::Horizon;
+use idem_protocol::idem::owner::Worker;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::shard::Ownership;
 use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, RawRecord, Record};
@@ -176,6 +177,11 @@ impl<'a> Line<'a> {
         }
     }
 
+    /// Only `history` names the worker.
+    fn worker(&self) -> Option<Worker<'_>> {
+        self.event.and(Worker::of(self.idem()?.owner))
+    }
+
     fn ownership(&self) -> Option<Ownership> {
         match self.part.record {
             Record::Ownership { body } => Ownership::decode(body).ok(),
@@ -193,6 +199,7 @@ impl<'a> Line<'a> {
         let columns = [
             idem.map(|idem| format!("{:9}", idem.state.word())),
             self.deadline().map(deadline_text),
+            self.worker().map(|worker| format!("worker {worker}")),
             idem.map(|idem| format!("owner {}", Escaped(idem.owner))),
             idem.map(|idem| format!("fingerprint {}", Escaped(idem.fingerprint))),
             self.hold_until_ms().map(hold_text),
@@ -308,6 +315,8 @@ impl Serialize for Line<'_> {
         put(map, "state", idem.map(|idem| idem.state.word()))?;
         put(map, "fingerprint", idem.map(|idem| Escaped(idem.fingerprint)))?;
         put(map, "owner", idem.map(|idem| Escaped(idem.owner)))?;
+        put(map, "worker_host", self.worker().map(|worker| worker.host))?;
+        put(map, "worker_pid", self.worker().map(|worker| worker.pid))?;
         put(map, "result_bytes", idem.map(|idem| idem.result.len()))?;
         put(map, "merged", self.is_merged().then_some(true))?;
         put(map, "hold_until_ms", self.hold_until_ms())?;
