@@ -11,7 +11,7 @@ In output and arguments, unprintable bytes are written \\xNN and a backslash is 
 Examples:
   idemctl status 10.0.0.1:6379 --user operator
   idemctl pending 10.0.0.1:6379 --abandoned
-  idemctl resolve 10.0.0.1:6379 order:42 --completed receipt.json
+  idemctl inspect 10.0.0.1:6379 order:42
 
 Exit codes:
    0  success

@@ -68,7 +68,8 @@ def test_retries_pass_through_in_progress_and_abandoned_to_the_result(server, ca
     with pytest.raises(caller.RetryLater, match="abandoned"):
         caller.send(payment, "ada")
 
-    resolve = ["idemctl", "resolve", f"127.0.0.1:{server.port}", key, "--completed", "-", "--http-status", "201"]
+    owner = server.inspect(key)["owner"]
+    resolve = ["idemctl", "resolve", f"127.0.0.1:{server.port}", key, "--owner", owner, "--completed", "-", "--http-status", "201"]
     subprocess.run(resolve, input=json.dumps(charges()[0]), text=True, check=True)
     assert [caller.send(payment, "ada").json()] == charges()
 

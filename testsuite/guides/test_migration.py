@@ -304,7 +304,8 @@ def test_the_import_covers_unfinished_and_later_operations(server, store):
     pay_until_timeout("new", not_charged, "before_charge")
     pay_until_timeout("new", released, "before_charge")
     server.end_hold("shop:charge:released")
-    subprocess.run(["idemctl", "resolve", f"127.0.0.1:{server.port}", "shop:charge:released", "--abort"], check=True)
+    owner = server.inspect("shop:charge:released")["owner"]
+    subprocess.run(["idemctl", "resolve", f"127.0.0.1:{server.port}", "shop:charge:released", "--owner", owner, "--abort"], check=True)
     server.abandon("shop:refund:17")
 
     hooks["after_charge"] = lambda: run_command("walctl", server)

@@ -365,10 +365,12 @@ fn an_operator_resolves_an_operation_with_idemctl() {
         )
         .stdout
     };
-    assert!(idemctl("inspect", "--json").contains(&format!("\"gateway_id\":\"{operation}\"")));
+    let record: serde_json::Value = serde_json::from_str(&idemctl("inspect", "--json")).unwrap();
+    assert_eq!(record["gateway_id"], *operation);
+    let owner = record["owner"].as_str().unwrap();
     let resolved = idemctl(
         "resolve",
-        "--force --completed - --http-status 201 --content-type text/plain",
+        &format!("--owner {owner} --force --completed - --http-status 201 --content-type text/plain"),
     );
     assert!(resolved.starts_with("completed"), "{resolved}");
     let replay = gateway.call(&request);

@@ -213,7 +213,10 @@ fn a_replica_leads_to_its_primary_and_two_primaries_stop_every_change() {
         "several-primaries",
     );
     check(
-        &idemctl(&replica, &format!("resolve {both} k --abort --force")),
+        &idemctl(
+            &replica,
+            &format!("resolve {both} k --owner dead --abort --force"),
+        ),
         1,
         "more than one primary",
     );

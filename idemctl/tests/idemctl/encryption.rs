@@ -27,14 +27,16 @@ fn server() -> Node {
     node
 }
 
-fn abandon_encrypting(node: &Node, key: &str, fingerprint: &str, marks: &str) {
+fn abandon_encrypting(node: &Node, key: &str, fingerprint: &str, marks: &str) -> String {
     let encryption = Encryption::new(KeyFile::read(node.dir.path().join("keys")).unwrap());
     let mark = String::from_utf8(ring_mark(&encryption)).unwrap();
     let begin = |owner| node.ask(&format!("IDEM {key} BEGIN {fingerprint} {owner} 600000 HOLD 1"));
-    begin(marked_owner(&format!("enc-{mark}-{marks}")));
+    let owner = marked_owner(&format!("enc-{mark}-{marks}"));
+    begin(owner.clone());
     wait_until("the hold has ended", || {
         begin("other".to_owned()).contains("abandoned")
     });
+    owner
 }
 
 #[tokio::test]
@@ -42,32 +44,49 @@ async fn a_worker_replays_the_results_that_resolve_and_replace_have_encrypted() 
     let node = server();
     let encryption = Encryption::new(KeyFile::read(node.dir.path().join("keys")).unwrap());
     let fingerprint = String::from_utf8(encryption.fingerprint(b"request")).unwrap();
-    for key in ["pay:1", "pay:2", "large"] {
-        abandon_encrypting(&node, key, &fingerprint, "");
-    }
+    let [owner, ..] = ["pay:1", "pay:2", "large"].map(|key| abandon_encrypting(&node, key, &fingerprint, ""));
     let foreign = marked_owner("enc-01234567-");
     node.ask(&format!("IDEM foreign BEGIN f {foreign} 600000 HOLD 1"));
     abandon(&node, ["plain"]);
     install(&node.dir.path().join("ask"), "echo done; cat result");
     fs::write(node.dir.path().join("large"), vec![b'1'; RESULT_BYTES_MAX]).unwrap();
-    for arguments in ["pay:1 --completed result", "--prefix pay: --ask ./ask --yes"] {
-        let output = idemctl(&node, &format!("resolve ADDR {arguments}"));
-        check(&output, 2, "pass --encryption-key-file");
+    let resolve = |arguments: &str| {
+        let arguments = arguments.replace("OWNER", &owner).replace("FOREIGN", &foreign);
+        idemctl(&node, &format!("resolve ADDR {arguments}"))
+    };
+    for arguments in [
+        "pay:1 --owner OWNER --completed result",
+        "--prefix pay: --ask ./ask --yes",
+    ] {
+        check(&resolve(arguments), 2, "pass --encryption-key-file");
     }
     for (arguments, code, text) in [
-        ("pay:1 --completed result", 0, "completed"),
-        ("pay:1 --completed result", 0, "completed"),
-        ("pay:1 --completed keys", 2, "another client has completed"),
+        ("pay:1 --owner OWNER --completed result", 0, "completed"),
+        ("pay:1 --owner OWNER --completed result", 0, "completed"),
+        (
+            "pay:1 --owner OWNER --completed keys",
+            2,
+            "another client has completed",
+        ),
         ("--prefix pay: --ask ./ask --yes", 0, "1 completed"),
-        ("plain --completed result", 2, "does not encrypt results"),
-        ("foreign --completed result", 2, "another fingerprint_secret"),
-        ("large --completed large", 2, "the encrypted result has more than"),
+        (
+            "plain --owner dead --completed result",
+            2,
+            "does not encrypt results",
+        ),
+        (
+            "foreign --owner FOREIGN --completed result",
+            2,
+            "another fingerprint_secret",
+        ),
+        (
+            "large --owner OWNER --completed large",
+            2,
+            "the encrypted result has more than",
+        ),
     ] {
         check(
-            &idemctl(
-                &node,
-                &format!("resolve ADDR {arguments} --encryption-key-file keys"),
-            ),
+            &resolve(&format!("{arguments} --encryption-key-file keys")),
             code,
             text,
         );
@@ -108,8 +127,10 @@ async fn a_worker_replays_the_results_that_resolve_and_replace_have_encrypted() 
 fn inspect_decrypts_a_result_or_names_its_key() {
     let node = server();
     let key = "idem:http:v1:a";
-    abandon_encrypting(&node, key, "f", "http-");
-    let resolve = format!("resolve ADDR {key} --completed result --http-status 201 --encryption-key-file");
+    let owner = abandon_encrypting(&node, key, "f", "http-");
+    let resolve = format!(
+        "resolve ADDR {key} --owner {owner} --completed result --http-status 201 --encryption-key-file"
+    );
     check(
         &idemctl(&node, &format!("{resolve} result")),
         1,

@@ -5,7 +5,7 @@ use idem_protocol::Deadline;
 use serde_json::{Value, json};
 
 use crate::support::{
-    HOUR_MS, abandon, abandon_kept, begin_kept, check, idemctl, json_lines, without_horizon,
+    HOUR_MS, abandon, abandon_kept, abandoned_before, begin_kept, check, idemctl, json_lines, without_horizon,
 };
 
 #[test]
@@ -89,7 +89,7 @@ fn each_kind_of_record_is_shown_with_advice_that_fits() {
     check(&idemctl(&node, "inspect ADDR e-plain"), 0, "can then run again");
 
     assert_eq!(
-        idemctl(&node, "resolve ADDR c-late --abort").stdout,
+        idemctl(&node, "resolve ADDR c-late --owner dead-forgotten --abort").stdout,
         "aborted    c-late\n"
     );
     check(
@@ -117,9 +117,9 @@ fn an_abort_says_when_the_next_retry_will_be_forgotten() {
     node.ask("HORIZON SET 0");
     abandon(&node, ["timer"]);
     for command in [
-        "--prefix before --abort --dry-run",
-        "before --abort --dry-run",
-        "before --abort",
+        &format!("--prefix before {} --abort --dry-run", abandoned_before(&node)),
+        "before --owner dead --abort --dry-run",
+        "before --owner dead --abort",
     ] {
         check(
             &idemctl(&node, &format!("resolve ADDR {command}")),
@@ -131,7 +131,7 @@ fn an_abort_says_when_the_next_retry_will_be_forgotten() {
     let retry = || node.ask(&begin_kept("before", 2 * HOUR_MS));
     assert!(retry().starts_with("[abandoned dead-forgotten"));
     assert_eq!(
-        idemctl(&node, "resolve ADDR before --abort").stdout,
+        idemctl(&node, "resolve ADDR before --owner dead-forgotten --abort").stdout,
         "aborted    before\n"
     );
     assert_eq!(retry(), "[acquired]");
@@ -143,9 +143,13 @@ fn an_abort_says_when_the_next_retry_will_be_forgotten() {
         0,
         "pending, record may be lost: ",
     );
-    check(&idemctl(&node, "resolve ADDR held --abort"), 2, "wait until then");
     check(
-        &idemctl(&node, "resolve ADDR held --abort --force"),
+        &idemctl(&node, "resolve ADDR held --owner o-forgotten --abort"),
+        2,
+        "wait until then",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR held --owner o-forgotten --abort --force"),
         0,
         "may be abandoned again",
     );

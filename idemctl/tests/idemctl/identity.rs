@@ -95,12 +95,16 @@ fn idemctl_refuses_another_deployment() {
     }
     let pinned = format!("--deployment {}", id(&own));
     let both = format!("{},{}", own.address, other.address);
-    for command in ["status ADDR --wait", "resolve ADDR k --abort", "console ADDR"] {
+    for command in [
+        "status ADDR --wait",
+        "resolve ADDR k --owner dead --abort",
+        "console ADDR",
+    ] {
         check(&idemctl(&other, &format!("{command} {pinned}")), 1, &refusal);
     }
     check(&idemctl(&own, &format!("status {both}")), 2, &refusal);
     check(
-        &idemctl(&own, &format!("resolve {both} k --abort")),
+        &idemctl(&own, &format!("resolve {both} k --owner dead --abort")),
         1,
         "several deployments",
     );

@@ -9,8 +9,8 @@ use idem_harness::wait::wait_until;
 use serde_json::{Value, json};
 
 use crate::support::{
-    HOUR_MS, abandon, abandon_kept, abandon_request, begin, begin_kept, check, idemctl, in_terminal, install,
-    json_lines, without_horizon,
+    HOUR_MS, abandon, abandon_kept, abandon_request, abandoned_before, begin, begin_kept, check, idemctl,
+    in_terminal, install, json_lines, without_horizon,
 };
 
 /// The lines of a `--stream` program that set `key` for each question.
@@ -26,8 +26,16 @@ fn the_server_logs_each_key_that_idemctl_resolves() {
     let node = Node::primary(options());
     abandon(&node, (0..2500).map(|number| format!("p:{number}")));
     node.ask("IDEM running BEGIN f o 600000 HOLD 500000");
-    check(&idemctl(&node, "resolve ADDR --prefix p: --abort --yes"), 0, "");
-    check(&idemctl(&node, "resolve ADDR running --abort --force"), 0, "");
+    let abort = format!(
+        "resolve ADDR --prefix p: {} --abort --yes",
+        abandoned_before(&node)
+    );
+    check(&idemctl(&node, &abort), 0, "");
+    check(
+        &idemctl(&node, "resolve ADDR running --owner o --abort --force"),
+        0,
+        "",
+    );
     node.wait_for_log(r#"action="IDEM ABORT" db=0 object="running""#);
     assert_eq!(node.server().stderr().matches("by force").count(), 1);
     assert_eq!(node.server().stderr().matches(r#"object="p:"#).count(), 2500);
@@ -46,7 +54,7 @@ fn prefix_and_age_select_only_abandoned_operations_after_a_preview() {
     fs::write(node.dir.path().join("result"), "\"receipt\"").unwrap();
     fs::write(node.dir.path().join("other"), "not json").unwrap();
     install(&node.dir.path().join("ask"), "echo not-done");
-    let before = pending_keys(&node);
+    let (before, time) = (pending_keys(&node), abandoned_before(&node));
     for (flags, code, text) in [
         ("--abort", 1, "add --yes to abort 5 operations"),
         ("--completed result", 1, "add --yes to complete 5 operations"),
@@ -75,14 +83,14 @@ fn prefix_and_age_select_only_abandoned_operations_after_a_preview() {
         ("--abort --dry-run", 0, "(1d 6h ago) to "),
     ] {
         check(
-            &idemctl(&node, &format!("resolve ADDR --prefix p: {flags}")),
+            &idemctl(&node, &format!("resolve ADDR --prefix p: {time} {flags}")),
             code,
             text,
         );
         assert_eq!(pending_keys(&node), before, "{flags}");
     }
 
-    let resolve = |flags: &str| idemctl(&node, &format!("resolve ADDR --prefix p: --yes {flags}"));
+    let resolve = |flags: &str| idemctl(&node, &format!("resolve ADDR --prefix p: {time} --yes {flags}"));
     let output = resolve("--older-than 2h --newer-than 6h --abort");
     assert_eq!(
         (output.code, &*output.stdout),
@@ -104,7 +112,7 @@ fn a_confirmation_covers_only_the_attempts_of_its_preview() {
     require::program("script");
     let node = without_horizon(Node::primary(options()));
     abandon_kept(&node, ["p:same", "p:retried", "p:completed"].map(|key| (key, 0)));
-    let command = "resolve ADDR --prefix p: --abort";
+    let command = &format!("resolve ADDR --prefix p: {} --abort", abandoned_before(&node));
     check(&in_terminal(&node, command, "PING", ""), 1, "cancelled");
     let changes = "IDEM p:retried ABORT f dead; IDEM p:retried BEGIN f new 600000 HOLD 500000 KEEP; \
                    IDEM p:completed COMPLETE f dead 1; IDEM p:new BEGIN f dead 600000 HOLD 1 KEEP";
@@ -124,7 +132,11 @@ fn thousands_of_operations_in_two_databases_share_their_syncs() {
     node.ask(&format!("SELECT 3; {}", begin_kept("p:7", 0)));
     abandon_kept(&node, keys.iter().map(|key| (&**key, 0)));
     let syncs = node.number("wal_syncs");
-    let output = idemctl(&node, "resolve ADDR --prefix p: --abort --yes");
+    let abort = format!(
+        "resolve ADDR --prefix p: {} --abort --yes",
+        abandoned_before(&node)
+    );
+    let output = idemctl(&node, &abort);
     check(&output, 0, "2501 aborted");
     assert_eq!(output.stdout.lines().count(), 2501);
     assert_eq!(node.number("idem_released_records"), 2501);

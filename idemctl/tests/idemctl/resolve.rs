@@ -7,9 +7,9 @@ use idem_harness::require;
 use idem_harness::wait::wait_until;
 use idem_protocol::escape::escape;
 
-use crate::support::{HOSTILE, abandon, abandon_request, begin, check, idemctl, install, json_lines, shell};
+use crate::support::{HOSTILE, abandon, begin, check, idemctl, install, json_lines, shell};
 
-fn server() -> Node {
+pub(crate) fn server() -> Node {
     let node = Node::primary(options());
     fs::write(node.dir.path().join("result"), "\"receipt\"").unwrap();
     fs::write(node.dir.path().join("other"), "not json").unwrap();
@@ -33,12 +33,13 @@ fn each_action_changes_only_an_abandoned_or_forced_operation() {
         };
         let before = records();
         for (key, code, text) in [
-            ("running", 2, "pass --force"),
-            ("unheld", 2, "pass --force"),
-            ("done --force", 2, "unchanged"),
-            ("nothing --force", 2, "missing"),
-            ("dead --db 1", 2, "missing"),
-            ("dead --dry-run", 0, "would-"),
+            ("running --owner o", 2, "pass --force"),
+            ("unheld --owner o", 2, "pass --force"),
+            ("done --owner o --force", 2, "unchanged"),
+            ("nothing --owner o --force", 2, "missing"),
+            ("dead --owner dead --db 1", 2, "missing"),
+            ("dead --owner dead --dry-run", 0, "would-"),
+            ("dead --owner o --force", 2, "replaced"),
         ] {
             check(
                 &idemctl(&node, &format!("resolve ADDR {key} {action}")),
@@ -47,7 +48,11 @@ fn each_action_changes_only_an_abandoned_or_forced_operation() {
             );
         }
         assert_eq!(records(), before, "{action}");
-        for key in ["dead", "running --force", "unheld --force"] {
+        for key in [
+            "dead --owner dead",
+            "running --owner o --force",
+            "unheld --owner o --force",
+        ] {
             check(&idemctl(&node, &format!("resolve ADDR {key} {action}")), 0, word);
         }
         let state = &json_lines(&idemctl(&node, "inspect ADDR dead --json"))[0];
@@ -79,22 +84,22 @@ fn a_repeat_is_harmless_and_postpone_never_shortens() {
         "1 postponed",
     );
     check(
-        &idemctl(&node, "resolve ADDR k --completed - < /dev/null"),
+        &idemctl(&node, "resolve ADDR k --owner dead --completed - < /dev/null"),
         1,
         "input is empty",
     );
     check(
-        &idemctl(&node, "resolve ADDR k --completed - < other"),
+        &idemctl(&node, "resolve ADDR k --owner dead --completed - < other"),
         0,
         "not JSON",
     );
     check(
-        &idemctl(&node, "resolve ADDR k --completed other"),
+        &idemctl(&node, "resolve ADDR k --owner dead --completed other"),
         0,
         "completed",
     );
     check(
-        &idemctl(&node, "resolve ADDR k --completed result"),
+        &idemctl(&node, "resolve ADDR k --owner dead --completed result"),
         2,
         "inspect its result",
     );
@@ -116,7 +121,7 @@ fn hostile_keys_and_results_pass_through_unchanged_and_print_harmlessly() {
         check(
             &idemctl(&node, &format!("inspect ADDR {key}")),
             0,
-            "abandoned: its worker",
+            "abandoned: its hold",
         );
     }
     check(
@@ -265,25 +270,6 @@ fn a_shell_reads_each_key_exactly_or_is_not_asked() {
     check(&output, 2, &format!(" {without_nul} aborted"));
 }
 
-/// A command that has failed leaves its output empty.
-#[test]
-fn an_empty_body_needs_a_flag_or_a_status_without_a_body() {
-    let node = server();
-    abandon_request(&node, "idem:http:v1:a");
-    fs::write(node.dir.path().join("empty"), "").unwrap();
-    for (status, flag, is_accepted) in [(200, "", false), (200, "--raw", true), (204, "", true)] {
-        install(&node.dir.path().join("ask"), &format!("echo done {status}"));
-        for source in [
-            format!("idem:http:v1:a --http-status {status} --completed empty"),
-            format!("idem:http:v1:a --http-status {status} --completed - < empty"),
-            "--prefix '' --ask ./ask".to_owned(),
-        ] {
-            let output = idemctl(&node, &format!("resolve ADDR {source} {flag} --dry-run"));
-            assert_eq!(output.code == Some(0), is_accepted, "{source}: {output:?}");
-        }
-    }
-}
-
 /// A shell reads `a:b:1\n` and `a:b:\01` as `a:b:1`.
 #[test]
 fn a_program_gets_the_whole_key_whatever_the_prefix_and_never_a_lookalike() {
@@ -323,7 +309,7 @@ fn a_person_must_confirm_a_result_that_is_not_json() {
     abandon(&node, ["k"]);
     for (flag, code, text) in [("", 1, "pass --raw"), ("--raw", 0, "completed")] {
         let line = format!(
-            "script -qec 'idemctl resolve {} k --completed other {flag}' /dev/null",
+            "script -qec 'idemctl resolve {} k --owner dead --completed other {flag}' /dev/null",
             node.address
         );
         check(&program::run(shell(node.dir.path()).arg(line), b""), code, text);
@@ -386,71 +372,8 @@ fn the_owner_of_a_plain_driver_has_no_marks() {
         let begin = format!("IDEM {owner} BEGIN f {owner} 600000 HOLD 1");
         node.ask(&begin);
         wait_until("the hold has ended", || node.ask(&begin).contains("abandoned"));
-        let resolve = format!("resolve ADDR {owner} --completed receipt");
+        let resolve = format!("resolve ADDR {owner} --owner {owner} --completed receipt");
         check(&idemctl(&node, &resolve), 0, "completed");
         assert_eq!(node.ask(&begin), "[completed 42]");
     }
-}
-
-#[test]
-fn an_http_key_gets_only_a_response_that_the_layer_can_replay() {
-    let node = server();
-    abandon_request(&node, "idem:http:v1:a");
-    let id = abandon_request(&node, "idem:http:v1:b");
-    abandon(&node, ["plain"]);
-    for (arguments, text) in [
-        ("idem:http:v1:a", "--http-status"),
-        ("idem:http:v1:a --http-status 101", "200 to 599"),
-        ("idem:http:v1:a --http-status 204", "no body"),
-        ("plain --http-status 200", "only the operation of an HTTP adapter"),
-    ] {
-        check(
-            &idemctl(&node, &format!("resolve ADDR --completed result {arguments}")),
-            1,
-            text,
-        );
-    }
-    let arguments = "idem:http:v1:a --completed /dev/null --http-status 200";
-    check(
-        &idemctl(&node, &format!("resolve ADDR {arguments}")),
-        1,
-        "input is empty",
-    );
-    let arguments = "idem:http:v1:a --completed result --http-status 201 --content-type application/json";
-    check(
-        &idemctl(&node, &format!("resolve ADDR {arguments}")),
-        0,
-        "completed",
-    );
-    install(
-        &node.dir.path().join("ask"),
-        "echo done 402 text/plain\\; charset=utf-8; printf %s $IDEM_OPERATION",
-    );
-    check(
-        &idemctl(&node, "resolve ADDR --prefix idem:http: --ask ./ask --yes"),
-        0,
-        "1 completed",
-    );
-
-    let shown = idemctl(&node, "inspect ADDR idem:http:v1:a").stdout;
-    assert!(
-        [
-            "201",
-            "content-type: application/json",
-            "body         \"receipt\""
-        ]
-        .iter()
-        .all(|part| shown.contains(part)),
-        "{shown}"
-    );
-    let reply = node.client().ask("IDEM idem:http:v1:b BEGIN f o 1");
-    let response = idem_http_format::envelope::decode_response(
-        reply.as_items().unwrap()[1].as_bytes().unwrap().to_vec(),
-    )
-    .unwrap();
-    assert_eq!(
-        (response.status().as_u16(), &response.body()[..]),
-        (402, id.as_bytes())
-    );
-    assert_eq!(response.headers()["content-type"], "text/plain; charset=utf-8");
 }

@@ -173,6 +173,16 @@ fn wait_for_holds(node: &Node) {
     });
 }
 
+/// The flag `--abandoned-before` with a time after every hold that has ended.
+pub(crate) fn abandoned_before(node: &Node) -> String {
+    // idemctl counts the delay of a reply as a difference of the clocks, and so excludes the holds just before the time.
+    let time_ms = node.number("server_time_usec") / 1000 + 500;
+    wait_until("the time has passed", || {
+        node.number("server_time_usec") / 1000 > time_ms + 10
+    });
+    format!("--abandoned-before {time_ms}")
+}
+
 pub(crate) fn install(path: &Path, script: &str) {
     // A direct write could leak its descriptor into a concurrent fork, and running the file would then fail.
     program::run(

@@ -6,7 +6,7 @@ use idem_harness::shards::{Shards, key_in};
 use idem_harness::wait::wait_until;
 use serde_json::{Value, json};
 
-use crate::support::{abandon, check, idemctl, json_lines, run, shell};
+use crate::support::{abandon, abandoned_before, check, idemctl, json_lines, run, shell};
 
 const GUIDE: &str = include_str!("../../../docs/guides/teams.md");
 
@@ -102,7 +102,7 @@ fn a_team_lists_and_resolves_only_its_own_operations() {
     shards[0].cluster().wait_until_whole();
     let mut router = shards.router();
     for key in ["mail:17", "mail:18", "payments:secret"] {
-        let begin = format!("IDEM {key} BEGIN f o 600000 HOLD 1 KEEP");
+        let begin = format!("IDEM {key} BEGIN f 7c4a8d09 600000 HOLD 1 KEEP");
         wait_until("the hold ends", || router.ask(&begin).contains("abandoned"));
     }
     let node = shards[1].primary();
@@ -121,8 +121,9 @@ fn a_team_lists_and_resolves_only_its_own_operations() {
         assert!(!output.stdout.contains("secret"), "{output:?}");
     }
     let resolve = |arguments: &str| as_team(&format!("idemctl resolve ADDR --user mail-oncall {arguments}"));
-    check(&resolve("payments:secret --abort"), 1, "NOPERM");
-    check(&resolve("--prefix '' --abort --yes"), 0, "");
+    check(&resolve("payments:secret --owner 7c4a8d09 --abort"), 1, "NOPERM");
+    let before = abandoned_before(shards[0].primary());
+    check(&resolve(&format!("--prefix '' {before} --abort --yes")), 0, "");
     for (key, reply) in [
         ("mail:17", "sent"),
         ("mail:18", "acquired"),

@@ -22,6 +22,41 @@ fn bad_arguments_exit_with_64_and_name_the_problem() {
         ("pending ADDR --db 256", "0..=255"),
         ("resolve ADDR k", "--completed"),
         ("resolve ADDR --abort", "--prefix"),
+        ("resolve ADDR k --abort --force", "need --owner"),
+        ("resolve ADDR k --completed absent --dry-run", "need --owner"),
+        (
+            "resolve ADDR --prefix p --abort --older-than 1h",
+            "need --abandoned-before",
+        ),
+        (
+            "resolve ADDR --prefix p --completed absent",
+            "need --abandoned-before",
+        ),
+        ("resolve ADDR --prefix p --abort --owner o", "cannot be used with"),
+        (
+            "resolve ADDR k --abort --abandoned-before 1767225600000",
+            "cannot be used with",
+        ),
+        (
+            "resolve ADDR --prefix p --abort --abandoned-before now",
+            "RFC 3339",
+        ),
+        (
+            "resolve ADDR --prefix p --abort --abandoned-before 1h",
+            "RFC 3339",
+        ),
+        (
+            "resolve ADDR --prefix p --abort --abandoned-before 2026-01-31T14:00:00",
+            "with an offset",
+        ),
+        (
+            "resolve ADDR --prefix p --abort --abandoned-before 1767225600",
+            "not seconds",
+        ),
+        (
+            "resolve ADDR --prefix p --abort --abandoned-before 2999-01-01T00:00:00Z",
+            "in the future",
+        ),
         ("resolve ADDR k --abort --postpone 1d", "cannot be used with"),
         ("resolve ADDR k --ask true", "cannot be used with"),
         ("resolve ADDR --prefix p --abort --stream", "cannot be used with"),
@@ -49,8 +84,11 @@ fn bad_arguments_exit_with_64_and_name_the_problem() {
         ("status ADDR --user ada", "needs a password"),
         ("status ADDR --tls --cacert absent.crt", "absent.crt"),
         ("console ADDR", "Connection refused"),
-        ("resolve ADDR k --completed absent", "absent"),
-        ("resolve ADDR k --completed /dev/zero", "more than 4194304 bytes"),
+        ("resolve ADDR k --owner o --completed absent", "absent"),
+        (
+            "resolve ADDR k --owner o --completed /dev/zero",
+            "more than 4194304 bytes",
+        ),
     ] {
         check(&idemctl(&node, arguments), 1, text);
     }

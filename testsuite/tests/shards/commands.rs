@@ -224,7 +224,7 @@ fn idemctl_finds_and_resolves_operations_on_every_shard() {
     );
     for key in &keys {
         assert!(shards.run(&format!("inspect @0 {key}")).contains("abandoned"));
-        shards.run(&format!("resolve @0 {key} --abort"));
+        shards.run(&format!("resolve @0 {key} --owner dead --abort"));
     }
     assert_eq!(shards.run("pending @1 --json"), "");
 

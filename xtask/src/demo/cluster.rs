@@ -110,11 +110,17 @@ fn scenes(cluster: &Cluster<'_>, nodes: &mut [Node; 3], entries: &str, worker: &
     })?;
     idemctl("pending $ADDR --abandoned", 0)?;
 
+    say("\nThe operator inspects the attempt, and asks the provider afterwards:")?;
+    idemctl("inspect $ADDR order:2002", 0)?;
+
     say("\nThe provider confirms the charge:")?;
     say(&format!("$ echo -n '{FOUND_RECEIPT}' > receipt.json"))?;
     std::fs::write(cluster.root.join("receipt.json"), FOUND_RECEIPT)
         .map_err(Failure::io("writing receipt.json"))?;
-    idemctl("resolve $ADDR order:2002 --completed receipt.json", 0)?;
+    idemctl(
+        "resolve $ADDR order:2002 --owner attempt-d3ad --completed receipt.json",
+        0,
+    )?;
     say("\nA retry gets that receipt, so the card is charged once:")?;
     let mut client = connect(&nodes[cluster.primary(&any, nodes)?])?;
     expect(

@@ -11,6 +11,8 @@ use crate::output::{Output, duration, key_word, to_json, word};
 use crate::primary::Primary;
 use crate::result;
 
+const REPLACED: &str = "replaced";
+
 #[derive(Debug)]
 pub(super) enum Action {
     Complete(Vec<u8>),
@@ -70,6 +72,19 @@ impl Outcome {
             is_resolved: false,
             detail: Some(detail.into()),
         }
+    }
+
+    /// The detail names neither the new owner nor a command, because the old answer must not be applied to the new attempt.
+    pub(super) fn replaced(now: &Operation) -> Outcome {
+        let detail = format!(
+            "another attempt has the key, and is {}; the provider's answer is outdated, so inspect the key again, and then ask again",
+            word(now.state())
+        );
+        Outcome::unresolved(REPLACED, detail)
+    }
+
+    pub(super) fn is_replaced(&self) -> bool {
+        self.outcome == REPLACED
     }
 
     pub(super) fn line(&self, db: u8, key: &[u8], out: Output) -> String {
@@ -177,10 +192,7 @@ pub(super) async fn apply(
         // The key is not free. Only after an abort is a new attempt what the operator has wanted.
         (Some(now), _) if now.record.owner != operation.record.owner => Outcome {
             is_resolved: matches!(action, Action::Abort) && now.state() != State::Abandoned,
-            ..Outcome::unresolved(
-                "replaced",
-                format!("a newer attempt has the key, and is {}", word(now.state())),
-            )
+            ..Outcome::replaced(&now)
         },
         (Some(now), Action::Postpone { .. }) if !now.is_completed() => Outcome {
             detail: Some(format!("expires in {}", duration(now.ttl_ms()))),

@@ -7,19 +7,25 @@ use clap::ArgGroup;
 use idem_cli::parse::{self, Bytes};
 use idem_client::RETENTION_CEILING;
 
+use super::cutoff;
 use crate::deployment::Target;
 use crate::exit::{Error, Result};
 use crate::key_file::KeyFileFlag;
 use crate::operation::derive_name;
 
 const USAGE: &str = "\
-idemctl resolve <ADDR> <KEY> <--completed <FILE>|--abort|--postpone <DURATION>> [OPTIONS]
-       idemctl resolve <ADDR> --prefix <PREFIX> <--ask <PROGRAM>|--completed <FILE>|--abort|--postpone <DURATION>> [OPTIONS]";
+idemctl resolve <ADDR> <KEY> --owner <OWNER> <--completed <FILE>|--abort> [OPTIONS]
+       idemctl resolve <ADDR> --prefix <PREFIX> --abandoned-before <TIME> <--completed <FILE>|--abort> [OPTIONS]
+       idemctl resolve <ADDR> --prefix <PREFIX> --ask <PROGRAM> [OPTIONS]
+       idemctl resolve <ADDR> <KEY|--prefix <PREFIX>> --postpone <DURATION> [OPTIONS]";
 
 const HELP: &str = "\
 Before you resolve an operation, ask the system that its work has called, such as the bank, whether the work took effect. \
 If it did, store its result with --completed. If it did not, --abort lets the next retry run. A stored result is final. An abort does not stop the old \
 worker, so abort only if that worker can no longer act, or if the provider deduplicates by key.
+
+A retry can begin a newer attempt while you ask, and the answer does not cover that attempt. So run `idemctl inspect` first, \
+which prints the command with --owner, and ask afterwards. For --prefix, note the time before you ask, and pass it as --abandoned-before.
 
 With --prefix, idemctl shows a preview and asks before it completes or aborts anything. It prints one line per operation.
 
@@ -39,16 +45,20 @@ forgotten. Within 30 seconds, it prints and flushes one line that repeats the ke
   {\"key\": KEY, \"answer\": \"unknown\"}
 
 Examples:
-  idemctl resolve 10.0.0.1:6379 order:42 --completed receipt.json
-  idemctl resolve 10.0.0.1:6379 order:43 --abort
+  idemctl resolve 10.0.0.1:6379 order:42 --owner 7c4a8d09 --completed receipt.json
+  idemctl resolve 10.0.0.1:6379 order:43 --owner 46fa0c38 --abort
   idemctl resolve 10.0.0.1:6379 --prefix order: --ask ./ask-provider --dry-run
-  idemctl resolve 10.0.0.1:6379 --prefix order: --older-than 1h --newer-than 3h --abort";
+  idemctl resolve 10.0.0.1:6379 --prefix order: --abandoned-before 2026-01-31T14:00:00Z --abort";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP, override_usage = USAGE)]
 #[command(group(ArgGroup::new("which").required(true).args(["operation", "prefix"])))]
 #[command(group(ArgGroup::new("action").required(true).args(["completed", "abort", "postpone", "ask"])))]
 pub(crate) struct Args {
+    /// The attempt that the decision is about, as `idemctl inspect` has shown it before you asked the provider. If the key has
+    /// another owner, nothing changes, even with --force.
+    #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true, conflicts_with = "prefix")]
+    pub(super) owner: Option<Bytes>,
     /// Store the bytes of FILE as the result; `-` is stdin. The libraries expect JSON.
     #[arg(long, value_name = "FILE")]
     pub(super) completed: Option<PathBuf>,
@@ -71,6 +81,10 @@ pub(crate) struct Args {
     /// Act on all abandoned operations with this prefix. It is not a pattern.
     #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
     pub(super) prefix: Option<Bytes>,
+    /// Only operations whose hold ended before this time, in RFC 3339 with an offset or in Unix milliseconds. It must be
+    /// before you asked the provider.
+    #[arg(long, value_name = "TIME", value_parser = cutoff::parse, conflicts_with = "operation")]
+    pub(super) abandoned_before: Option<u64>,
     /// Only operations that were created at least this long ago. It excludes those without KEEP, whose age is unknown.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, conflicts_with = "operation")]
     older_than: Option<u64>,
@@ -126,6 +140,23 @@ fn postpone_ms(text: &str) -> std::result::Result<u64, &'static str> {
 }
 
 impl Args {
+    /// Fails if a person's decision does not name its attempts. The error suggests no value, because a value from now
+    /// could name an attempt that the provider's answer has missed.
+    pub(super) fn require_attempts(&self) -> Result<()> {
+        let is_decision = self.abort || self.completed.is_some();
+        if !is_decision || self.owner.is_some() || self.abandoned_before.is_some() {
+            return Ok(());
+        }
+        Err(Error::wrong_flag(match self.prefix {
+            None => {
+                "--completed and --abort need --owner, because a newer attempt may have the key by now. Inspect the key first, and then ask the provider, even if you have asked before"
+            }
+            Some(_) => {
+                "with --prefix, --completed and --abort need --abandoned-before, because the provider's answer does not cover later attempts. Give a time before you asked the provider"
+            }
+        }))
+    }
+
     /// The status and the content type for `--completed`.
     pub(super) fn response(&self) -> Option<(u16, Option<&str>)> {
         self.http_status

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use super::action::{Action, Decision, Outcome};
 use super::args::Args;
 use super::batch::Applier;
+use super::cutoff::exclude_later;
 use super::decider::Decider;
 use super::preview::preview;
 use crate::confirm::confirm;
@@ -51,8 +52,11 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
     let encryption = args.key_file.read()?;
     let result = args.completed.as_deref().map(result::read).transpose()?;
     let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
-    let found = scan(&mut primary, &query).await?;
+    let mut found = scan(&mut primary, &query).await?;
     explain_exclusions(&mut primary, &query, &found).await?;
+    if let Some(time_ms) = args.abandoned_before {
+        exclude_later(&primary, &mut found, time_ms).await?;
+    }
 
     let selected = &found.operations;
     if let (Some(bytes), Some(first)) = (&result, selected.first()) {

@@ -3,6 +3,10 @@
 //! A wrong abort lets an operation run twice, and a wrong result is replayed to every retry. The decision comes from the
 //! operator or from a program, and idemctl must apply it to the very attempt for which it was made.
 //!
+//! **The record can change before idemctl starts.** While a person asks the provider, a retry may take the key, charge, and be
+//! abandoned too. A person's decision therefore names its attempts: one by `--owner`, and many by [`cutoff`]. A program of `--ask`
+//! needs neither, because idemctl reads the record before it asks.
+//!
 //! **The record can change meanwhile.** Minutes can pass between the read and the write, and a retry may take the key. Each
 //! command therefore carries the fingerprint and the owner that idemctl has read, and the server rejects it for any other
 //! attempt. With `--prefix`, idemctl acts on the list of its preview, and never scans again. The same tokens make a command
@@ -26,6 +30,7 @@ mod action;
 mod args;
 mod ask;
 mod batch;
+mod cutoff;
 mod decider;
 mod many;
 mod preview;
@@ -45,6 +50,7 @@ use crate::primary::Primary;
 use crate::result;
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
+    args.require_attempts()?;
     match (&args.operation, &args.prefix) {
         (Some(key), _) => resolve_one(&args, &key.0, out).await,
         (None, prefix) => {
@@ -69,6 +75,14 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
     let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
     let outcome = match inspect(&mut primary, db, key).await? {
         None => Outcome::unresolved("missing", "the key has no record; check its prefix and --db"),
+        Some(now)
+            if args
+                .owner
+                .as_ref()
+                .is_some_and(|owner| owner.0 != now.record.owner) =>
+        {
+            Outcome::replaced(&now)
+        }
         Some(operation) => {
             let action = match (bytes, args.postpone) {
                 (Some(bytes), _) => Action::Complete(encode_input(args, &operation, bytes)?),
@@ -91,7 +105,7 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
         }
     };
     out.text(outcome.line(db, key, out))?;
-    Ok(Exit::fine_if(outcome.is_resolved))
+    Ok(Exit::fine_if(outcome.is_resolved && !outcome.is_replaced()))
 }
 
 fn read_input(args: &Args, path: &Path) -> Result<Vec<u8>> {
