@@ -6,6 +6,7 @@ use idem_http_format::envelope::decode_response;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use serde::Serialize;
 
+use crate::choices::{Choice, Choices};
 use crate::exit::Result;
 use crate::operation::{Fields, Name, Operation, State, db_flag};
 use crate::output::{counted, duration, escaped, key_word, time, word};
@@ -65,6 +66,8 @@ enum Json {
         gateway_id: Option<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
         derived_id: Option<String>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        commands: Vec<Choice>,
     },
 }
 
@@ -135,10 +138,24 @@ impl Description {
         self.operation.as_ref().map_or(State::Missing, Operation::state)
     }
 
+    /// Whether the key has neither a record nor the remains of an abort.
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.operation.is_none() && self.release.is_none()
+    }
+
+    pub(crate) fn looks_like_prefix(&self) -> bool {
+        self.key.ends_with(b":")
+    }
+
     /// The id for `--derive`.
-    fn derived_id(&self) -> Option<String> {
+    pub(crate) fn derived_id(&self) -> Option<String> {
         let operation = self.operation.as_ref()?;
         operation.derived_id(Some(self.derive_name.as_deref()?))
+    }
+
+    /// The commands that resolve the operation, if it is abandoned. `arguments` has ADDR and the connection flags.
+    pub(crate) fn choices(&self, arguments: &str) -> Option<Choices> {
+        Choices::of(self.operation.as_ref()?, arguments)
     }
 
     /// The state, and what it means for a retry.
@@ -168,6 +185,10 @@ impl Description {
                 ", aborted",
                 "an abort has freed the key, but that attempt began before the horizon, so a retry with a creation time is abandoned once more",
             ),
+            (None, None) if self.looks_like_prefix() => (
+                "",
+                "no record has exactly this key; if it is a prefix, `idemctl pending --prefix` lists its unfinished operations",
+            ),
             (None, None) => (
                 "",
                 "the operation was never begun, was aborted or has expired, so a retry runs it, unless its creation time is so old that a record may be lost; check the key's prefix and database, or the arguments of `idemctl key`",
@@ -190,8 +211,9 @@ impl Description {
             return rows;
         };
         let record = &operation.record;
+        rows.extend(operation.worker().map(|worker| ("worker", worker.to_string())));
         rows.extend([
-            ("owner", escaped(&record.owner)),
+            ("owner", key_word(&record.owner)),
             ("fingerprint", escaped(&record.fingerprint)),
         ]);
         if operation.is_http() {
@@ -234,7 +256,7 @@ impl Description {
         rows_of_result(result, self.operation.as_ref().is_some_and(Operation::is_http))
     }
 
-    pub(crate) fn json(&self) -> impl Serialize {
+    pub(crate) fn json(&self, choices: Option<Choices>) -> impl Serialize {
         let state = self.state();
         match &self.operation {
             None => Json::Missing {
@@ -252,6 +274,7 @@ impl Description {
                 encryption_key_id: self.encryption_key_id.as_ref().map(escaped),
                 gateway_id: operation.derived_id(None),
                 derived_id: self.derived_id(),
+                commands: choices.map(|choices| choices.commands).unwrap_or_default(),
             },
         }
     }
@@ -278,9 +301,9 @@ fn meaning_of(operation: &Operation) -> &'static str {
     match operation.state() {
         State::Completed => "a retry gets the stored result",
         State::Abandoned if operation.marks().is_repeatable => {
-            "its work has failed and may have taken effect; a retry within repeat_for finishes it, so complete it only if all its effects exist"
+            "its hold has ended without a result, and its work may have taken effect; a retry within repeat_for finishes it, so complete it only if all its effects exist"
         }
-        State::Abandoned => "its worker has died or hangs, and its work may have taken effect",
+        State::Abandoned => "its hold has ended without a result, and its work may have taken effect",
         _ => "a worker has begun it and has not completed it",
     }
 }

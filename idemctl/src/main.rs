@@ -10,7 +10,7 @@
 //! # Invariants
 //!
 //! * idemctl is an ordinary client. COMPLETE and ABORT carry the owner token that idemctl has read, so the server
-//!   rejects an answer about an older attempt.
+//!   rejects an answer about an older attempt. A person's decision names its attempts too, by their owner or by a time.
 //! * Keys, results and all text from a server or a program are escaped before they are printed or served.
 //! * The password goes only to the given addresses, to their voters, to their primaries and to their shards. A replica can announce any
 //!   address, so idemctl never connects to one that it was not given.
@@ -23,6 +23,7 @@
 
 #![forbid(unsafe_code)]
 
+mod choices;
 mod cli;
 mod cluster;
 mod cmd;

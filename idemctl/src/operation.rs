@@ -7,6 +7,7 @@ use idem_client::internal::{OwnerKind, OwnerMarks, derive, derive_for_request};
 use idem_client::redis::{self, Cmd, FromRedisValue, RedisResult, Value};
 use idem_http_format::hash::GATEWAY_NAME;
 use idem_protocol::Deadline;
+use idem_protocol::idem::owner::Worker;
 use serde::Serialize;
 
 use crate::output::{duration, escaped};
@@ -38,6 +39,28 @@ impl<'a> Attempt<'a> {
     }
 }
 
+/// An operation's place in a list. Those that run again at their deadline come first, nearest first, and then the others, oldest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank<Key> {
+    /// `u64::MAX` if the operation does not run again by itself.
+    pub(crate) runs_again_at_ms: u64,
+    /// 0 if it is unknown.
+    pub(crate) created_ms: u64,
+    pub(crate) key: Key,
+    pub(crate) db: u8,
+}
+
+impl Rank<&[u8]> {
+    pub(crate) fn into_owned(self) -> Rank<Vec<u8>> {
+        Rank {
+            runs_again_at_ms: self.runs_again_at_ms,
+            created_ms: self.created_ms,
+            key: self.key.to_vec(),
+            db: self.db,
+        }
+    }
+}
+
 /// The server that has described an operation.
 #[derive(Debug)]
 pub(crate) struct Source {
@@ -62,6 +85,8 @@ pub(crate) struct Fields {
     #[serde(flatten)]
     name: Name,
     owner: String,
+    worker_host: Option<String>,
+    worker_pid: Option<u64>,
     fingerprint: String,
     hold_until_ms: Option<u64>,
     deadline_ms: u64,
@@ -160,6 +185,15 @@ impl Operation {
             .then_some(self.record.deadline_ms)
     }
 
+    pub(crate) fn rank(&self) -> Rank<&[u8]> {
+        Rank {
+            runs_again_at_ms: self.runs_again_at_ms().unwrap_or(u64::MAX),
+            created_ms: self.record.created_ms.unwrap_or(0),
+            key: &self.key,
+            db: self.db,
+        }
+    }
+
     /// Whether the retry after an abort may be in doubt. An abort lifts the doubt only if the attempt began after the horizon.
     ///
     /// The server does not report the time of BEGIN. A forgotten record is from after the horizon that has caused it.
@@ -185,6 +219,10 @@ impl Operation {
 
     pub(crate) fn marks(&self) -> OwnerMarks<'_> {
         self.attempt().marks()
+    }
+
+    pub(crate) fn worker(&self) -> Option<Worker<'_>> {
+        Worker::of(&self.record.owner)
     }
 
     /// The hold in words.
@@ -232,6 +270,8 @@ impl Operation {
         Fields {
             name: Name::new(self.db, &self.key),
             owner: escaped(&self.record.owner),
+            worker_host: self.worker().map(|worker| worker.host.to_owned()),
+            worker_pid: self.worker().map(|worker| worker.pid),
             fingerprint: escaped(&self.record.fingerprint),
             hold_until_ms: self.record.hold_until_ms,
             deadline_ms: self.record.deadline_ms,

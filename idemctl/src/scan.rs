@@ -42,7 +42,14 @@ pub(crate) struct Query<'a> {
     pub(crate) limit: usize,
 }
 
-#[derive(Debug, Default)]
+/// Keeps what its caller needs of a scan. Each attempt at a shard begins with a copy of the empty collector.
+pub(crate) trait Collector: Clone {
+    fn add(&mut self, operation: Operation, query: &Query<'_>);
+    /// Adds what another shard's scan has collected.
+    fn merge(&mut self, shard: Self, query: &Query<'_>);
+}
+
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Found {
     /// The most urgent operations: those that run again at their deadline, nearest first, and then the others, oldest first.
     pub(crate) operations: Vec<Operation>,
@@ -68,6 +75,13 @@ impl Found {
         })
     }
 
+    fn retain_most_urgent(&mut self, limit: usize) {
+        self.operations.sort_unstable_by(|a, b| a.rank().cmp(&b.rank()));
+        self.operations.truncate(limit);
+    }
+}
+
+impl Collector for Found {
     fn add(&mut self, operation: Operation, query: &Query<'_>) {
         match (&query.ages_ms, operation.age_ms()) {
             (Some(_), None) => self.without_age += 1,
@@ -77,61 +91,62 @@ impl Found {
                 self.total += 1;
             }
         }
+        if self.operations.len() > query.limit.saturating_mul(2) {
+            self.retain_most_urgent(query.limit);
+        }
     }
 
-    fn retain_most_urgent(&mut self, limit: usize) {
-        let urgency = |operation: &Operation| {
-            (
-                operation.runs_again_at_ms().unwrap_or(u64::MAX),
-                operation.record.created_ms,
-            )
-        };
-        self.operations
-            .sort_unstable_by(|a, b| (urgency(a), &a.key, a.db).cmp(&(urgency(b), &b.key, b.db)));
-        self.operations.truncate(limit);
+    fn merge(&mut self, shard: Found, query: &Query<'_>) {
+        self.operations.extend(shard.operations);
+        self.total += shard.total;
+        self.without_age += shard.without_age;
+        self.outside_ages += shard.outside_ages;
+        self.retain_most_urgent(query.limit);
     }
 }
 
 pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Found> {
+    let (mut found, gap) = collect(primary, query, &Found::default()).await?;
+    found.retain_most_urgent(query.limit);
+    Ok(Found { gap, ..found })
+}
+
+/// Also returns the reason why the scan lacks a shard.
+pub(crate) async fn collect<C: Collector>(
+    primary: &mut Primary,
+    query: &Query<'_>,
+    empty: &C,
+) -> Result<(C, Option<String>)> {
     let scan_shard = async |primary: &mut Primary| {
         primary
-            .retry(async |session| scan_once(session, query).await)
+            .retry(async |session| scan_once(session, query, empty.clone()).await)
             .await
     };
     if !primary.is_shard().await? {
-        return scan_shard(primary).await;
+        return Ok((scan_shard(primary).await?, None));
     }
     let mut roster = Roster::find(&primary.deployment).await?;
     let mut deployment = primary.deployment.clone();
     deployment.timeout = Some(deployment.patience().min(SHARD_PATIENCE));
     let mut wait = deployment.wait(Some(primary.deployment.patience()));
     loop {
-        let empty = roster.without_slots();
-        let gap = roster
-            .wait_for_answers(&deployment, &empty)
+        let without_slots = roster.without_slots();
+        let mut gap = roster
+            .wait_for_answers(&deployment, &without_slots)
             .await
             .err()
             .map(|error| error.to_string());
-        let mut all = Found {
-            gap,
-            ..Found::default()
-        };
+        let mut all = empty.clone();
         let before = roster.clone();
         for shard in before.answering() {
             let mut primary = Primary::at(deployment.of_shard(shard.addresses()), Some(shard.dialed.clone()));
             match scan_shard(&mut primary).await {
-                Ok(found) => {
-                    all.operations.extend(found.operations);
-                    all.total += found.total;
-                    all.without_age += found.without_age;
-                    all.outside_ages += found.outside_ages;
-                    all.retain_most_urgent(query.limit);
-                }
-                Err(error) => all.gap = Some(error.to_string()),
+                Ok(found) => all.merge(found, query),
+                Err(error) => gap = Some(error.to_string()),
             }
         }
-        if all.gap.is_some() {
-            return Ok(all);
+        if gap.is_some() {
+            return Ok((all, gap));
         }
         roster.refresh(&deployment).await;
         let owned = |roster: &Roster| {
@@ -143,15 +158,14 @@ pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Fou
         let doubtful = owned(&before).within(&owned(&roster)).complement().with(&moved);
         let moving = format!("the slots {doubtful} are moving, or have no owner; see `idemctl status`");
         if doubtful.is_empty() || wait.is_over() {
-            all.gap = (!doubtful.is_empty()).then_some(moving);
-            return Ok(all);
+            return Ok((all, (!doubtful.is_empty()).then_some(moving)));
         }
         wait.report([(String::new(), moving)]);
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Found> {
+async fn scan_once<C: Collector>(session: &mut Session, query: &Query<'_>, mut found: C) -> RedisResult<C> {
     let databases = match query.db {
         Some(db) => vec![db],
         None => {
@@ -159,7 +173,6 @@ async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Foun
             Info::parse(&text).databases().collect()
         }
     };
-    let mut found = Found::default();
     for db in databases {
         let mut cursor = 0;
         loop {
@@ -175,16 +188,12 @@ async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Foun
                     found.add(Operation::parse(&session.source, db, key, entry)?, query);
                 }
             }
-            if found.operations.len() > query.limit.saturating_mul(2) {
-                found.retain_most_urgent(query.limit);
-            }
             cursor = next;
             if cursor == 0 {
                 break;
             }
         }
     }
-    found.retain_most_urgent(query.limit);
     Ok(found)
 }
 

@@ -14,6 +14,9 @@ const HELP: &str = "\
 The state is completed, pending (the hold has not ended), abandoned (the hold has ended without a result) or missing. A missing \
 key is marked as aborted if an abort has left its creation time behind.
 
+For an abandoned operation, the output ends with the commands that resolve it. They name this attempt's owner, so inspect \
+first, and ask the provider afterwards.
+
 The text shows the first 2,000 bytes of the result, and --json shows all of it. The user needs the permission +get to see a \
 result or the mark of an abort. The exit code is 2 if the key file does not decrypt the result.
 
@@ -44,12 +47,14 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
     let mut description = describe(&mut primary, args.db, &args.operation.0, encryption.as_ref()).await?;
     description.derive_name = args.derive;
-    let lines: Vec<_> = description
+    let mut lines: Vec<_> = description
         .rows()
         .into_iter()
         .map(|(name, value)| format!("{name:11}  {value}"))
         .collect();
-    out.print(&description.json(), lines.join("\n"))?;
+    let choices = description.choices(&primary.deployment.given_arguments());
+    lines.extend(choices.iter().map(|choices| format!("\n{choices}")));
+    out.print(&description.json(choices), lines.join("\n"))?;
     // JSON has no field for the reason.
     match description.decryption_error {
         Some(error) if out.is_json => Err(Error::unresolved(error.to_string())),

@@ -16,8 +16,11 @@ operation that was begun with the option KEEP does not expire until it is resolv
 The remark \"record may be lost\" means that the server has no record of an earlier attempt, but cannot rule one out, because \
 the operation is older than the horizon or than nine tenths of its retention.
 
+WORKER is the host and the process that have begun the attempt, if a client library has done so. That process may still run. \
+A record that may be lost has no known worker.
+
 The list has only the keys that the user may read. Keys are quoted where needed, so that you can paste them into `idemctl \
-resolve`.
+inspect`.
 
 Examples:
   idemctl pending 10.0.0.1:6379 --abandoned
@@ -71,11 +74,14 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
                     true => "never".to_owned(),
                     false => duration(operation.ttl_ms()),
                 },
-                key_word(&operation.record.owner),
+                // An owner in this list would invite the operator to fetch it after the provider's answer.
+                operation
+                    .worker()
+                    .map_or("-".to_owned(), |worker| worker.to_string()),
             ]
         });
         out.lines(table(
-            ["KEY", "STATE", "HOLD", "CREATED", "EXPIRES IN", "OWNER"],
+            ["KEY", "STATE", "HOLD", "CREATED", "EXPIRES IN", "WORKER"],
             rows,
         ))?;
     }

@@ -7,20 +7,16 @@ use idem_protocol::escape::unescape;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
+use super::listing;
 use crate::deployment::Deployment;
 use crate::description::describe;
 use crate::exit::{Error, Result};
 use crate::health::{Operations, Status};
-use crate::operation::{Operation, State, db_flag};
-use crate::output::{escaped, key_word};
+use crate::operation::derive_name;
+use crate::output::escaped;
 use crate::primary::Primary;
-use crate::scan::{Query, scan};
 use crate::survey::{Info, Survey};
 
-/// The page lists this many abandoned operations.
-const LISTED_MAX: usize = 200;
-/// The list shows this many bytes of a key.
-const KEY_BYTES_MAX: usize = 4096;
 /// The page asks again soon, so a request waits only briefly for a primary.
 const PATIENCE: Duration = Duration::from_secs(3);
 
@@ -47,7 +43,7 @@ impl Api {
     pub(super) async fn get(&self, path: &str, query: &str) -> Option<Result<Value>> {
         Some(match path {
             "api/status" => self.status().await,
-            "api/abandoned" => self.abandoned().await,
+            "api/abandoned" => self.abandoned(query).await,
             "api/key" => self.key(query).await,
             _ => return None,
         })
@@ -83,54 +79,42 @@ impl Api {
         )
     }
 
-    async fn abandoned(&self) -> Result<Value> {
+    async fn abandoned(&self, query: &str) -> Result<Value> {
+        let prefix =
+            unescape(&parameter(query, "prefix")).map_err(Error::context("the prefix is invalid"))?;
+        let [worker, after] = ["worker", "after"].map(|name| parameter(query, name));
         let _scanning = self.scanning.lock().await;
-        let query = Query {
-            db: None,
-            prefix: b"",
-            only_abandoned: true,
-            ages_ms: None,
-            limit: LISTED_MAX,
-        };
-        let found = scan(&mut self.primary().0, &query).await?;
-        let operations = found.operations.iter().map(|operation| {
-            json!({
-                "key": escaped(&operation.key[..operation.key.len().min(KEY_BYTES_MAX)]),
-                "is_truncated": operation.key.len() > KEY_BYTES_MAX,
-                "db": operation.db,
-                "owner": escaped(&operation.record.owner),
-                "hold_until_ms": operation.record.hold_until_ms,
-                "deadline_ms": operation.record.deadline_ms,
-                "created_ms": operation.record.created_ms,
-                "kept": operation.is_kept(),
-                "forgotten": operation.is_forgotten(),
-            })
-        });
-        Ok(json!({ "total": found.total, "gap": found.gap, "operations": operations.collect::<Vec<_>>() }))
+        listing::page(&mut self.primary().0, &prefix, worker.trim(), &after).await
     }
 
     async fn key(&self, query: &str) -> Result<Value> {
-        let parameter = |wanted| {
-            form_urlencoded::parse(query.as_bytes())
-                .find(|(name, _)| name == wanted)
-                .map(|(_, value)| value)
-        };
-        let key =
-            unescape(&parameter("key").unwrap_or_default()).map_err(Error::context("the key is invalid"))?;
-        let db = parameter("db")
+        let key = unescape(&parameter(query, "key")).map_err(Error::context("the key is invalid"))?;
+        let optional = |name| Some(parameter(query, name)).filter(|value| !value.is_empty());
+        let db = optional("db")
             .map_or(Ok(0), |db| db.parse())
             .map_err(|_| Error::new("the database must be 0 to 255"))?;
+        let name = optional("derive").map(|name| derive_name(&name)).transpose();
         let (mut primary, arguments) = self.primary();
-        let description = describe(&mut primary, db, &key, None).await?;
-        let abandoned = description
-            .operation
-            .as_ref()
-            .filter(|operation| operation.state() == State::Abandoned);
-        let commands = abandoned
-            .map(|operation| commands(operation, &arguments))
-            .unwrap_or_default();
-        Ok(json!({ "state": description.state(), "rows": description.rows(), "commands": commands }))
+        let mut description = describe(&mut primary, db, &key, None).await?;
+        description.derive_name = name.map_err(Error::context("the name is invalid"))?;
+        let operation = description.operation.as_ref();
+        Ok(json!({
+            "state": description.state(),
+            "is_unknown": description.is_unknown(),
+            "looks_like_prefix": description.looks_like_prefix(),
+            "rows": description.rows(),
+            "owner": operation.map(|operation| escaped(&operation.record.owner)),
+            "needs_name": operation.is_some_and(|operation| operation.is_http() && operation.derived_id(None).is_none()),
+            "derived_id": description.derived_id(),
+            "choices": description.choices(&arguments),
+        }))
     }
+}
+
+/// A missing parameter is empty.
+fn parameter(query: &str, name: &str) -> String {
+    let found = form_urlencoded::parse(query.as_bytes()).find(|(found, _)| found == name);
+    found.map(|(_, value)| value.into_owned()).unwrap_or_default()
 }
 
 /// The totals of all primaries, from which the page computes its charts. `process` changes when they restart.
@@ -147,38 +131,4 @@ fn counters(primaries: &[&Info]) -> Option<Value> {
         "wal_syncs": sum(|info| info.wal_syncs)?,
         "wal_sync_usec_total": sum(|info| info.wal_sync_usec_total)?,
     }))
-}
-
-/// Each way to resolve an abandoned operation, after its condition.
-fn commands(operation: &Operation, arguments: &str) -> Vec<(&'static str, String)> {
-    let resolve = format!(
-        "idemctl resolve {arguments} {}{}",
-        key_word(&operation.key),
-        db_flag(operation.db)
-    );
-    let result = if operation.is_http() {
-        "FILE --http-status STATUS --content-type TYPE"
-    } else {
-        "FILE"
-    };
-    let key_file = if operation.marks().ring.is_some() {
-        " --encryption-key-file KEYS"
-    } else {
-        ""
-    };
-    let abort_condition = match operation.may_be_forgotten_again() {
-        true => "If it did not, and the worker has stopped. The next retry may be abandoned once more",
-        false => "If it did not, and the worker has stopped",
-    };
-    let mut commands = vec![
-        (
-            "If the work took effect",
-            format!("{resolve} --completed {result}{key_file}"),
-        ),
-        (abort_condition, format!("{resolve} --abort")),
-    ];
-    if operation.runs_again_at_ms().is_some() {
-        commands.push(("If you do not know yet", format!("{resolve} --postpone 1d")));
-    }
-    commands
 }

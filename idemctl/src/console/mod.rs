@@ -3,7 +3,9 @@
 //! The page's files are in the binary. Its script polls three JSON endpoints, and keeps the history of the charts.
 
 mod api;
+mod counts;
 mod guard;
+mod listing;
 
 use std::net::Ipv4Addr;
 
@@ -21,7 +23,8 @@ use crate::exit::{Error, Exit, Result};
 use crate::output::{Output, note};
 
 const HELP: &str = "\
-The page shows the nodes, the problems and the abandoned operations, with the commands that resolve them. Its address contains a \
+The page shows the nodes, the problems and the abandoned operations, with their workers and the commands that resolve them. \
+It filters the operations by prefix and by worker. Its address contains a \
 random token. Every local user who knows that address can read what your login can read, so do not share it. If idemctl runs on \
 a remote machine, forward the port, as in the second example.
 
@@ -38,24 +41,20 @@ const SETTINGS: Settings = Settings {
     tls: None,
 };
 
+const SCRIPT: &str = "text/javascript; charset=utf-8";
 /// Each path below the token, with its type and contents.
-const FILES: [(&str, &str, &str); 4] = [
+const FILES: [(&str, &str, &str); 7] = [
     ("", "text/html; charset=utf-8", include_str!("assets/index.html")),
     (
         "console.css",
         "text/css; charset=utf-8",
         include_str!("assets/console.css"),
     ),
-    (
-        "console.js",
-        "text/javascript; charset=utf-8",
-        include_str!("assets/console.js"),
-    ),
-    (
-        "chart.js",
-        "text/javascript; charset=utf-8",
-        include_str!("assets/chart.js"),
-    ),
+    ("console.js", SCRIPT, include_str!("assets/console.js")),
+    ("chart.js", SCRIPT, include_str!("assets/chart.js")),
+    ("list.js", SCRIPT, include_str!("assets/list.js")),
+    ("operation.js", SCRIPT, include_str!("assets/operation.js")),
+    ("page.js", SCRIPT, include_str!("assets/page.js")),
 ];
 
 #[derive(Debug, clap::Args)]

@@ -38,7 +38,7 @@ fn the_list_has_all_databases_nearest_deadline_first_and_reads_no_result() {
     }
     let lines = json_lines(&idemctl(&node, "pending ADDR --json"));
     let deadline_ms: u64 = node.ask("PEXPIRETIME a*")[1..].parse().unwrap();
-    let expected = json!({ "key": "a*", "owner": "o", "fingerprint": "f", "hold_until_ms": null, "deadline_ms": deadline_ms,
+    let expected = json!({ "key": "a*", "owner": "o", "worker_host": null, "worker_pid": null, "fingerprint": "f", "hold_until_ms": null, "deadline_ms": deadline_ms,
         "created_ms": null, "kept": false, "forgotten": false });
     assert_eq!((&lines[0], &lines[1]["db"]), (&expected, &json!(5)));
     check(&idemctl(&node, "pending ADDR"), 0, "far --db 5  abandoned  ended");

@@ -1,17 +1,15 @@
 // Polls idemctl and draws the page. Keys and results are untrusted, so all text goes through `element` or `textContent`.
 
-import { Chart, duration, element } from "./chart.js";
+import { Chart, element } from "./chart.js";
+import { refreshList, showPrefix } from "./list.js";
+import { findOperation, showOperation } from "./operation.js";
+import { byId, command, draw, get, pair, setText, whole } from "./page.js";
 
 const POLL_MS = 1000;
 const REQUEST_MS_MAX = 20_000;
-// A scan reads every key, so the list is refreshed rarely, or when the server's figures change.
-const LIST_MS_MIN = 15_000;
-const TIME_LEFT_MS_MIN = 3_600_000;
 const OUTCOMES = ["acquired", "replayed", "pending", "conflict", "abandoned"];
 const ICON_COLORS = { fine: "#1d9a6c", warning: "#d98a12", critical: "#d23c4a" };
 
-const byId = (id) => document.getElementById(id);
-const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 }).format;
 const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 }).format;
 const counted = (count, noun) => `${whole(count)} ${noun}${count === 1 ? "" : "s"}`;
 const capitalized = (word) => word[0].toUpperCase() + word.slice(1);
@@ -28,45 +26,6 @@ const charts = {
   sync: new Chart(byId("charts"), { title: "Sync time", format: (ms) => `${short(ms)} ms`, ceiling: (max) => roundUp(Math.max(max, 1)) }),
   lag: new Chart(byId("charts"), { title: "Replica lag", format: size, ceiling: (max) => 2 ** Math.ceil(Math.log2(Math.max(max, 16_384))) }),
 };
-
-/** Resolves to the endpoint's object, or to `{ error }`. */
-async function get(path, signal) {
-  try {
-    const response = await fetch(`api/${path}`, { signal });
-    return response.ok ? await response.json() : { error: (await response.text()) || `The request has failed with ${response.status}.` };
-  } catch {
-    return { error: "idemctl console does not answer. Start it again, and open its new address." };
-  }
-}
-
-const drawn = new WeakMap();
-
-/** Rebuilds `parent` only if `data` has changed, because that loses the focus and the selection. */
-function draw(parent, data, build) {
-  const signature = JSON.stringify(data);
-  if (drawn.get(parent) !== signature) parent.replaceChildren(...build(data));
-  drawn.set(parent, signature);
-}
-
-function setText(node, text) {
-  if (node.textContent !== text) node.textContent = text;
-}
-
-function pair(name, value, attributes = {}) {
-  return element("div", attributes, element("dt", {}, name), element("dd", {}, value));
-}
-
-function command(text) {
-  // A line breaks between words, and not after the dashes of a flag.
-  const code = element("code", {}, ...text.split(/( )/).map((word) => (word === " " ? word : element("span", {}, word))));
-  const button = element("button", { type: "button", "aria-live": "polite" }, "Copy");
-  button.addEventListener("click", async () => {
-    getSelection().selectAllChildren(code);
-    button.textContent = await navigator.clipboard.writeText(text).then(() => "Copied", () => "Ctrl+C");
-    setTimeout(() => (button.textContent = "Copy"), 2000);
-  });
-  return element("div", { class: "command" }, code, button);
-}
 
 function drawSummary(tone, headline, detail) {
   byId("summary").dataset.tone = tone;
@@ -162,78 +121,19 @@ function drawCharts(next, nodes) {
   charts.lag.add(now, Object.fromEntries(lags));
 }
 
-const list = { figures: null, isLoading: false, loadedAt: 0, tookMs: 0, found: null };
-
-async function refreshList(operations) {
-  if (!operations?.abandoned) {
-    Object.assign(list, { figures: null, found: { total: 0 } });
-    return;
-  }
-  const [figures, began] = [`${operations.abandoned} ${operations.forgotten} ${operations.nearest_deadline_ms}`, performance.now()];
-  const pauseMs = figures === list.figures ? Math.max(LIST_MS_MIN, 20 * list.tookMs) : 3 * list.tookMs;
-  if (list.isLoading || began - list.loadedAt < pauseMs) return;
-  if (list.figures === null) list.found = null;
-  list.isLoading = true;
-  const found = await get("abandoned");
-  const loadedAt = performance.now();
-  Object.assign(list, { figures, found, isLoading: false, loadedAt, tookMs: loadedAt - began });
-  drawList();
-}
-
-function drawList() {
-  const { operations = [], total = 0, error, gap } = list.found ?? { error: "Searching…" };
-  const body = byId("abandoned").tBodies[0];
-  const focused = body.contains(document.activeElement) ? document.activeElement.textContent : null;
-  byId("abandoned").hidden = operations.length === 0;
-  draw(body, operations, () => operations.map(listRow));
-  if (focused !== null) [...body.querySelectorAll("button")].find((button) => button.textContent === focused)?.focus({ preventScroll: true });
-  operations.forEach(({ created_ms, hold_until_ms, deadline_ms, kept, forgotten }, index) => {
-    if (!counters) return;
-    const [, , created, since, left] = body.rows[index].cells;
-    setText(created, created_ms === null ? "–" : `${duration(Math.max(counters.now_ms - created_ms, 0))} ago`);
-    setText(since, duration(Math.max(counters.now_ms - hold_until_ms, 0)));
-    setText(left, kept ? "does not expire" : duration(Math.max(deadline_ms - counters.now_ms, 0)));
-    // A forgotten operation does not run again when its record expires.
-    left.dataset.tone = !forgotten && deadline_ms - counters.now_ms < TIME_LEFT_MS_MIN ? "critical" : "";
-  });
-  const rest = total > operations.length ? `These are the ${operations.length} most urgent of ${whole(total)}.` : "";
-  setText(byId("abandoned-note"), error ?? (gap ? `The list is incomplete: ${gap}` : rest));
-  setText(byId("abandoned-title"), total > 1 ? `${whole(total)} abandoned operations` : "Abandoned operations");
-  byId("abandoned-section").hidden = !total && !error;
-}
-
-function listRow({ key, is_truncated, db, owner, forgotten }) {
-  const button = element("button", { type: "button" }, key || "(empty)");
-  button.addEventListener("click", () => showOperation(key, db));
-  return element("tr", {},
-    element("td", {}, is_truncated ? `${key}…` : button, element("span", { class: "quiet" }, db ? ` db ${db}` : ""),
-      forgotten ? " " : "", element("span", { class: "forgotten" }, forgotten ? "record may be lost" : "")),
-    element("td", { class: "wide mono quiet" }, owner),
-    element("td", { class: "wide number" }),
-    element("td", { class: "wide number" }),
-    element("td", { class: "number" }));
-}
-
-let lookups = 0;
-
-async function showOperation(key, db) {
-  const [body, lookup] = [byId("operation-body"), ++lookups];
-  body.replaceChildren("Searching…");
-  byId("operation").showModal();
-  const { state, rows, commands, error } = await get(`key?${new URLSearchParams({ key, db })}`);
-  if (lookup !== lookups) return;
-  if (error) return body.replaceChildren(error);
-  const tone = { completed: "fine", abandoned: "warning" }[state];
-  const row = ([name, value]) =>
-    ["state", "created", "hold", "deadline"].includes(name)
-      ? pair(name, value, { "data-tone": name === "state" ? tone : null })
-      : pair(name, element("code", {}, value));
-  body.replaceChildren(element("dl", {}, ...rows.map(row)), ...commands.flatMap(([when, text]) => [element("h3", {}, when), command(text)]));
+/** Opens the operation with this key. A text that is not a key, but the beginning of keys, filters the list instead. */
+async function search(text, db) {
+  const found = await findOperation(text, db);
+  if (!found) return;
+  const isPrefix = found.is_unknown && (found.looks_like_prefix || (await get(`abandoned?${new URLSearchParams({ prefix: text })}`)).total > 0);
+  if (!isPrefix) return showOperation(found);
+  byId("operation").close();
+  showPrefix(text);
 }
 
 byId("search").addEventListener("submit", (event) => {
   event.preventDefault();
-  showOperation(byId("key").value, byId("db").value);
+  search(byId("key").value, byId("db").value);
 });
 
 addEventListener("keydown", (event) => {
@@ -254,8 +154,7 @@ for (;;) {
     drawProblems([]);
   } else {
     drawStatus(status, parts);
-    refreshList(status.operations);
-    drawList();
+    refreshList(status.operations, next?.now_ms);
   }
   await new Promise((resolve) => setTimeout(resolve, POLL_MS));
 }
