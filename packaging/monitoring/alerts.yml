@@ -35,8 +35,8 @@ groups:
               idemctl pending 10.0.0.1:6379 --abandoned
               ```
 
-              If the cause is `expiring`, gain a day with `idemctl resolve 10.0.0.1:6379 --prefix '' --postpone 1d`. Then ask the payment
-              provider about each operation.
+              If the cause is `expiring`, gain a day with `idemctl resolve 10.0.0.1:6379 --prefix '' --postpone 1d`. Then inspect each
+              operation, and ask the payment provider about it afterwards.
             procedure: |
               [Operations are stuck](docs/guides/runbook.md#operations-are-stuck) shows how to store the provider's answers. For thousands
               of operations, see [A provider was down](docs/guides/runbook.md#a-provider-was-down).

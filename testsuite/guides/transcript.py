@@ -11,8 +11,8 @@ In a block:
 * A last line such as `[exit code 2]` states a failure. Without it, the command must succeed.
 * A command that ends with `&` stays running, and the test waits until it has printed its lines.
 * `[…]` matches any text in a line, and a line `...` matches any lines.
-* Times, ids, durations and the other values in `VARYING` may differ. A later command gets the real time or id in place of the shown
-  one, and an id that the page shows twice must be the same both times.
+* Times, ids, durations and the other values in `VARYING` may differ. A later command gets the real time, owner or id in place of the
+  shown one, and an owner or id that the page shows twice must be the same both times.
 
 Between the blocks:
 
@@ -43,10 +43,12 @@ UNIX_MS = r"\b\d{13}\b"
 # A random id. A hash, which has 64 digits, and a derived UUID are the same in every run, so they must match exactly.
 ID = r"\b[0-9a-f]{32}\b"
 # The end of a library's owner: its random token, its host and its process id.
-WORKER = r"\b[0-9a-f]{32}@[\w.-]+:\d+"
+OWNER = r"\b[0-9a-f]{32}@[\w.-]+:\d+"
+WORKER = r"[\w.-]+ \(pid \d+\)"
 VARYING = [
     TIME,
     UNIX_MS,
+    OWNER,
     WORKER,
     ID,
     r"\b\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT",
@@ -131,7 +133,7 @@ def compare(shown, printed):
     found = re.fullmatch(pattern, "".join(" ".join(line.split()) + "\n" for line in printed.rstrip().splitlines()))
     if not found:
         return None
-    return [(value, real) for value, real in zip(values, found.groups(), strict=True) if re.fullmatch(f"{TIME}|{ID}", value)]
+    return [(value, real) for value, real in zip(values, found.groups(), strict=True) if re.fullmatch(f"{TIME}|{OWNER}|{ID}", value)]
 
 
 class Shell:
@@ -177,7 +179,7 @@ class Shell:
             return b""
 
     def run(self, command):
-        text = re.sub(f"{TIME}|{ID}", lambda found: self.real_values.get(found[0], found[0]), command.text)
+        text = re.sub(f"{TIME}|{OWNER}|{ID}", lambda found: self.real_values.get(found[0], found[0]), command.text)
         os.write(self.keys, text.encode() + b"\0")
         deadline = time.monotonic() + PATIENCE_SECONDS
         screen, printed, code = b"", "", None
@@ -198,7 +200,7 @@ class Shell:
     def remember(self, values, command):
         for shown, real in values:
             earlier = self.real_values.get(shown, real)
-            if re.fullmatch(ID, shown) and earlier != real:
+            if re.fullmatch(f"{OWNER}|{ID}", shown) and earlier != real:
                 raise Mismatch(f"line {command.line}: {shown} stands for both {earlier} and {real}")
             self.real_values[shown] = real
 

@@ -7,13 +7,14 @@ use idem_harness::site::Site;
 use idem_harness::wait::wait_until;
 
 use crate::support::{
-    HOUR_MS, abandon, abandon_kept, begin, begin_kept, check, install, run, shell, without_horizon,
+    HOUR_MS, abandon, abandon_kept, abandoned_before, begin, begin_kept, check, install, run, shell,
+    without_horizon,
 };
 
 /// The runbook's first command that contains `words`, with `$ADDR` in place of its address.
 fn runbook_command(words: &str) -> String {
-    let lines = include_str!("../../../docs/guides/runbook.md").lines();
-    let mut commands = lines.map(|line| line.trim_start_matches("$ "));
+    let page = include_str!("../../../docs/guides/runbook.md").replace("\\\n", "");
+    let mut commands = page.lines().map(|line| line.trim_start_matches("$ "));
     let found = commands.find(|line| line.starts_with("idemctl ") && line.contains(words));
     found.expect(words).replace("127.0.0.1:6379", "$ADDR")
 }
@@ -128,8 +129,10 @@ fn the_runbooks_program_and_commands_clean_up_after_a_providers_outage() {
     let provider = "lookup = {'paid': ('charged', 'receipt 43'), 'refused': ('never-seen', None), 'open': ('busy', None), 'earlier': ('busy', None)}.get";
     std::fs::write(dir.join("my_provider.py"), provider).unwrap();
 
+    let time = abandoned_before(&node);
     let operate = |line: &str| {
         let line = line
+            .replace("--abandoned-before 2027-01-04T04:40:00Z", &time)
             .replace(" --yes", "")
             .replace("idemctl resolve", "idemctl resolve --yes");
         run(shell(dir).env("ADDR", node.address.to_string()).arg(line))

@@ -36,6 +36,11 @@ a_successor_charges() {
 
 the_provider_fails() {
     for order in 2001 2002; do dies "payments:charge:$order" "7c4a$order" 7200000; done
+    # The operator notes a whole second, well after the last hold.
+    local noted=$((EPOCHSECONDS + 2))
+    has_passed() { [ "$EPOCHSECONDS" -gt $noted ]; }
+    wait_until has_passed
+    stands_for 2027-01-04T04:40:00Z "$(date -u -d @$noted +%FT%TZ)"
 }
 
 # The outage began half an hour ago, and the last record is a minute older.

@@ -96,7 +96,7 @@ fn the_runbook_aborts_one_key(shop: &mut Shop) {
         shown.contains(&id),
         "the provider knows {id}, and idemctl shows:\n{shown}"
     );
-    succeeds(shop, &runbook_command("\"$KEY\" --abort"));
+    succeeds(shop, &runbook_command("$OWNER\" --abort"));
     assert_runs_again(shop);
 }
 
@@ -176,7 +176,7 @@ fn install(path: &Path, program: &str) {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// The runbook's first command that contains `words`, with variables in place of its address and its key, and with
+/// The runbook's first command that contains `words`, with variables in place of its address, its key and its owner, and with
 /// the name that the applications derive.
 fn runbook_command(words: &str) -> String {
     let with_variables = |line: &str| {
@@ -186,6 +186,7 @@ fn runbook_command(words: &str) -> String {
             _ if argument.starts_with("payments:charge:1") || argument.starts_with("'payments:{") => {
                 "\"$KEY\""
             }
+            _ if argument.starts_with("idemd1:") => "\"$OWNER\"",
             _ => argument,
         });
         Vec::from_iter(arguments).join(" ")
@@ -210,9 +211,13 @@ fn operate(shop: &Shop, command: &str) -> Output {
         .args(["-c", command])
         .current_dir(directory)
         .env("PATH", path);
+    let key = shop.key().unwrap();
+    let record = shop.server.ask(&format!("IDEM {key} INSPECT"));
+    let owner = record.split(' ').skip_while(|word| *word != "owner").nth(1);
     shell
         .env("ADDR", shop.server.address.to_string())
-        .env("KEY", shop.key().unwrap());
+        .env("OWNER", owner.expect(&record))
+        .env("KEY", key);
     run(&mut shell, b"")
 }
 
