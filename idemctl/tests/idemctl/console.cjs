@@ -1,30 +1,18 @@
 // Uses the console in Chromium, as an operator would. console.rs starts the cluster and the console.
-// With IDEM_SCREENSHOTS=DIR, it also runs some load and saves each stage: light and dark, at laptop and phone width.
+// With IDEM_SCREENSHOTS=DIR, it also runs some load for the charts. docs/console.png is its stage `abandoned`.
 
 const assert = require("node:assert/strict");
 const { execFileSync, execSync } = require("node:child_process");
 const http = require("node:http");
 const { setTimeout: sleep } = require("node:timers/promises");
 const Redis = require("ioredis");
-const { chromium } = require("playwright-core");
+const { checkLayout, inChromium, screenshots } = require("./browser.cjs");
 
 const [idemctl, url, primary, consolePid] = process.argv.slice(2);
-const screenshots = process.env.IDEM_SCREENSHOTS;
 const TIMEOUT_MS = 90_000;
 const DAY_MS = 86_400_000;
 const HOSTILE = Buffer.concat([Buffer.from(`<img src=x onerror="document.title='owned'">'$(touch owned)\u202e\x1b[2J`), Buffer.of(0xff)]);
 const HOSTILE_TEXT = `<img src=x onerror="document.title='owned'">'$(touch owned)\\xe2\\x80\\xae\\x1b[2J\\xff`;
-
-async function checkLayout(page, name) {
-  for (const [width, height] of [[360, 740], [1280, 800]]) {
-    await page.setViewportSize({ width, height });
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} overflows at ${width}`);
-    for (const colorScheme of screenshots ? ["dark", "light"] : []) {
-      await page.emulateMedia({ colorScheme });
-      await page.screenshot({ path: `${screenshots}/${name}-${width}-${colorScheme}.png`, fullPage: !name.endsWith("key") });
-    }
-  }
-}
 
 async function runLoad(redis, seconds) {
   for (let end = Date.now() + 1000 * seconds; Date.now() < end; await sleep(20)) {
@@ -103,14 +91,14 @@ async function main(browser) {
 
   // Abandoned operations appear, and go after the commands that the page offers.
   const keys = ["payments:order-48213", "payments:order-48219", "payments:refund-7730"];
-  const owners = ["9f3c41d27be0a6c5", "02e7ab94c6d1f358", "d85b1c7730fa4e92"];
+  const owners = ["web-1:4711", "web-2:815", "web-2:815"].map((worker, index) => `idemd1:${String(index).repeat(32)}@${worker}`);
   // The first operation is older than its retention, so it is forgotten.
   const agesMs = [1.5 * DAY_MS, DAY_MS / 8, DAY_MS / 96];
   for (const [index, key] of keys.entries()) await redis.call("IDEM", key, "BEGIN", "f", owners[index], DAY_MS, "HOLD", 1, "KEEP", "AGE", agesMs[index]);
   await Promise.all([sees("#abandoned td", keys[2]), sees("#problems", "3 operations"), runLoad(redis, screenshots ? 8 : 0)]);
   await sees("#prefixes td", "2 of 1,000");
-  await sees("#abandoned tbody tr:nth-child(1)", /order-48213 record may be lost.*1d 12h ago.*23h 5\dm$/);
-  await sees("#abandoned tbody tr:nth-child(2)", /order-48219.*3h \dm ago.*does not expire$/);
+  await sees("#abandoned tbody tr:nth-child(1)", /order-48213 record may be lost–1d 12h ago.*23h 5\dm$/);
+  await sees("#abandoned tbody tr:nth-child(2)", /order-48219.*web-2 \(pid 815\)3h \dm ago.*does not expire$/);
   // Each operation is counted once.
   await sees("#figures", /^Completed[\d,]+Running0Abandoned3$/);
   await sees("#prefixes tr", /^payments:03/);
@@ -133,7 +121,9 @@ async function main(browser) {
   assert.match(await paste(), /^aborted/);
   assert.equal(await redis.exists(HOSTILE), 0);
   await page.keyboard.press("Escape");
-  for (const key of keys) execFileSync(idemctl, ["resolve", primary, key, "--abort"]);
+  for (const [index, owner] of [`${owners[0]}-forgotten`, owners[1], owners[2], "o"].entries()) {
+    execFileSync(idemctl, ["resolve", primary, keys[index], "--owner", owner, "--abort"]);
+  }
   await page.locator("#abandoned-section").waitFor({ state: "hidden" });
   await sees("h1", "All is well");
   assert.equal(await page.locator("img").count(), 0);
@@ -161,16 +151,4 @@ async function main(browser) {
   await checkLayout(page, "lost");
 }
 
-(async () => {
-  const executablePath = execSync("command -v chromium", { encoding: "utf8" }).trim();
-  const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
-  try {
-    await main(browser);
-    console.log("ok");
-  } catch (error) {
-    console.error(error, await browser.contexts()[0]?.pages()[0]?.innerText("body"));
-    process.exitCode = 1;
-  }
-  await browser.close();
-  process.exit();
-})();
+inChromium(main);

@@ -1,4 +1,4 @@
-//! The console's defenses over plain HTTP, and its page in Chromium. `console.cjs` drives the browser.
+//! The console's defenses over plain HTTP, and its page in Chromium. `console.cjs` and `provider_outage.cjs` drive the browser.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -11,8 +11,9 @@ use idem_harness::nodes::{Node, options};
 use idem_harness::process::{Daemon, program};
 use idem_harness::shards::{Shards, key_in};
 use idem_harness::wait::wait_until;
+use serde_json::{Value, json};
 
-use crate::support::{IDEMCTL, abandon};
+use crate::support::{IDEMCTL, abandon, without_horizon};
 
 /// Returns the process and the address of its page.
 fn start(node: &Node) -> (Daemon, String) {
@@ -100,6 +101,7 @@ fn only_a_get_with_the_token_from_the_own_origin_is_answered() {
         ("key=a%5Cq", "backslash"),
         ("key=k&db=256", "0 to 255"),
         ("key=k&db=99", "out of range"),
+        ("key=k&derive=a+b", "the name is invalid"),
     ] {
         assert!(
             send(&format!("GET /TOKEN/api/key?{query} HTTP/1.1|Host: HOST")).contains(text),
@@ -118,10 +120,21 @@ fn the_page_follows_a_cluster_in_chromium() {
             .option("key-prefixes", "payments:=1000"),
     );
     let primary = &cluster[cluster.wait_until_whole()];
+    run_in_chromium("console.cjs", primary);
+}
+
+#[test]
+#[ignore = "needs Chromium and testsuite/clients/install"]
+fn an_operator_resolves_a_providers_outage_with_the_console_and_the_runbook() {
+    idem_harness::require::program("chromium");
+    run_in_chromium("provider_outage.cjs", &without_horizon(Node::primary(options())));
+}
+
+fn run_in_chromium(name: &str, primary: &Node) {
     let (console, url) = start(primary);
     let mut script = Library::Ioredis.interpreter();
     script
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/idemctl/console.cjs"))
+        .arg(format!("{}/tests/idemctl/{name}", env!("CARGO_MANIFEST_DIR")))
         .current_dir(primary.dir.path());
     script.args([
         IDEMCTL,
@@ -138,6 +151,58 @@ fn the_page_follows_a_cluster_in_chromium() {
     );
 }
 
+/// The JSON of one endpoint.
+fn get(url: &str, path: &str) -> String {
+    let (host, token) = url["http://".len()..].split_once('/').unwrap();
+    let mut stream = TcpStream::connect(host).unwrap();
+    let mut response = String::new();
+    write!(
+        stream,
+        "GET /{token}api/{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
+    )
+    .unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    response.split_once("\r\n\r\n").unwrap().1.to_owned()
+}
+
+/// An offset would skip as many operations as the operator has resolved.
+#[test]
+fn the_pages_of_two_shards_show_each_operation_once_while_others_come_and_go() {
+    let shards = Shards::created(&[1, 1], &options());
+    let mut router = shards.router();
+    let mut keys = Vec::from_iter((0..130).map(|order| format!("shop:refund:{order}")));
+    for key in &keys {
+        router.ask(&format!("IDEM {key} BEGIN f dead 600000 HOLD 1"));
+    }
+    let (_process, url) = start(shards[0].primary());
+    let page = |after: &str| -> Value {
+        let after = String::from_iter(form_urlencoded::byte_serialize(after.as_bytes()));
+        serde_json::from_str(&get(&url, &format!("abandoned?prefix=shop:&after={after}"))).unwrap()
+    };
+    wait_until("all holds have ended", || page("")["total"] == 130);
+    assert_eq!(
+        page("")["prefixes"],
+        json!({ "largest": [["shop:refund:", 130]], "rest": 0 })
+    );
+    let (mut seen, mut after) = (Vec::new(), Some(String::new()));
+    while let Some(found) = after.map(|after| page(&after)) {
+        let rows = found["operations"].as_array().unwrap();
+        seen.extend(rows.iter().map(|row| row["key"].as_str().unwrap().to_owned()));
+        // The first and the last operation of the page are resolved, and a more urgent one appears.
+        for row in [&rows[0], &rows[rows.len() - 1]] {
+            router.ask(&format!("IDEM {} ABORT f dead", row["key"].as_str().unwrap()));
+        }
+        router.ask(&format!(
+            "IDEM shop:new:{} BEGIN f dead 100000 HOLD 1",
+            seen.len()
+        ));
+        after = found["next"].as_str().map(str::to_owned);
+    }
+    seen.sort();
+    keys.sort();
+    assert_eq!(seen, keys);
+}
+
 #[test]
 fn the_console_covers_all_shards() {
     let shards = Shards::created(&[1, 1], &options());
@@ -146,18 +211,7 @@ fn the_console_covers_all_shards() {
         abandon(shards[index].primary(), [key.as_str()]);
     }
     let (_process, url) = start(shards[0].primary());
-    let (host, token) = url["http://".len()..].split_once('/').unwrap();
-    let get = |path: &str| {
-        let mut stream = TcpStream::connect(host).unwrap();
-        let mut response = String::new();
-        write!(
-            stream,
-            "GET /{token}api/{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
-        )
-        .unwrap();
-        stream.read_to_string(&mut response).unwrap();
-        response
-    };
+    let get = |path: &str| get(&url, path);
     wait_until("the figures have both shards", || {
         get("status").contains("\"idem_acquired\":2")
     });
