@@ -55,7 +55,7 @@ enum Json {
     },
     Found {
         #[serde(flatten)]
-        fields: Fields,
+        fields: Box<Fields>,
         state: State,
         ttl_ms: u64,
         result_bytes: u64,
@@ -266,7 +266,7 @@ impl Description {
                 created_ms: self.release.map(|release| release.created_ms),
             },
             Some(operation) => Json::Found {
-                fields: operation.fields(),
+                fields: Box::new(operation.fields()),
                 state,
                 ttl_ms: operation.ttl_ms(),
                 result_bytes: operation.record.result_bytes,

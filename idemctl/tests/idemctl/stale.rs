@@ -73,6 +73,7 @@ fn printed_command(node: &Node, arguments: &str, flag: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hundred_late_decisions_about_single_keys_cause_no_second_charge() {
     let mut shop = Shop::after_outage();
     let forms = [

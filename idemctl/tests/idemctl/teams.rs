@@ -120,6 +120,11 @@ fn a_team_lists_and_resolves_only_its_own_operations() {
         check(&output, 0, "mail:17");
         assert!(!output.stdout.contains("secret"), "{output:?}");
     }
+    check(
+        &as_team("idemctl inspect ADDR --user mail-oncall mail:18"),
+        0,
+        " --user mail-oncall mail:18 --owner 7c4a8d09 --abort",
+    );
     let resolve = |arguments: &str| as_team(&format!("idemctl resolve ADDR --user mail-oncall {arguments}"));
     check(&resolve("payments:secret --owner 7c4a8d09 --abort"), 1, "NOPERM");
     let before = abandoned_before(shards[0].primary());
