@@ -44,7 +44,7 @@ systemctl() {
 
 # block MACHINE BLOCK prints a marked block of the guides. No terminal can confirm a loss, so walctl gets --yes.
 block() {
-    sed -n "/<!-- check: $2 -->/,/^\`\`\`\$/p" "$here"/../../docs/guides/{repair,restore}.md |
+    sed -n "/<!-- check: $2 -->/,/^\`\`\`\$/p" "$here"/../../docs/guides/{repair,restore,undo-a-deletion}.md |
         sed -e '1,2d;$d' -e 's/walctl \(restore\|repair\|merge\)/& --yes/' \
             -e "s|/var/lib/idemd|$work/$1|g; s|/var/backups/idemd|$work/backups|g; s|/etc/idemd|$work/etc|g"
 }

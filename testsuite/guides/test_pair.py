@@ -122,6 +122,8 @@ def return_of_the_old_primary(pair, primary, replica):
     wait_until_the_workers_have_asked(primary)
     pair.operator.follow_status()
     assert pair.operator.followed == ["no-primary", "several-primaries"]
+    # Status asks for no merge if a stall has kept the primary from logging those results.
+    assert pair.operator.merges in ([[]], [])
     assert pair.operator.primary() is replica
 
 
@@ -191,7 +193,7 @@ def test_no_order_is_charged_twice(pair):
     for scenario in SCENARIOS * ROUNDS:
         primary, replica = pair.roles()
         pair.backup.wait_until_current(primary)
-        operator.steps, operator.followed = [], []
+        operator.steps, operator.followed, operator.merges = [], [], []
         scenario(pair, primary, replica)
         print(f"{scenario.__name__}: {len(operator.steps)} steps {operator.steps}")
         shop.sell(ORDERS_PER_WORKER)

@@ -35,7 +35,7 @@ Examples:
   idemctl replace 10.0.0.1:6379 order:43 --completed receipt.json --fingerprint sha256:9f86";
 
 const AFTER_FAILED_WRITE: &str = "The key has its old result or the new one, and a second run is safe. \
-    Unlike other commands, replace needs the user `editor` of runbook.md";
+    Unlike other commands, replace needs the user `editor` of correct-results.md";
 
 /// The host in the owner of a record that has replaced an unreadable one. Its process id is 0, which no worker has.
 const OWN_HOST: &str = "idemctl-replace";

@@ -182,9 +182,9 @@ fn an_unreadable_response_is_replaced_with_its_fingerprint() {
 }
 
 #[test]
-fn the_runbooks_user_and_command_reach_the_primary_of_another_shard() {
-    let runbook = include_str!("../../../docs/guides/runbook.md");
-    let line = |start| runbook.lines().find(|line| line.starts_with(start)).unwrap();
+fn the_guides_user_and_command_reach_the_primary_of_another_shard() {
+    let guide = include_str!("../../../docs/guides/correct-results.md");
+    let line = |start| guide.lines().find(|line| line.starts_with(start)).unwrap();
     let site = Site::create();
     let shards = Shards::created(
         &[1, 3],
@@ -203,7 +203,7 @@ fn the_runbooks_user_and_command_reach_the_primary_of_another_shard() {
     let command = line("$ idemctl replace")
         .trim_start_matches("$ ")
         .replace("127.0.0.1:6379", &shards[0].addresses())
-        .replace("payments:charge:1003", &format!("'{key}'"));
+        .replace("payments:charge:1500", &format!("'{key}'"));
     let output = run(shell(site.dir.path())
         .env("REDISCLI_AUTH", "CHANGE-editor")
         .arg(command));

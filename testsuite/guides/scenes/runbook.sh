@@ -64,11 +64,6 @@ memory_fills() {
     for n in {1..11}; do redis-cli SET "filler:$n" "$(printf '%0100000d' 0)"; done
 }
 
-the_editor_logs_in() {
-    sed 's/^user/ACL SETUSER/' editor.acl | redis-cli
-    export REDISCLI_AUTH=CHANGE-editor
-}
-
 # The incidents of a pair use the two servers of replication.md.
 PAIR=127.0.0.1:7379,127.0.0.1:7380
 

@@ -15,3 +15,15 @@ all_orders_replay() {
     diff <(printf 'IDEM order:%s BEGIN sha256:9f86d081 e5f1a2c3 86400000\n' {1001..1100} | redis-cli) \
         <(printf 'completed\nreceipt %s\n' {1001..1100})
 }
+
+a_backup_is_restored() {
+    stop_servers
+    rm -r /var/lib/idemd
+    serve 6379 --dir /var/lib/idemd.old
+    pay_orders 1001 1100
+    back_up
+    pay_orders 1101 1102
+    stop_servers
+    walctl restore /var/backups/idemd/payments --into /var/lib/idemd
+    serve 6379 --dir /var/lib/idemd
+}
