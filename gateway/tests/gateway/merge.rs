@@ -190,13 +190,13 @@ impl Shop {
 
     /// Retries the `lost` orders too early, runs one merge, and then retries everything.
     #[track_caller]
-    fn merge_and_check(&mut self, lost: &[u64], source: &Path, flags: &str) {
+    fn merge_and_check(&mut self, lost: &[u64], source: &Path, flags: &str, code: i32) {
         for order in lost {
             self.pay(*order).unwrap();
             self.retried_early.insert(*order);
         }
         let report = self.under_load(|| self.merge(source, flags));
-        assert_eq!(report.code, 11, "{report:?}");
+        assert_eq!(report.code, code, "{report:?}");
 
         // The gateway's keys are hashes, so the stored response identifies each of its orders.
         let listed = report.lines.iter().filter(|line| line["source"].is_object());
@@ -271,7 +271,7 @@ fn undo_a_flush(shop: &mut Shop, backup: &Path) {
     let since = shop.undelete_from_now();
     shop.under_load(|| assert_eq!(shop.primary().ask("FLUSHALL"), "OK"));
     shop.wait_for_backup(backup);
-    shop.merge_and_check(&lost, backup, &since);
+    shop.merge_and_check(&lost, backup, &since, 11);
 }
 
 fn undo_a_deleted_prefix(shop: &mut Shop, backup: &Path) {
@@ -287,7 +287,7 @@ fn undo_a_deleted_prefix(shop: &mut Shop, backup: &Path) {
             .ask(&format!("DEL {}", keys.trim_matches(['[', ']'])));
     });
     shop.wait_for_backup(backup);
-    shop.merge_and_check(&[lost], backup, &format!("{since} --prefix {WORKER_PREFIX}"));
+    shop.merge_and_check(&[lost], backup, &format!("{since} --prefix {WORKER_PREFIX}"), 11);
 }
 
 /// The backup has stopped before the orders. A script then shortens the life of every record.
@@ -304,11 +304,11 @@ fn undo_an_expire_that_the_backup_lacks(shop: &mut Shop, backup: &Path) {
 
     let preview = shop.merge(backup, &format!("{since} --dry-run"));
     assert!(
-        preview.code == 12 && preview.stderr.contains("merge the primary's own directory"),
+        preview.code == 12 && preview.stderr.contains("own directory"),
         "{preview:?}"
     );
     let own = shop.primary().data.clone();
-    shop.merge_and_check(&lost, &own, &since);
+    shop.merge_and_check(&lost, &own, &since, 11);
 }
 
 fn refuse_staging_and_a_drill(shop: &Shop, backup: &Path) {
@@ -334,7 +334,7 @@ fn merge_a_wrong_volume(shop: &mut Shop) {
     let lost = shop.work();
     let flag = format!("--source-deployment {}", shop.primary().ask("DEPLOYMENT"));
     let wrong = shop.swap_volumes("wrong", "right");
-    shop.merge_and_check(&lost, &wrong, &flag);
+    shop.merge_and_check(&lost, &wrong, &flag, 11);
 }
 
 /// One member returns on an old copy, and the third node was no member, so the cluster waits for an operator.
@@ -365,7 +365,8 @@ fn merge_after_a_forced_failover(shop: &mut Shop, backup: &Path) {
     shop.cluster.primary();
     fetch.logged("the old backup is now");
     shop.wait_for_backup(backup);
-    shop.merge_and_check(&lost, backup, "--no-undelete");
+    // This backup has every order, but walctl cannot know that.
+    shop.merge_and_check(&lost, backup, "--no-undelete", 12);
 }
 
 fn start_backup(cluster: &Cluster, folder: &Path) -> Daemon {

@@ -198,7 +198,7 @@ async fn find_roster(deployment: &Deployment, address: &str) -> Result<(ShardId,
         Some(record) if record.layout.successor(own).is_some() => (
             Kind::Replaced,
             "Another shard has replaced this one.",
-            "Stop its nodes. `walctl merge` copies the records that only they have. See restore.md.",
+            "Stop its nodes. `walctl merge` copies the records that only they have. See undo-a-deletion.md.",
         ),
         Some(record) if record.layout.current().all(|(id, _)| id != own) => (
             Kind::Removed,

@@ -173,48 +173,28 @@ fn idemctl_never_connects_to_an_address_that_a_replica_announces() {
 
 /// A missing field reads as 0, so a renamed one would silently disable its check.
 #[test]
-fn the_server_has_every_info_field_that_idemctl_reads() {
-    let site = Site::create();
-    let mut cluster = Cluster::three(&site.options().option("shard", "yes"));
-    let mut fields: String = cluster
-        .nodes
-        .iter()
-        .map(|node| node.ask("INFO default comparison"))
-        .collect();
+fn a_server_in_any_state_reports_every_info_field_that_the_tools_expect() {
+    let assert_known = |node: &Node| {
+        let unknown = idem_cli::info::Info::parse(node.ask("INFO")).unknown_fields();
+        assert_eq!(unknown, [""; 0], "{}", node.address);
+    };
+    let mut cluster = Cluster::three(
+        &options()
+            .option("key-prefixes", "shop:=10")
+            .option("shard", "yes"),
+    );
+    cluster.nodes.iter().for_each(assert_known);
+    // One node is electing, and the other one forming.
     cluster.kill_together(0..3);
-    cluster[0].start();
-    fields += &cluster[0].ask("NODES; INFO");
     cluster[1].wipe();
-    cluster[1].start();
-    fields += &cluster[1].ask("INFO");
-    fields += &Node::primary(options()).ask("INFO");
-    let mut count = 0;
-    for file in [
-        "health/differences.rs",
-        "health/empty.rs",
-        "health/mod.rs",
-        "health/problems.rs",
-        "health/resources.rs",
-        "survey/mod.rs",
-        "survey/info.rs",
-        "cmd/failover/mod.rs",
-        "cmd/nodes.rs",
-        "console/api.rs",
-        "horizon.rs",
-        "primary.rs",
-    ] {
-        let source =
-            fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(file)).unwrap();
-        for call in [".is(\"", "number(\"", "info.get(\"", "self.get(\""] {
-            for name in source
-                .split(call)
-                .skip(1)
-                .filter_map(|rest| rest.split('"').next())
-            {
-                assert!(fields.contains(&format!("\n{name}:")), "{file} reads {name}");
-                count += 1;
-            }
-        }
+    for index in 0..2 {
+        cluster[index].start();
+        assert_known(&cluster[index]);
     }
-    assert!(count > 40, "{count}");
+    let primary = Node::primary(options());
+    let replica = Node::replica(primary.address, options());
+    [&primary, &replica].into_iter().for_each(assert_known);
+    primary.kill();
+    replica.wait_for("master_link_status", "down");
+    assert_known(&replica);
 }

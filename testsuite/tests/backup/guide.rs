@@ -296,10 +296,13 @@ fn a_flush_is_undone_by_a_merge_and_by_going_back_in_time() {
         // The guides' operator cannot flush.
         "sed -i '/^cluster-/d; /^announce/d' /etc/idemd/idemd.toml; sed -i 's/-@write/& +flushall/' /etc/idemd/users.acl".to_owned()
     });
+    // Status cannot wait for the server here, because it fails after the flush.
     let send = |machines: &mut Machines, command: &str| {
         operate(
             machines,
-            &format!("idemctl status $A:6380 $login --wait; redis-cli $login -h $A -p 6380 {command}"),
+            &format!(
+                "until redis-cli $login -h $A -p 6380 DBSIZE | grep -q '^[0-9]'; do sleep 0.1; done; redis-cli $login -h $A -p 6380 {command}"
+            ),
         )
     };
     for command in ["IDEM op BEGIN f o 600000", "IDEM op COMPLETE f o receipt", "SAVE"] {

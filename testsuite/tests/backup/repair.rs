@@ -7,7 +7,7 @@ use idem_testsuite::nodes::{Node, options, write_kib};
 use idem_testsuite::{files, walctl};
 
 use super::machines::{Machines, block};
-use crate::merge::support::{Backup, assert_stored, consent, merge};
+use crate::merge::support::{Backup, INCOMPLETE, assert_stored, consent, merge};
 use crate::results::support::{HOUR_MS, assert_replays, complete};
 
 /// Flips a bit of `text` in the log, and returns that segment.
@@ -112,7 +112,9 @@ fn an_old_copy_gets_a_new_log_and_a_horizon() {
         assert_eq!(report.code, 0, "{report:?}");
         node.start();
         assert_eq!(node.info("idem_horizon_cause"), "restore");
-        assert_stored(&merge(&newer, &node, &consent), 0, 10, 0);
+        // The repair has left the epoch of that start, which the newer directory does not have.
+        let code = if has_started { INCOMPLETE } else { 0 };
+        assert_stored(&merge(&newer, &node, &consent), code, 10, 0);
         assert_replays(&node, 0..20);
     }
 }

@@ -382,7 +382,10 @@ fn a_stopped_backup_gives_no_all_clear_and_names_a_source_that_does() {
             match step {
                 0 => fill(&node, 10..30),
                 1 => delete(&node, 5..20),
-                _ => delete(&node, 20..30),
+                _ => {
+                    fill(&node, 30..31);
+                    delete(&node, 20..31);
+                }
             }
         }
         if restarts {
@@ -397,7 +400,7 @@ fn a_stopped_backup_gives_no_all_clear_and_names_a_source_that_does() {
         assert_replays(&node, 0..10);
         let report = merge(&node.data, &node, &since);
         assert_eq!(report.code, 0, "{report:?}");
-        assert_replays(&node, 0..30);
+        assert_replays(&node, 0..31);
     }
 }
 

@@ -263,7 +263,7 @@ fn a_replica_stops_new_grants_before_its_disk_is_full_so_that_running_operations
             ":1"
         );
     }
-    assert_eq!(Report::of([&primary, &replica]).health(), "critical");
+    Report::of([&primary, &replica]).assert_only_full(&[&replica]);
 
     // The limit ends with the need for that replica, and with its lack of space.
     primary.with_config("sync-replicas 0", || assert_eq!(primary.ask("SET alone v"), "OK"));

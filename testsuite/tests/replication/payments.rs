@@ -55,12 +55,12 @@ fn complete(order: usize) -> String {
     format!("IDEM order:{order} COMPLETE print attempt-0 receipt-{order}")
 }
 
-/// Starts the stopped server `old` empty, and merges its directory into `primary`.
-fn return_as_replica(old: &mut Node, primary: &Node) {
+/// Starts the stopped server `old` empty, and merges its directory into `primary`. The merge must give exactly these reasons why records can still be missing.
+fn return_as_replica(old: &mut Node, primary: &Node, expected: &[&str]) {
     let saved = old.start_empty(primary.address);
     primary.wait_for("sync_replicas_missing", "0");
     let merged = walctl::run("merge", saved, &["--to", &primary.address.to_string(), "--yes"]);
-    assert_eq!(merged.code, 0, "{merged:?}");
+    assert_eq!(crate::merge::support::reasons(&merged), expected);
 }
 
 #[test]
@@ -119,7 +119,8 @@ fn a_synchronous_pair_charges_no_order_twice() {
     a.stop();
     b.promote();
     Report::of([&a, &b]).assert_steps("down", &["was promoted", "empty"]);
-    return_as_replica(&mut a, &b);
+    // The old copy no longer has the log that the replica has left.
+    return_as_replica(&mut a, &b, &["ends_early"]);
     shop.work(&b);
 
     println!("the primary loses its disk");
@@ -146,7 +147,7 @@ fn a_synchronous_pair_charges_no_order_twice() {
     shop.deliver(&b, 0..shop.0.len() + BATCH);
     Report::of([&a, &b]).assert_steps("several-primaries", &[&format!("stop {}", b.address)]);
     b.stop();
-    return_as_replica(&mut b, &a);
+    return_as_replica(&mut b, &a, &[]);
     shop.work(&a);
 
     assert!(shop.0.values().all(|charges| *charges == 1), "{:?}", shop.0);
@@ -176,7 +177,7 @@ fn an_asynchronous_replica_keeps_what_it_had_and_a_merge_returns_it() {
     primary.stop();
     replica.promote();
     replica.remove_replicaof();
-    return_as_replica(&mut primary, &replica);
+    return_as_replica(&mut primary, &replica, &["ends_early"]);
     shop.work(&replica);
     stop_and_compare(&replica, &primary);
 }

@@ -72,7 +72,8 @@ impl ServerClock {
         };
         for _ in 0..READINGS {
             let text: String = session.query(0, redis::cmd("INFO").arg("server")).await?;
-            clock.now_ms = Info::parse(&text).now_ms();
+            let unknown = (redis::ErrorKind::Client, "the server does not report its time");
+            clock.now_ms = Info::parse(&text).now_ms().ok_or(unknown)?;
             clock.lag_ms = clock.lag_ms.min(now_ms().saturating_sub(clock.now_ms));
         }
         Ok(clock)
