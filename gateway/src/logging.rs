@@ -36,7 +36,7 @@ pub(crate) fn install() {
         .with(WarningLimit(Mutex::new((Instant::now(), 0))))
         .with(
             tracing_subscriber::fmt::layer()
-                .with_writer(std::io::stderr)
+                .with_writer(|| idem_stderr::Writer)
                 .with_target(false),
         )
         .init();

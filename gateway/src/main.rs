@@ -56,6 +56,8 @@ use run::Failure;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    // The limit on warnings must not hide this line.
+    let _flush = idem_stderr::start(|message| tracing::error!("{message}"));
     let result = match config::parse(std::env::args_os().collect()) {
         Ok(Invocation::Run(options)) => run::run(*options),
         Ok(Invocation::Print(text)) => {
@@ -71,6 +73,6 @@ fn main() -> ExitCode {
         Err(Failure::Runtime(message)) => (1, message),
         Err(Failure::Usage(message)) => (2, message),
     };
-    let _ = std::io::stderr().write_all(format!("idem-gateway: {message}\n").as_bytes());
+    idem_stderr::write_last(&format!("idem-gateway: {message}\n"));
     ExitCode::from(code)
 }

@@ -1,6 +1,6 @@
 //! The start and the shutdown of the process.
 
-use std::io::{self, Write};
+use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::rc::Rc;
@@ -90,8 +90,8 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
         ready += &format!(" metrics={address}");
         spawn_local(idem_http_server::serve(socket, status::SETTINGS, status.clone()));
     }
-    // Neither a closed stdout nor a missing systemd stops the gateway.
-    let _ = writeln!(io::stdout(), "{ready} upstream={}", options.upstream);
+    idem_stderr::print_ready_line(format!("{ready} upstream={}", options.upstream));
+    // A missing systemd does not stop the gateway.
     let _ = sd_notify::notify(&[NotifyState::Ready]);
 
     let probe = async {

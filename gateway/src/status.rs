@@ -39,6 +39,7 @@ impl Service for Status {
 impl Endpoints for Status {
     async fn metrics(&self) -> Exposition {
         metrics::gauge!("idem_gateway_ready").set(u8::from(self.problem().is_none()));
+        metrics::counter!(idem_stderr::DROPPED_METRIC).absolute(idem_stderr::dropped_lines());
         self.metrics.expose()
     }
 

@@ -358,6 +358,7 @@ fn sighup_is_logged_and_ends_nothing() {
 fn a_panic_in_a_thread_or_task_ends_the_process() {
     const PLACE: &str = "IDEM_TEST_PANIC_IN";
     if let Ok(place) = std::env::var(PLACE) {
+        let _flush = idem_server::os::logging::start_queue();
         idem_server::os::exit::exit_on_panic();
         if place == "thread" {
             let _ = std::thread::spawn(|| panic!("deliberate")).join();
@@ -372,7 +373,7 @@ fn a_panic_in_a_thread_or_task_ends_the_process() {
         test.args(["--nocapture", "a_panic_in_a_thread_or_task_ends_the_process"]);
         let child = program::run(test.env(PLACE, place), b"");
         assert_eq!(child.code, Some(1), "{child:?}");
-        assert!(child.stderr.contains("FATAL a thread panicked"));
+        assert!(child.stderr.contains("deliberate\n") && child.stderr.contains("FATAL a thread panicked"));
     }
 }
 

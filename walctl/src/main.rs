@@ -55,6 +55,9 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return ExitCode::from(idem_options::print_flag_error(&error)),
     };
+    // A backup must continue while its stderr is blocked. The other commands have a reader, who must get every message.
+    let is_fetch = matches!(cli.command, Some(Command::Fetch(_)));
+    let _flush = is_fetch.then(|| idem_stderr::start(|message| note!("{message}")));
     let mut out = Output::new(cli.json);
     let result = run(&cli, &mut out);
     progress::finish();
@@ -62,7 +65,7 @@ fn main() -> ExitCode {
     let exit = result
         .and_then(|exit| flushed.map(|()| exit))
         .unwrap_or_else(|error| {
-            note!("{error}");
+            idem_stderr::write_last(&format!("walctl: {error}\n"));
             error.exit()
         });
     ExitCode::from(exit as u8)

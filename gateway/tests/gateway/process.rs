@@ -1,6 +1,7 @@
 //! Options, the metrics port and the shutdown.
 
-use idem_harness::process::program;
+use idem_harness::nodes::reserve_port;
+use idem_harness::process::{StuckPipe, program};
 use idem_harness::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 
@@ -291,5 +292,35 @@ fn only_an_unfinished_covered_request_fails_the_shutdown() {
         let _server = backend.accept();
         gateway.process.signal(Signal::TERM);
         assert_eq!(gateway.process.wait_exit(TIMEOUT).unwrap().code(), Some(code));
+    }
+}
+
+#[test]
+fn the_gateway_serves_and_stops_with_a_blocked_or_a_closed_stderr() {
+    let store = store();
+    for is_closed in [false, true] {
+        let [(_first, address), (_second, metrics), (_third, nowhere)] = [(); 3].map(|()| reserve_port());
+        let (gateway, pipe) = StuckPipe::start(command(&format!(
+            "--listen {address} --metrics-port {} --store redis://{} --upstream http://{nowhere} --namespace n --scope host \
+             --principal auth-url=http://{nowhere}",
+            metrics.port(),
+            store.address
+        )));
+        let _pipe = (!is_closed).then_some(pipe);
+        let get = |address, path| {
+            let request = Message::post(path, "k", "").method("GET");
+            Connection::open(address).ok()?.call(&request).ok()
+        };
+        wait_until("the gateway is ready", || {
+            get(metrics, "/readyz").is_some_and(|response| response.status() == 200)
+        });
+        assert_eq!(get(address, "/").unwrap().status(), 502);
+        wait_until("only a closed stderr has lost lines", || {
+            let page = get(metrics, "/metrics").unwrap().body;
+            let (_, count) = page.split_once("\nidem_stderr_dropped_lines_total ").unwrap();
+            count.starts_with('0') != is_closed
+        });
+        gateway.signal(Signal::TERM);
+        assert_eq!(gateway.wait_exit(TIMEOUT).unwrap().code(), Some(0));
     }
 }

@@ -77,7 +77,7 @@ impl Process {
             if !core_loop.is_shutting_down() {
                 if !is_announced {
                     is_announced = true;
-                    ready.print();
+                    idem_stderr::print_ready_line(ready.to_string());
                     if let Some(on_ready) = self.on_ready {
                         on_ready(self.addresses.plain);
                     }

@@ -1,6 +1,5 @@
 //! The ready line.
 
-use std::io::Write;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -23,14 +22,6 @@ pub(super) struct Ready {
     pub(super) took: Duration,
     pub(super) metrics: Option<SocketAddr>,
     pub(super) dir: String,
-}
-
-impl Ready {
-    /// A closed stdout does not stop the server.
-    pub(super) fn print(&self) {
-        let mut out = std::io::stdout();
-        let _ = writeln!(out, "{self}").and_then(|()| out.flush());
-    }
 }
 
 impl std::fmt::Display for Ready {

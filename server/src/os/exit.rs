@@ -31,24 +31,28 @@ impl From<Exit> for ExitCode {
 /// After a failed sync, the contents of the disk are unknown, so the server must not acknowledge anything more.
 /// Destructors do not run: they would sync again, and a second sync can succeed although the data is lost.
 pub fn end_at_once(reason: &str) -> ! {
-    use std::io::Write;
+    end_after("", reason)
+}
+
+/// `details` are whole lines, which precede the reason.
+fn end_after(details: &str, reason: &str) -> ! {
     // Only the first caller prints its reason. Later errors are usually consequences of the first.
     static ENDING: AtomicBool = AtomicBool::new(false);
     while ENDING.swap(true, Ordering::SeqCst) {
         std::thread::park();
     }
-    // This bypasses the logger because another thread may hold the logger's lock.
-    let line = format!("FATAL {reason}; the server exits without sending further replies\n");
-    let _ = std::io::stderr().write_all(line.as_bytes());
+    // This bypasses the logger because another thread may hold the logger's lock. A blocked stderr delays the exit by a
+    // second. The failed thread stays here meanwhile, so no reply can depend on its work.
+    idem_stderr::write_last(&format!(
+        "{details}FATAL {reason}; the server exits without sending further replies\n"
+    ));
     std::process::exit(Exit::Failure as i32)
 }
 
 /// Makes every panic end the process before it unwinds. After a panic of the wal thread, the server would serve reads
 /// but never sync again. After a panic of a task, it would serve a half-changed keyspace.
 pub fn exit_on_panic() {
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        print(info);
-        end_at_once("a thread panicked");
+    std::panic::set_hook(Box::new(|panic| {
+        end_after(&idem_stderr::describe(panic), "a thread panicked")
     }));
 }

@@ -34,12 +34,18 @@ fn targets(level: LevelFilter) -> Targets {
         .with_target("openraft", LevelFilter::OFF)
 }
 
+/// Starts the queue in front of stderr. Dropped lines are a gap in the audit trail, so their count belongs to that trail.
+pub fn start_queue() -> idem_stderr::FlushOnDrop {
+    idem_stderr::start(|message| tracing::warn!(target: AUDIT, "{message}"))
+}
+
 /// Installs the global logger. Only the binary calls this function.
 pub fn install(level: LevelFilter, is_json: bool) -> Levels {
     let (filter, handle) = reload::Layer::new(targets(level));
     let layers = [false, true].map(|is_audit| {
-        // A closed or full stderr must not end the server: the writer drops what it cannot write.
-        let lines = fmt::layer().with_writer(std::io::stderr).with_target(is_audit);
+        let lines = fmt::layer()
+            .with_writer(|| idem_stderr::Writer)
+            .with_target(is_audit);
         let lines = match is_json {
             true => lines.json().flatten_event(true).boxed(),
             false => lines.boxed(),

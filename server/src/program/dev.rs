@@ -4,7 +4,7 @@
 //! [`Settings::is_development`](crate::lifecycle::Settings::is_development).
 
 use std::fs::{self, Permissions};
-use std::io::{self, ErrorKind, Write};
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -92,7 +92,7 @@ impl Drop for DevServer {
 pub(super) fn greet(plaintext: Option<SocketAddr>) {
     let warning = "This server is for development only. Its data is temporary: Ctrl-C stops it and deletes all records.";
     let first_steps = plaintext.map(first_steps).unwrap_or_default();
-    let _ = io::stderr().write_all(format!("\n{warning}\n\n{first_steps}").as_bytes());
+    idem_stderr::write(format!("\n{warning}\n\n{first_steps}").as_bytes());
 }
 
 fn first_steps(mut address: SocketAddr) -> String {

@@ -15,6 +15,7 @@ use crate::sabotage::Sabotage;
 
 /// Runs the program `idemd` with the arguments of this process. The flags override `settings`.
 pub fn main(mut settings: Settings) -> Exit {
+    let _flush = logging::start_queue();
     exit_on_panic();
     if let Err(error) = reload::start() {
         return fail(Exit::Failure, &format!("cannot handle SIGHUP: {error}"));
@@ -99,6 +100,6 @@ pub fn main(mut settings: Settings) -> Exit {
 
 /// Prints the reason for an exit on stderr, regardless of the log level.
 fn fail(exit: Exit, message: &str) -> Exit {
-    let _ = std::io::stderr().write_all(format!("idemd: {message}\n").as_bytes());
+    idem_stderr::write_last(&format!("idemd: {message}\n"));
     exit
 }

@@ -10,6 +10,7 @@ use idem_testsuite::files;
 use idem_testsuite::http::Connection;
 use idem_testsuite::nodes::{Node, assert_same_directories, digest, options, outrun_the_log, write_kib};
 use idem_testsuite::process::kill::Process;
+use idem_testsuite::process::log_queue::read_flushed;
 use idem_testsuite::process::{IoBytes, binaries, program};
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
@@ -57,7 +58,7 @@ impl Fetch {
     }
 
     pub(super) fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap()
+        read_flushed(self.process.pid(), || fs::read_to_string(&self.log).unwrap())
     }
 
     /// The flags must have `--metrics-port 0`.

@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod acl;
+mod blocked_stderr;
 mod links;
 mod metrics;
 mod service;

@@ -28,7 +28,7 @@ pub(crate) use {note, object};
 pub(crate) fn write_note(message: fmt::Arguments<'_>) {
     // stderr has no buffer. With `writeln!`, a reader of the log could see half of the line.
     let line = format!("walctl: {message}\n");
-    let _ = progress::suspend(|| io::stderr().write_all(line.as_bytes()));
+    progress::suspend(|| idem_stderr::write(line.as_bytes()));
 }
 
 /// Fails unless a person answers `question` with yes. A script has no terminal, and must pass `--yes`.

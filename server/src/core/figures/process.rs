@@ -77,6 +77,8 @@ pub(super) fn stats(page: &mut Page, state: &State, node: &Node) {
     page.field("keyspace_misses", counters.keyspace_misses);
     page.field("total_error_replies", counters.errors.total());
     state.stats.write_drops(page);
+    page.field("stderr_dropped_lines", idem_stderr::dropped_lines())
+        .counter(idem_stderr::DROPPED_METRIC, idem_stderr::DROPPED_HELP);
     let denials = Metric::counter("idem_acl_denials_total", "Failed logins and denied commands.");
     for (name, reason) in [
         ("acl_access_denied_auth", Reason::Auth),

@@ -10,6 +10,7 @@ use rustix::process::Signal;
 
 use super::captured::Captured;
 use super::kill::{Process, read_lines};
+use super::log_queue::read_flushed;
 use crate::wait::{TIMEOUT, wait_until};
 
 /// A running program. Dropping it kills the program.
@@ -61,9 +62,9 @@ impl Daemon {
             .unwrap_or_else(|_| panic!("the program is not ready; stderr:\n{}", self.stderr()))
     }
 
-    /// The stderr output so far. It is complete once [`Daemon::wait_exit`] has returned a status.
+    /// The stderr output so far, with the lines that the program has queued. It is complete once [`Daemon::wait_exit`] has returned a status.
     pub fn stderr(&self) -> String {
-        String::from_utf8_lossy(&self.stderr.bytes()).into_owned()
+        String::from_utf8_lossy(&read_flushed(self.pid(), || self.stderr.bytes())).into_owned()
     }
 
     /// Waits for a whole line of stderr that contains `words`, and returns it.

@@ -240,7 +240,8 @@ impl IdemdOptions {
         Ok(client)
     }
 
-    pub(super) fn command(&self, dir: &Path) -> Command {
+    /// The command that starts the server, for a test that needs its own stdout or stderr.
+    pub fn command(&self, dir: &Path) -> Command {
         let mut words = self
             .prefix
             .iter()

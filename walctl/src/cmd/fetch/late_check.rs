@@ -79,7 +79,7 @@ fn make_intact(storage: &DiskStorage, file: &ListedFile, peers: &[(Address, Dial
         Ok(()) => note!("replaced the damaged results/{}: {damage}", file.id),
         Err(LinkError::Fatal(error)) => {
             // After a failed sync, this disk may also lose the log that the main thread acknowledges.
-            note!("{error}");
+            idem_stderr::write_last(&format!("walctl: {error}\n"));
             std::process::exit(Exit::Failed as i32);
         }
         Err(error) => note!(

@@ -145,6 +145,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             "{dir} includes changes after lsn {until}: a snapshot, a record or an earlier fetch extends beyond it"
         );
     }
+    // On a terminal, the result follows the messages.
+    idem_stderr::flush();
     out.json_or_text(
         &object! { lsn: end.get() },
         format_args!("{dir} ends at lsn {end}"),

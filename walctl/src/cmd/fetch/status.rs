@@ -6,6 +6,7 @@ use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 use idem_http_server::{Endpoints, Exposition, Kind, Service, Settings, line, route, serve};
 use idem_options::watch::{FAILED_HELP, FAILED_METRIC};
+use idem_stderr::{DROPPED_HELP, DROPPED_METRIC};
 use idem_transport::Tls;
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
@@ -52,6 +53,11 @@ impl Service for Status {
 impl Endpoints for Status {
     async fn metrics(&self) -> Exposition {
         let mut page = Exposition::default();
+        page.add(
+            (DROPPED_METRIC, DROPPED_HELP, Kind::Counter),
+            [],
+            idem_stderr::dropped_lines() as f64,
+        );
         let mut gauge = |name, help, value| page.add((name, help, Kind::Gauge), [], value);
         gauge(
             FAILED_METRIC,
