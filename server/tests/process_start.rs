@@ -199,6 +199,24 @@ fn invalid_options_are_refused() {
 }
 
 #[test]
+fn each_new_log_has_a_warning_whether_or_not_its_directory_exists() {
+    let parent = tempfile::tempdir().unwrap();
+    std::fs::create_dir(parent.path().join("unmounted")).unwrap();
+    for name in ["unmounted", "mistyped", "mistyped-parent/data"] {
+        let mut server = node_in(parent.path().join(name));
+        server.start();
+        assert!(server.wait_for_log("Starting an empty log.").contains("WARN"));
+        server.kill_and_start();
+        assert_eq!(server.logs().matches("Starting an empty log.").count(), 1);
+    }
+    let mut voter = node(options());
+    let nodes = format!("{},127.0.0.1:1,127.0.0.1:2", voter.cluster_address());
+    voter.options = voter.options.clone().option("cluster-nodes", nodes);
+    voter.start();
+    voter.wait_for_log("has no log; if the path is wrong");
+}
+
+#[test]
 fn protected_mode_can_be_switched_off() {
     let server = start(options().option("bind", "0.0.0.0").option("protected-mode", "no"));
     server.wait_for_log("WARN listening on 0.0.0.0");

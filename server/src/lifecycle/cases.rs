@@ -26,8 +26,8 @@
 //! | `ReadAgain` | G | a cluster node has just got an empty log | begins again with row A |
 //! | `CopyPrimary` | H | no log, and `walctl init --replicaof` or else the option `replicaof` names a primary | copies that primary |
 //! | `RefuseEmpty` | I | no log, and `first_log.rs` forbids a new one | exits with 3 |
-//! | `WarnAndOpen` | J | no log, in a directory that existed before | warns, and begins a log |
-//! | `Open` | K | a log, or a directory that this process has created | opens or begins the log |
+//! | `WarnAndOpen` | J | no log, without `--dev` | warns, and begins a log |
+//! | `Open` | K | a log, or the temporary directory of `--dev` | opens or begins the log |
 //!
 //! After a copy, the server also begins again with row A.
 //!
@@ -118,8 +118,8 @@ pub(super) struct StartFacts {
     pub(super) may_be_empty: bool,
     /// The directory or the options name a primary to copy.
     pub(super) has_primary: bool,
-    /// The directory existed before this process.
-    pub(super) existed: bool,
+    /// The directory is the temporary one of `--dev`.
+    pub(super) is_temporary: bool,
 }
 
 /// The rows G to K.
@@ -141,7 +141,7 @@ impl StartFacts {
             StartAction::CopyPrimary
         } else if !self.has_log && !self.may_be_empty {
             StartAction::RefuseEmpty
-        } else if !self.has_log && self.existed {
+        } else if !self.has_log && !self.is_temporary {
             StartAction::WarnAndOpen
         } else {
             StartAction::Open
@@ -195,7 +195,7 @@ mod tests {
             has_log: bits & 2 != 0,
             may_be_empty: bits & 4 != 0,
             has_primary: bits & 8 != 0,
-            existed: bits & 16 != 0,
+            is_temporary: bits & 16 != 0,
         })
     }
 
@@ -237,11 +237,11 @@ mod tests {
         if accepted.has_log {
             return StartAction::Open;
         }
-        match (accepted.may_be_empty, accepted.has_primary, accepted.existed) {
+        match (accepted.may_be_empty, accepted.has_primary, accepted.is_temporary) {
             (_, true, _) => StartAction::CopyPrimary,
             (false, false, _) => StartAction::RefuseEmpty,
-            (true, false, true) => StartAction::WarnAndOpen,
-            (true, false, false) => StartAction::Open,
+            (true, false, false) => StartAction::WarnAndOpen,
+            (true, false, true) => StartAction::Open,
         }
     }
 

@@ -105,7 +105,8 @@ fn lock_exclusively(dir: &Path) -> Result<DirLock, StartError> {
 }
 
 /// Names that an interrupted first start or a new file system can leave in a directory without a log.
-const EXPECTED_NAMES: [&str; 7] = [
+const EXPECTED_NAMES: [&str; 8] = [
+    "raft",
     "wal",
     "snap",
     "results",
@@ -115,10 +116,9 @@ const EXPECTED_NAMES: [&str; 7] = [
     "lost+found",
 ];
 
-/// Warns that the server starts an empty log in an existing directory.
+/// Warns that the server starts an empty log.
 ///
-/// The cause can be a mistyped path or an unmounted volume. The server still starts, because a first start usually gets
-/// an empty directory too.
+/// The cause can be a mistyped path or an unmounted volume. The server still starts, because a first start looks the same.
 pub(super) fn warn_empty_log(dir: &Path) {
     let names = std::fs::read_dir(dir).into_iter().flatten().filter_map(|entry| {
         let name = entry.ok()?.file_name().to_string_lossy().into_owned();
@@ -131,7 +131,7 @@ pub(super) fn warn_empty_log(dir: &Path) {
              Starting an empty log. Operations recorded in another log could run again."
         ),
         None => tracing::warn!(
-            "{dir} exists but has no log; if a volume should be mounted on it, stop the server now. \
+            "{dir} has no log; if the path is wrong, or a volume should be mounted on it, stop the server now. \
              Starting an empty log. Operations recorded in another log could run again."
         ),
     }

@@ -52,8 +52,6 @@ use crate::results::Index;
 pub(super) struct Loader {
     /// Other threads may write to the directory until the process exits, so nothing releases the lock earlier.
     lock: &'static DirLock,
-    /// The data directory existed before this process.
-    existed: bool,
     options: Options,
     settings: Settings,
     tls: Option<Tls>,
@@ -128,10 +126,9 @@ impl Behind {
 }
 
 impl Loader {
-    pub(super) fn new(lock: DirLock, existed: bool, state: &State, settings: Settings) -> Loader {
+    pub(super) fn new(lock: DirLock, state: &State, settings: Settings) -> Loader {
         Loader {
             lock: Box::leak(Box::new(lock)),
-            existed,
             options: Options::clone(state.config.options()),
             settings,
             tls: state.config.tls().cloned(),
@@ -334,7 +331,7 @@ impl Loader {
             has_log: recovered.report.verdict != Verdict::New,
             may_be_empty: first_log::may_be_empty(options),
             has_primary: primary.is_some(),
-            existed: self.existed,
+            is_temporary: self.settings.is_development,
         };
         match accepted.next() {
             StartAction::ReadAgain => return Ok(Recovery::Again),

@@ -68,7 +68,7 @@ pub async fn run(mut options: Options, settings: Settings) -> Result<Exit, Start
             ))
         })
     };
-    let (lock, (bound, metrics), existed) = lock_and_bind(&options, || {
+    let (lock, (bound, metrics)) = lock_and_bind(&options, || {
         Ok((
             Sockets::bind(&options)?,
             options.metrics_port.map(open_metrics).transpose()?,
@@ -95,7 +95,7 @@ pub async fn run(mut options: Options, settings: Settings) -> Result<Exit, Start
     }
     let mut state = State::new(Phase::Loading, config, acl, identity);
     state.levels = settings.levels.clone();
-    let loader = Loader::new(lock, existed, &state, settings.clone());
+    let loader = Loader::new(lock, &state, settings.clone());
     let process = Process {
         sabotage: settings.sabotage,
         addresses,
@@ -106,11 +106,11 @@ pub async fn run(mut options: Options, settings: Settings) -> Result<Exit, Start
     process.serve(state, loader, signals, liveness).await
 }
 
-/// Locks the data directory and binds the port. The flag is true if the directory already existed.
+/// Locks the data directory and binds the port.
 fn lock_and_bind<T>(
     options: &Options,
     bind: impl FnOnce() -> Result<T, StartError>,
-) -> Result<(DirLock, T, bool), StartError> {
+) -> Result<(DirLock, T), StartError> {
     let existing = directory::lock_existing(&options.dir)?;
     if existing.is_none() && options.cluster_nodes.is_empty() {
         voter::reject_cluster_options(options)?;
@@ -120,9 +120,9 @@ fn lock_and_bind<T>(
     }
     let bound = bind()?;
     if let Some(lock) = existing {
-        return Ok((lock, bound, true));
+        return Ok((lock, bound));
     }
     // Binding comes first so that a port in use leaves no empty directory behind.
     directory::create(&options.dir)?;
-    Ok((directory::lock(&options.dir)?, bound, false))
+    Ok((directory::lock(&options.dir)?, bound))
 }

@@ -281,6 +281,9 @@ fn start_empty(
             "this cluster node gets a new node id and an empty log, because {reason}. It waits to join the running \
              cluster. If the cluster is lost, `walctl repair DIR --new-cluster` makes a new one from a member's directory"
         );
+    } else if old.is_none() && options.auto_init && !options.witness {
+        // If all nodes have the same wrong path, they form a new cluster.
+        directory::warn_empty_log(&options.dir);
     }
     // Epoch 1 preserves `must_join` across restarts, and fences no primary.
     let newest_epoch = Epoch {

@@ -58,7 +58,6 @@ impl DevServer {
     /// The options before the flags apply.
     pub(super) fn defaults(&self) -> Options {
         Options {
-            // The server would warn about an existing directory without a log.
             dir: self.temporary_dir.join("data"),
             // Many laptops run Redis on 6379.
             port: Some(7379),
