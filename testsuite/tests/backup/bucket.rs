@@ -23,13 +23,13 @@ use crate::results::support::{HOUR_MS, assert_replays, complete, fill_file, unre
 const DAY: Duration = Duration::from_hours(24);
 
 /// A server whose backup begins with a snapshot and a result file of the operations 0 to 50.
-struct Site {
-    primary: Node,
-    s3: S3,
+pub(super) struct Site {
+    pub(super) primary: Node,
+    pub(super) s3: S3,
 }
 
 impl Site {
-    fn new() -> Site {
+    pub(super) fn new() -> Site {
         Site::with(options())
     }
 
@@ -43,12 +43,12 @@ impl Site {
         }
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.s3.dir.path().join(name)
     }
 
     /// Brings the backup `name` up to date with `node`, and uploads it once.
-    fn try_upload(&self, node: &Node, name: &str) -> Output {
+    pub(super) fn try_upload(&self, node: &Node, name: &str) -> Output {
         self.try_upload_with(self.s3.walctl(), node, name)
     }
 
@@ -62,14 +62,14 @@ impl Site {
 
     /// Returns the lsn at which the copy ends.
     #[track_caller]
-    fn upload(&self, name: &str) -> u64 {
+    pub(super) fn upload(&self, name: &str) -> u64 {
         let output = self.try_upload(&self.primary, name);
         assert_eq!(output.code, 0, "{}", output.stderr);
         output.last()["lsn"].as_u64().unwrap()
     }
 
     /// Restores into the directory `restored`, after removing it.
-    fn restore(&self, url: &str, flags: &str) -> Output {
+    pub(super) fn restore(&self, url: &str, flags: &str) -> Output {
         let _ = fs::remove_dir_all(self.path("restored"));
         self.resume_restore(url, flags)
     }
@@ -85,7 +85,7 @@ impl Site {
 
     /// The restore gives exactly the state of the backup `name` at `lsn`.
     #[track_caller]
-    fn assert_restores(&self, url: &str, flags: &str, name: &str, lsn: u64) {
+    pub(super) fn assert_restores(&self, url: &str, flags: &str, name: &str, lsn: u64) {
         let output = self.restore(url, flags);
         assert_eq!(output.code, 0, "{}", output.stderr);
         assert_eq!(output.last()["lsn"], lsn);
@@ -101,13 +101,13 @@ impl Site {
         node
     }
 
-    fn generations(&self) -> BTreeSet<PathBuf> {
+    pub(super) fn generations(&self) -> BTreeSet<PathBuf> {
         let objects = self.s3.objects().into_keys();
         let folders = objects.map(|key| PathBuf::from_iter(key.components().take(2)));
         folders.filter(|folder| !folder.ends_with("results")).collect()
     }
 
-    fn write(&self, numbers: std::ops::Range<u32>) {
+    pub(super) fn write(&self, numbers: std::ops::Range<u32>) {
         complete(&mut self.primary.client(), numbers, HOUR_MS);
     }
 }

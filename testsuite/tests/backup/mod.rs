@@ -10,6 +10,7 @@ mod new_log;
 mod region;
 mod repair;
 mod s3;
+mod unreadable;
 
 use std::path::Path;
 

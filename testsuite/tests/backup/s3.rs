@@ -7,7 +7,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use idem_testsuite::http::Connection;
@@ -34,6 +34,8 @@ struct Traffic {
     /// The proxy closes each connection that would exceed this total.
     sent_bytes_max: AtomicU64,
     refuses: OnceLock<fn(&str) -> bool>,
+    /// A part of the keys of the archived objects.
+    archived: Mutex<Option<String>>,
 }
 
 impl S3 {
@@ -62,6 +64,7 @@ impl S3 {
             sent_bytes: 0.into(),
             sent_bytes_max: u64::MAX.into(),
             refuses: OnceLock::new(),
+            archived: Mutex::default(),
         });
         let (proxy, shared) = (listener.local_addr().unwrap(), Arc::clone(&traffic));
         std::thread::spawn(move || {
@@ -136,6 +139,11 @@ impl S3 {
         self.traffic.refuses.set(matches).unwrap();
     }
 
+    /// Archives the objects below `folder`, and only those. They are still listed, but a download fails.
+    pub(super) fn archive(&self, folder: &Path) {
+        *self.traffic.archived.lock().unwrap() = Some(format!("/{}/", folder.display()));
+    }
+
     /// Breaks the network after so many further bytes.
     pub(super) fn cut_after(&self, bytes: u64) {
         let limit = self.sent_bytes().saturating_add(bytes);
@@ -158,9 +166,19 @@ fn relay(mut client: TcpStream, server: SocketAddr, traffic: &Traffic) -> io::Re
             break;
         }
         let head = || String::from_utf8_lossy(&buffer[..count]).to_lowercase();
-        if traffic.refuses.get().is_some_and(|matches| matches(&head())) {
-            client
-                .write_all(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")?;
+        let archived = traffic.archived.lock().unwrap().clone();
+        let refusal = if traffic.refuses.get().is_some_and(|matches| matches(&head())) {
+            Some(("400 Bad Request", ""))
+        } else {
+            let is_archived = archived.is_some_and(|folder| head().contains(&folder));
+            is_archived.then_some(("403 Forbidden", "<Error><Code>InvalidObjectState</Code></Error>"))
+        };
+        if let Some((status, body)) = refusal {
+            let length = body.len();
+            write!(
+                client,
+                "HTTP/1.1 {status}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
+            )?;
             io::copy(&mut client, &mut io::sink())?;
             break;
         }

@@ -11,6 +11,7 @@ use idem_wal::storage::durable::write_all_at;
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use super::folder::Folder;
+use super::history::History;
 use super::manifest::{CopyName, File, Manifest, Moment, checksum, result_parts};
 use super::store::Store;
 use super::{check_url, choice, in_parallel};
@@ -39,8 +40,8 @@ impl Download<'_> {
         let (url, generation) = choice::split_generation(url);
         let store = Store::open(url)?;
         let folder = choice::folder(&store)?;
-        let copies = choice::history(&folder, generation.as_ref())?;
-        let (name, manifest) = choice::copy(&folder, &copies, target)?;
+        let history = History::find(&folder, generation.as_ref())?;
+        let (name, manifest) = history.copy(&folder, target)?;
         note!(
             "reading the copy in {} that ends at lsn {} ({})",
             folder.url(""),
@@ -48,7 +49,7 @@ impl Download<'_> {
             Time::from(name.end.time())
         );
         restore(&Download {
-            newest: copies.last().map_or(name.end, |copy| copy.end),
+            newest: history.end().unwrap_or(name.end),
             folder,
             name,
             manifest,

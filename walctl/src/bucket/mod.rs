@@ -23,7 +23,7 @@
 //! 3. **The bucket is the only record of what was sent.** Each upload lists the folder, so it also replaces lost objects.
 //! 4. **The log orders the copies,** by the time and the lsn of their last record. A stale backup therefore adds only old
 //!    copies, however late it uploads them, and no wrong clock of a backup machine can hide a newer copy. Where the log has
-//!    branched, a restore [asks](choice::history).
+//!    branched, a restore [asks](history).
 //! 5. **A restored log has a new cluster id.** A drill that wrongly uploads to production's URL thus writes and prunes
 //!    only its own folder. It still leaves the operator of the next restore with a [choice](choice::folder).
 //!
@@ -32,6 +32,7 @@
 mod choice;
 mod download;
 mod folder;
+mod history;
 mod manifest;
 mod prune;
 mod store;

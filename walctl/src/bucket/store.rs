@@ -156,7 +156,10 @@ fn failure(verb: &str, url: &str, error: &dyn std::error::Error) -> Error {
         }
     }
     let text = text.replace(char::is_control, " ");
-    Error::usage(format!(
-        "cannot {verb} {url}; check the bucket, and the endpoint and the credentials in the environment ({text})"
-    ))
+    // These are the error codes of S3 and of Azure. Google's archived objects stay readable.
+    let next = match text.contains("InvalidObjectState") || text.contains("BlobArchived") {
+        true => "the object is archived, so ask the provider to make it readable",
+        false => "check the bucket, and the endpoint and the credentials in the environment",
+    };
+    Error::usage(format!("cannot {verb} {url}; {next} ({text})"))
 }

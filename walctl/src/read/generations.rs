@@ -10,6 +10,7 @@ use idem_wal::control::CONTROL_NAME;
 use idem_wal::storage::Dir;
 
 use crate::read::marker;
+use crate::read::permissions;
 use crate::read::presence::exists;
 use crate::read::source::Source;
 use crate::read::state::{self, Target};
@@ -24,16 +25,10 @@ pub(crate) const GENERATIONS: [&str; 2] = ["new", "previous"];
 
 /// Opens a data directory, a backup, or a folder with the backup `current`. Returns at least one source, the newest first.
 pub(crate) fn open_all(path: &Path) -> Result<Vec<Source>> {
-    let mut sources = Vec::new();
-    for generation in paths(path)? {
-        sources.push(Source::directory(&generation)?);
-    }
-    // An operator may have begun a backup of another log under the old name.
-    let cluster = |source: &Source| source.identity().map(|(cluster, _)| cluster);
-    if let Some(newest) = cluster(&sources[0]) {
-        sources.retain(|source| cluster(source) == Some(newest));
-    }
-    Ok(sources)
+    let generations = Generations::of(path)?;
+    let newest = Source::directory(&generations.newest)?;
+    let previous = generations.open_previous(&newest)?;
+    Ok(Vec::from_iter([newest].into_iter().chain(previous)))
 }
 
 /// The directory that a command reads if it needs only one: the newest that [`open_all`] would open. A file stands for itself.
@@ -41,7 +36,7 @@ pub(crate) fn newest(path: &Path) -> Result<PathBuf> {
     if path.is_file() {
         return Ok(path.to_owned());
     }
-    let newest = paths(path)?.swap_remove(0);
+    let newest = Generations::of(path)?.newest;
     if newest != path {
         note!("reading {}", newest.display());
         note_earlier_logs(path);
@@ -53,17 +48,21 @@ pub(crate) fn newest(path: &Path) -> Result<PathBuf> {
 ///
 /// If that is not the newest generation, this also returns the path of the newest, which has later records.
 pub(crate) fn pick(path: &Path, target: Target) -> Result<(Source, Option<PathBuf>)> {
-    let mut sources = open_all(path)?;
-    let mut index = 0;
-    while index + 1 < sources.len() && !state::has_base(&sources[index], target)? {
+    let generations = Generations::of(path)?;
+    // A forbidden file would pass for damage, and the restore would take the older generation, or offer to accept a loss.
+    permissions::check_readable(&generations.newest)?;
+    let (mut source, mut skipped) = (Source::directory(&generations.newest)?, None);
+    // The older generation may be unreadable, which matters only if the restore needs it.
+    let previous = generations.open_previous(&source);
+    if !matches!(previous, Ok(None)) && !state::has_base(&source, target)? {
         note!(
             "{} has no usable state at or before {target}",
-            sources[index].path().display()
+            source.path().display()
         );
-        index += 1;
+        skipped = Some(generations.newest);
+        source = previous?.expect("the condition excludes None");
+        permissions::check_readable(source.path())?;
     }
-    let skipped = (index > 0).then(|| sources[0].path().to_owned());
-    let source = sources.swap_remove(index);
     if source.path() != path {
         note!("reading {}", source.path().display());
     }
@@ -110,34 +109,59 @@ pub(crate) fn earlier_logs(path: &Path) -> Vec<PathBuf> {
     found
 }
 
-fn paths(typed: &Path) -> Result<Vec<PathBuf>> {
-    let has_log = exists(&typed.join(CONTROL_NAME))? || exists(&typed.join(Dir::Wal.path()))?;
-    if has_log && !marker::exists(typed)? {
-        return Ok(vec![typed.to_owned()]);
-    }
-    let mut found = backups_named(typed)?;
-    if found.is_empty() {
-        found = backups_named(&typed.join(CURRENT))?;
-    }
-    if found.is_empty() {
-        found.push(typed.to_owned());
-    }
-    Ok(found)
+/// The directories behind one path.
+struct Generations {
+    newest: PathBuf,
+    /// The place of the older generation, which may be missing or unreadable.
+    previous: Option<PathBuf>,
 }
 
-fn backups_named(current: &Path) -> Result<Vec<PathBuf>> {
-    // This drops a trailing slash.
-    let current = PathBuf::from_iter(current.components());
-    let [new, previous] = GENERATIONS.map(|generation| current.with_added_extension(generation));
-    let newest = if is_amid_renewal(&current)? { new } else { current };
-    let mut found = Vec::new();
-    for dir in [newest, previous] {
-        // A path such as `.` has no name to extend, so both are the same.
-        if marker::exists(&dir)? && !found.contains(&dir) {
-            found.push(dir);
+impl Generations {
+    fn of(typed: &Path) -> Result<Generations> {
+        let has_log = exists(&typed.join(CONTROL_NAME))? || exists(&typed.join(Dir::Wal.path()))?;
+        if !has_log || marker::exists(typed)? {
+            for current in [typed, &typed.join(CURRENT)] {
+                if let Some(found) = Generations::of_backup(current)? {
+                    return Ok(found);
+                }
+            }
         }
+        Ok(Generations {
+            newest: typed.to_owned(),
+            previous: None,
+        })
     }
-    Ok(found)
+
+    fn of_backup(current: &Path) -> Result<Option<Generations>> {
+        // This drops a trailing slash.
+        let current = PathBuf::from_iter(current.components());
+        let [new, previous] = GENERATIONS.map(|generation| current.with_added_extension(generation));
+        let newest = if is_amid_renewal(&current)? { new } else { current };
+        if marker::exists(&newest)? {
+            // A path such as `.` has no name to extend, so both are the same.
+            let previous = (previous != newest).then_some(previous);
+            return Ok(Some(Generations { newest, previous }));
+        }
+        Ok(marker::exists(&previous)?.then_some(Generations {
+            newest: previous,
+            previous: None,
+        }))
+    }
+
+    fn open_previous(&self, newest: &Source) -> Result<Option<Source>> {
+        let previous = match &self.previous {
+            Some(path) if marker::exists(path)? => Source::directory(path)?,
+            _ => return Ok(None),
+        };
+        // An operator may have begun a backup of another log under the old name.
+        let cluster = |source: &Source| source.identity().map(|(cluster, _)| cluster);
+        let is_same_log = cluster(newest).is_none() || cluster(newest) == cluster(&previous);
+        if !is_same_log {
+            // A control file that is forbidden has no id either.
+            permissions::check_readable(previous.path())?;
+        }
+        Ok(is_same_log.then_some(previous))
+    }
 }
 
 /// Whether a renewal was killed between its two renames, which leaves the newest records in `DIR.new`.

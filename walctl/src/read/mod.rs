@@ -8,6 +8,7 @@ pub(crate) mod generations;
 pub(crate) mod line;
 pub(crate) mod log;
 pub(crate) mod marker;
+pub(crate) mod permissions;
 pub(crate) mod pinned;
 pub(crate) mod presence;
 pub(crate) mod source;

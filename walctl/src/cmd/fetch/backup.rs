@@ -17,6 +17,7 @@ use idem_wal::recovery::{self, NullSink, Verdict, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
 use super::nodes::Link;
+use crate::read::permissions;
 use crate::read::source::Source;
 use crate::terminal::exit::{Context, Error, Exit, Result};
 use crate::terminal::output::note;
@@ -39,6 +40,7 @@ impl Backup {
                 "{dir} {problem}; fetch into a new directory"
             )))
         };
+        permissions::check_readable(path)?;
         DiskStorage::create(path).context(&dir)?;
         let lock = DirLock::exclusive(path, LOCK_WAIT).context(&dir)?;
         match Source::directory(path)?.control().map(|control| control.role) {
@@ -62,6 +64,15 @@ impl Backup {
             marker::create(path)?;
             copy()?;
             (report, storage) = verify().context(&dir)?;
+        }
+        if let (Verdict::IoError, Some(finding)) = (report.verdict, report.findings.first()) {
+            let file = finding.location.as_ref().map(|at| at.dir.join(&at.name));
+            let message = format!(
+                "cannot read {dir}/{}: {}. The backup may be intact; check its permissions and its disk, and retry",
+                file.unwrap_or_default(),
+                finding.message
+            );
+            return Err(Error::Failed(Exit::ReadError, message));
         }
         if !report.verdict.starts() {
             let message = format!(

@@ -13,6 +13,7 @@ use idem_wal::storage::Storage;
 use self::results::ResultsReport;
 use crate::read::generations;
 use crate::read::marker;
+use crate::read::permissions;
 use crate::read::source::Source;
 use crate::read::verdict;
 use crate::terminal::exit::{Error, Exit, Result};
@@ -72,6 +73,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     }
     let dir = generations::newest(&args.dir)?;
     let source = Source::of_any_version(&dir)?;
+    if source.is_backup() {
+        permissions::check_readable(&dir)?;
+    }
     if let Some(reason) = unfinished::refusal(&source) {
         return report::print_unfinished(&source, &reason, out).map(|()| Exit::Hole);
     }

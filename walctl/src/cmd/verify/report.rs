@@ -71,7 +71,9 @@ pub(super) fn print_summary(
     out: &mut Output,
 ) -> Result<()> {
     let has_damaged_results = has_lost_keys(report) || (results.has_damage() && !report.row.refuses());
-    let next = if has_damaged_results && source.is_backup() {
+    let next = if report.verdict == Verdict::IoError && source.is_backup() {
+        "Next: check the permissions and the disk of this backup, which may be intact.".to_owned()
+    } else if has_damaged_results && source.is_backup() {
         "Next: this backup has damaged result files. Check its disk, and begin a new backup.".to_owned()
     } else if has_damaged_results && !report.row.refuses() {
         format!(
