@@ -30,6 +30,7 @@ use tower::{Layer, ServiceExt};
 
 use crate::caller::{Caller, Callers};
 use crate::config::{CreatedAt, Options};
+use crate::failure::Failure;
 use crate::headers::{self, OPERATION, Peer, operation_id};
 use crate::redirects::{Redirects, Released};
 use crate::reply::{Problem, Reply, boxed};
@@ -62,7 +63,7 @@ impl Covered {
         store: ReloadableStore,
         certificates: &Arc<Certificates>,
         options: &Options,
-    ) -> Result<Covered, String> {
+    ) -> Result<Covered, Failure> {
         let mut builder = IdempotencyLayer::builder(
             store.clone(),
             &options.namespace,
@@ -101,7 +102,7 @@ impl Covered {
         if let Some(retry_for) = options.retry_for {
             builder = builder.retry_for(retry_for);
         }
-        let encryption = encryption(options)?;
+        let encryption = encryption(options).map_err(Failure::Usage)?;
         if let Some(encryption) = &encryption {
             builder = builder.encryption(encryption.clone());
         }
@@ -116,7 +117,9 @@ impl Covered {
         let release_status = options.release_status.iter().flatten().copied().collect();
         Ok(Covered {
             callers: Callers::new(certificates, options),
-            layer: builder.build().map_err(|error| explain(&error))?,
+            layer: builder
+                .build()
+                .map_err(|error| Failure::invalid_value(explain(&error), options))?,
             redirects: Redirects::new(store, encryption, options),
             backend: Arc::new(Backend {
                 upstream,

@@ -10,6 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::config::Options;
 use crate::cors::Cors;
 use crate::covered::Covered;
+use crate::failure::Failure;
 use crate::headers::{self, Peer};
 use crate::limits::Limits;
 use crate::passthrough::{Passthrough, WebSocket};
@@ -37,7 +38,7 @@ impl Gateway {
         store: ReloadableStore,
         certificates: &Arc<Certificates>,
         options: &Options,
-    ) -> Result<Gateway, String> {
+    ) -> Result<Gateway, Failure> {
         Problem::register_counters();
         let upstream = Arc::new(Upstream::new(&options.upstream, certificates, options));
         Ok(Gateway {

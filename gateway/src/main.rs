@@ -23,6 +23,7 @@ mod caller;
 mod config;
 mod cors;
 mod covered;
+mod failure;
 mod gateway;
 mod half_close;
 mod headers;
@@ -50,7 +51,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use config::{Invalid, Invocation};
-use run::Failure;
+use failure::Failure;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -72,6 +73,7 @@ fn main() -> ExitCode {
         Ok(()) => return ExitCode::SUCCESS,
         Err(Failure::Runtime(message)) => (1, message),
         Err(Failure::Usage(message)) => (2, message),
+        Err(Failure::WrongFlag(message)) => (idem_options::WRONG_FLAG, message),
     };
     idem_stderr::write_last(&format!("idem-gateway: {message}\n"));
     ExitCode::from(code)

@@ -15,6 +15,7 @@ use tokio::task::{LocalSet, spawn_local};
 use tokio::time::timeout;
 
 use crate::config::Options;
+use crate::failure::Failure;
 use crate::gateway::Gateway;
 use crate::listener::Listener;
 use crate::platform::{open_file_limit, raise_open_file_limit};
@@ -26,13 +27,6 @@ use crate::tls::Certificates;
 use crate::{limits, logging};
 
 const BACKLOG: u32 = 4096;
-
-/// The reason for an unsuccessful exit.
-pub(crate) enum Failure {
-    /// An option is invalid. A restart does not help.
-    Usage(String),
-    Runtime(String),
-}
 
 pub(crate) fn run(mut options: Options) -> Result<(), Failure> {
     logging::install();
@@ -66,9 +60,9 @@ async fn serve(options: &Arc<Options>) -> Result<(), Failure> {
         metrics::set_global_recorder(recorder.clone()).expect("the process has one recorder");
     }
     let watches = Watches::new(options);
-    let store = ReloadableStore::open(options).map_err(Failure::Usage)?;
+    let store = ReloadableStore::open(options)?;
     let certificates = Arc::new(Certificates::load(options).map_err(Failure::Usage)?);
-    let gateway = Arc::new(Gateway::new(store.clone(), &certificates, options).map_err(Failure::Usage)?);
+    let gateway = Arc::new(Gateway::new(store.clone(), &certificates, options)?);
     let listener = Arc::new(Listener::new(
         Arc::clone(&gateway),
         Arc::clone(&certificates),

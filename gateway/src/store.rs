@@ -15,6 +15,7 @@ use idem_transport::TlsFiles;
 use tokio::sync::Notify;
 
 use crate::config::Options;
+use crate::failure::Failure;
 use crate::login;
 use crate::tls::Checked;
 
@@ -36,13 +37,15 @@ struct Login {
 
 impl ReloadableStore {
     /// Validates the addresses and certificates. Opens no connection.
-    pub(crate) fn open(options: &Options) -> Result<ReloadableStore, String> {
-        let certificates = Checked::read(files(options))?;
+    pub(crate) fn open(options: &Options) -> Result<ReloadableStore, Failure> {
+        let certificates = Checked::read(files(options)).map_err(Failure::Usage)?;
         certificates.publish("store");
-        let nodes = nodes(options, &options.store)?;
+        let nodes = nodes(options, &options.store).map_err(Failure::Usage)?;
+        let store =
+            open(options, nodes.clone()).map_err(|message| Failure::invalid_value(message, options))?;
         let identity = options.deployment.map(Identity::pinned).unwrap_or_default();
         let login = Login {
-            store: open(options, nodes.clone())?.with_identity(identity),
+            store: store.with_identity(identity),
             nodes,
             certificates,
         };

@@ -831,7 +831,7 @@ groups:
             HTTP clients get no connection to this gateway. The requests that it was running have no stored response, so their retries
             get 409 until you resolve them.
           action: |
-            Read the end of the gateway's log, correct the cause, and start it again. The exit code 2 means an invalid option or file.
+            Read the end of the gateway's log, correct the cause, and start it again. The exit code 64 means a wrong flag, and 2 an invalid file.
 
             ```sh
             journalctl --unit idem-gateway --lines 20

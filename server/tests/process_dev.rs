@@ -134,8 +134,8 @@ fn flags_for_real_data_and_for_other_nodes_are_refused() {
         ["--shard", "yes"],
         ["--witness", "yes"],
     ] {
-        wait(&spawn(home.path(), &[flag, value])).check(2, &["--dev", flag]);
+        wait(&spawn(home.path(), &[flag, value])).check(64, &["--dev", flag]);
     }
-    wait(&spawn(home.path(), &["--bind", "0.0.0.0"])).check(2, &["without a password"]);
+    wait(&spawn(home.path(), &["--bind", "0.0.0.0"])).check(64, &["without a password"]);
     assert!(is_empty(home.path()));
 }

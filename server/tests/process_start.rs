@@ -177,17 +177,24 @@ fn an_unwritable_directory_is_refused() {
 fn invalid_options_are_refused() {
     let parent = tempfile::tempdir().unwrap();
     let dir = text(&parent.path().join("data"));
+    let file = text(&parent.path().join("idemd.toml"));
+    std::fs::write(&file, "").unwrap();
     for (extra, words) in [
         (vec!["--bind", "0.0.0.0"], vec!["bind", "--protected-mode no"]),
-        (vec!["--witness"], vec!["witness", "not a cluster node"]),
         (
             vec!["--proto-max-bulk-len", "64mb"],
             vec!["proto-max-bulk-len", "client-query-buffer-limit"],
         ),
-        (vec!["--config", "/no/such/file"], vec!["/no/such/file"]),
     ] {
-        run(&[&["--dir", &dir], extra.as_slice()].concat()).check(2, &words);
+        let flags = [&["--dir", &dir], extra.as_slice()].concat();
+        run(&flags).check(64, &words);
+        run(&[flags.as_slice(), &["--config", &file]].concat()).check(64, &words);
     }
+    std::fs::write(&file, "proto-max-bulk-len = \"64mb\"").unwrap();
+    run(&["--dir", &dir, "--config", &file]).check(2, &["client-query-buffer-limit"]);
+    run(&["--dir", &dir, "--config", "/no/such/file"]).check(2, &["/no/such/file"]);
+    // This flag would be right for the directory of a cluster node.
+    run(&["--dir", &dir, "--witness"]).check(2, &["witness", "not a cluster node"]);
     for (flag, value, words) in [
         ("--no-such-option", "1", "unexpected"),
         ("--port", "x", "`x`"),

@@ -13,6 +13,8 @@ pub use secrets::{shown, without_secrets};
 
 /// The exit code of every program for a wrong command line: `EX_USAGE` of `sysexits.h`. It has no other meaning, so a script can
 /// tell its own mistake from an answer, such as a torn tail or a degraded deployment.
+///
+/// A command line is wrong if that shows without reading a file or asking a server. Flags that contradict each other count too.
 pub const WRONG_FLAG: u8 = 64;
 
 /// Prints an error of clap, and returns the exit code. clap also reports `--help` and `--version` as errors, which give 0.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, Parser};
+use idem_client::ServerAddress;
 use idem_options::toml::{self, Entry, Words};
 use idem_options::{file, generate, without_secrets};
 
@@ -26,7 +27,7 @@ pub(crate) enum Invocation {
 pub(crate) enum Invalid {
     /// The command line is wrong by itself. clap also reports `--help` and `--version` in this way.
     Flags(clap::Error),
-    /// The file is wrong, or options contradict each other.
+    /// The file is wrong.
     Configuration(clap::Error),
 }
 
@@ -60,8 +61,35 @@ pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<Invocation, Invalid>
         }
         None => Options::try_parse_from(arguments).map_err(of_flags)?,
     };
-    check(&options).map_err(|reason| invalid(reason.to_owned()))?;
+    check(&options)
+        .map_err(str::to_owned)
+        .and_then(|()| check_store(&options))
+        .map_err(|reason| {
+            let error = Options::command().error(ErrorKind::ValueValidation, &reason);
+            match is_error_of_flags(&reason, &options) {
+                true => of_flags(error),
+                false => of_configuration(error),
+            }
+        })?;
     Ok(Invocation::Run(Box::new(options)))
+}
+
+/// Whether the command line has caused an error about the options' values. Each such `message` names its options as flags.
+pub(crate) fn is_error_of_flags(message: &str, options: &Options) -> bool {
+    let is_named = |argument: OsString| {
+        let argument = argument.to_string_lossy();
+        let flag = argument.split('=').next().unwrap_or_default();
+        flag.starts_with("--") && message.split([' ', ':', ',']).any(|word| word == flag)
+    };
+    options.config.is_none() || std::env::args_os().any(is_named)
+}
+
+/// clap would quote an invalid URL, which may have a password.
+fn check_store(options: &Options) -> Result<(), String> {
+    for url in &options.store {
+        url.into_client().map_err(|error| format!("--store: {error}"))?;
+    }
+    Ok(())
 }
 
 /// Returns the entries of the file as flags, except those that the command line sets.

@@ -10,17 +10,9 @@ use crate::support::{Gateway, command, store};
 use idem_harness::http::{Connection, Message};
 
 #[track_caller]
-fn assert_refused(flags: &str, words: &str) {
+fn assert_refused(flags: &str, code: i32, words: &str) {
     let output = program::run(&mut command(flags), b"");
     let error = output.stderr;
-    // A flag that is wrong by itself gives 64. A wrong file, and options that contradict each other, give 2.
-    let flag_errors = [
-        "error: invalid value",
-        "error: unexpected argument",
-        "error: the following required",
-    ];
-    let is_flag = flag_errors.iter().any(|start| error.starts_with(start)) && !flags.contains("--config");
-    let code = if is_flag { 64 } else { 2 };
     assert!(
         output.code == Some(code) && error.contains(words),
         "{flags}: {error}"
@@ -72,6 +64,7 @@ fn an_invalid_option_is_named() {
         ("--upstream http://a/api", "remove the path"),
         ("--store redis://app:Zq9x/Kp2w@a", "percent-encode"),
         ("--store redis://a --store redis://b", "--cluster-name"),
+        ("--store redis://a/1 --store-shards", "only database 0"),
         ("--release-status 500", "may have taken effect"),
         ("--release-status 429,201", "may have taken effect"),
         (
@@ -95,14 +88,9 @@ fn an_invalid_option_is_named() {
             "--repeatable excludes --keep-unresolved no",
         ),
         ("--allow-plaintext yes", "needs --encryption-key-file"),
-        (
-            "--encryption-key-file missing.json",
-            "--encryption-key-file: the key file missing.json",
-        ),
         ("--key-prefix a{", "--key-prefix: key_prefix must"),
         ("--skip hooks", "a path such as"),
         ("--tls-cert-file a.pem", "--tls-key-file"),
-        ("--tls-cert-file a.pem --tls-key-file missing.pem", "a.pem"),
     ] {
         let name = change.split(' ').next().unwrap();
         let is_changed = |flag: &str| change.split(' ').any(|word| flag.split(' ').next() == Some(word));
@@ -113,25 +101,39 @@ fn an_invalid_option_is_named() {
                 others.join(" "),
                 if change == name { "" } else { change }
             ),
+            64,
             words,
         );
     }
+    let valid = valid.join(" ");
+    for (flags, words) in [
+        (
+            "--encryption-key-file missing.json",
+            "--encryption-key-file: the key file missing.json",
+        ),
+        ("--tls-cert-file a.pem --tls-key-file missing.pem", "a.pem"),
+    ] {
+        assert_refused(&format!("{valid} {flags}"), 2, words);
+    }
     let file = tempfile::NamedTempFile::new().unwrap();
+    let with_file = format!("{valid} --config {}", file.path().display());
+    for (name, value) in [("max-request-bytes", 0), ("repeat-for-ms", 1000)] {
+        std::fs::write(file.path(), "").unwrap();
+        assert_refused(&format!("{with_file} --{name}={value}"), 64, name);
+        std::fs::write(file.path(), format!("{name} = {value}")).unwrap();
+        assert_refused(&with_file, 2, name);
+    }
     for (text, words) in [
         ("\nstore = \"redis://app:Zq9x@a", "line 2"),
         ("listen_on = 1", "`listen_on` is not an option"),
         ("[skip]", "`skip` must be"),
     ] {
         std::fs::write(file.path(), text).unwrap();
-        assert_refused(&format!("--config {}", file.path().display()), words);
+        assert_refused(&format!("--config {}", file.path().display()), 2, words);
     }
     std::fs::write(file.path(), r#"{"keys": {"a": "Zq9x"}}"#).unwrap();
-    let flags = format!(
-        "{} --encryption-key-file {}",
-        valid.join(" "),
-        file.path().display()
-    );
-    assert_refused(&flags, "64 hexadecimal digits");
+    let flags = format!("{valid} --encryption-key-file {}", file.path().display());
+    assert_refused(&flags, 2, "64 hexadecimal digits");
 }
 
 #[test]
@@ -153,6 +155,7 @@ fn a_token_or_a_cookie_cannot_name_the_principal_or_the_scope() {
         ] {
             assert_refused(
                 &format!("{others} {identity}"),
+                64,
                 "refreshed token or cookie would run again, and charge twice; let --principal auth-url=URL",
             );
         }

@@ -213,7 +213,7 @@ fn only_a_clear_answer_resolves_an_operation() {
                 &node,
                 &format!("resolve ADDR --prefix {prefix} --ask ./ask --yes"),
             ),
-            1,
+            64,
             "end with an ASCII separator",
         );
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// An invalid configuration. The message names the option. At startup, the server exits with code 2.
+/// An invalid configuration. The message names the option. At startup, the server exits with code 2, or with 64 for its flags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError(pub(super) String);
 

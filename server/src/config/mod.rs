@@ -45,12 +45,21 @@ pub(crate) fn load_over(mut options: Options, flags: &Flags) -> Result<Options, 
     if let Some(path) = flags.config() {
         file::load_file(path, &mut options)?;
     }
-    flags.apply(&mut options)?;
-    check(&options)?;
-    validate::check_start(&options)?;
+    apply_and_check(flags, &mut options)?;
     if !options.cluster_nodes.is_empty() {
         // CONFIG GET shows the default too.
         options.given_cluster_name = options.cluster_name().to_owned();
     }
     Ok(options)
+}
+
+/// Whether the flags give `error` by themselves, without the file and the machine's limit on memory.
+pub(crate) fn is_error_of_flags(error: &ConfigError, flags: &Flags) -> bool {
+    apply_and_check(flags, &mut Options::default()).is_err_and(|alone| alone == *error)
+}
+
+fn apply_and_check(flags: &Flags, options: &mut Options) -> Result<(), ConfigError> {
+    flags.apply(options)?;
+    check(options)?;
+    validate::check_start(options)
 }

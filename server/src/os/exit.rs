@@ -16,7 +16,7 @@ pub enum Exit {
     Refused = 3,
     /// Another process holds the lock of the data directory.
     Locked = 4,
-    /// A flag is unknown, or its value is invalid.
+    /// A flag is unknown, has an invalid value, or contradicts another flag.
     WrongFlag = idem_options::WRONG_FLAG as isize,
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use tracing::level_filters::LevelFilter;
 
 use crate::config::{Flags, Options};
+use crate::os::exit::Exit;
 
 /// These flags could lead to real data, or make other nodes rely on a server that forgets everything.
 const REFUSED_FLAGS: [&str; 10] = [
@@ -36,19 +37,22 @@ pub(super) struct DevServer {
 }
 
 impl DevServer {
-    /// Checks the other flags, and creates the temporary directory. The error is a message for the user.
-    pub(super) fn create(flags: &Flags) -> Result<DevServer, String> {
+    /// Checks the other flags, and creates the temporary directory. The error has a message for the user.
+    pub(super) fn create(flags: &Flags) -> Result<DevServer, (Exit, String)> {
         if let Some(name) = REFUSED_FLAGS.into_iter().find(|name| flags.has(name)) {
-            return Err(format!(
+            let message = format!(
                 "--dev starts a single server with temporary data, so it excludes --{name}; remove one of the two flags"
-            ));
+            );
+            return Err((Exit::WrongFlag, message));
         }
         let dir = tempfile::Builder::new()
             .prefix("idemd-dev-")
             .permissions(Permissions::from_mode(0o700))
             .tempdir()
             .map_err(|error| {
-                format!("--dev cannot create its directory: {error}; set TMPDIR to a writable directory")
+                let message =
+                    format!("--dev cannot create its directory: {error}; set TMPDIR to a writable directory");
+                (Exit::Usage, message)
             })?;
         Ok(DevServer {
             temporary_dir: dir.keep(),

@@ -46,7 +46,7 @@ pub fn main(mut settings: Settings) -> Exit {
     if flags.has("dev") {
         match DevServer::create(&flags) {
             Ok(server) => dev = Some(server),
-            Err(message) => return fail(Exit::Usage, &message),
+            Err((exit, message)) => return fail(exit, &message),
         }
         settings.is_development = true;
         settings.on_ready = Some(dev::greet);
@@ -60,6 +60,9 @@ pub fn main(mut settings: Settings) -> Exit {
     let defaults = defaults.within_cgroup(cgroup_limit.clone().unwrap_or(None));
     let options = match config::load_over(defaults, &flags) {
         Ok(options) => options,
+        Err(error) if config::is_error_of_flags(&error, &flags) => {
+            return fail(Exit::WrongFlag, &error.to_string());
+        }
         Err(error) => return fail(Exit::Usage, &error.to_string()),
     };
     let levels = logging::install(options.log_level, options.log_format == LogFormat::Json);

@@ -328,7 +328,7 @@ fn a_refused_login_is_reported_and_the_backup_continues() {
 
     let merge = walctl::output(site.s3.walctl().args(["merge", URL, "--to", "127.0.0.1:1"]));
     assert!(
-        merge.code == 1 && merge.stderr.contains("walctl restore URL"),
+        merge.code == 64 && merge.stderr.contains("walctl restore URL"),
         "{merge:?}"
     );
     for url in [
@@ -339,7 +339,7 @@ fn a_refused_login_is_reported_and_the_backup_continues() {
     ] {
         let output = site.restore(url, "");
         assert!(
-            output.code == 1 && output.stderr.contains("s3://BUCKET/PATH"),
+            output.code == 64 && output.stderr.contains("s3://BUCKET/PATH"),
             "{output:?}"
         );
         assert!(!output.stderr.contains("hidden"));

@@ -326,13 +326,13 @@ fn a_node_with_another_cluster_name_is_rejected() {
 fn passwords_require_a_secret() {
     let mut cluster = Cluster::of(Cluster::nodes(&options()));
     let (node, missing) = (&cluster[0], cluster[0].dir.path().join("missing"));
-    for (name, value) in [
-        ("requirepass", "p".as_ref()),
-        ("cluster-secret-file", missing.as_path()),
+    for (name, value, code) in [
+        ("requirepass", "p".as_ref(), 64),
+        ("cluster-secret-file", missing.as_path(), 2),
     ] {
         let failure = node.refused_start_with(&node.options.clone().option(name, value));
         assert!(
-            failure.code() == 2 && failure.stderr.contains("cluster-secret-file"),
+            failure.code() == code && failure.stderr.contains("cluster-secret-file"),
             "{failure:?}"
         );
     }

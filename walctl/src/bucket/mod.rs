@@ -57,7 +57,7 @@ fn check_url(url: &str) -> Result<()> {
         ["s3", "gs", "az"].contains(&scheme) && !rest.is_empty() && rest.chars().all(is_plain)
     });
     if !is_valid {
-        return Err(Error::usage(
+        return Err(Error::wrong_flag(
             "a URL must be s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH, with only letters, digits and -_.= \
              in its names. The endpoint and the credentials come from the environment, such as AWS_ENDPOINT_URL",
         ));

@@ -95,7 +95,7 @@ enum Decision {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     if !args.nodes.contains(&args.node) {
-        return Err(Error::usage(format!("--nodes does not list {}", args.node)));
+        return Err(Error::wrong_flag(format!("--nodes does not list {}", args.node)));
     }
     let mut noted = BTreeSet::new();
     loop {

@@ -144,7 +144,7 @@ impl Source {
 
     pub(crate) fn of_any_version(path: &Path) -> Result<Source> {
         if is_url(path) {
-            return Err(Error::usage(
+            return Err(Error::wrong_flag(
                 "this command reads no URL; run `walctl restore URL --into DIR`, and give it that directory",
             ));
         }

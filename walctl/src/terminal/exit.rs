@@ -60,6 +60,10 @@ impl Error {
         Error::Failed(Exit::Failed, message.into())
     }
 
+    pub(crate) fn wrong_flag(message: impl Into<String>) -> Error {
+        Error::Failed(Exit::WrongFlag, message.into())
+    }
+
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Error::Failed(exit, _) => *exit,

@@ -38,7 +38,7 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
             .last()
             .is_some_and(|byte| byte.is_ascii_alphanumeric() || !byte.is_ascii())
     {
-        return Err(Error::new(
+        return Err(Error::wrong_flag(
             "with --ask, --prefix must be empty or end with an ASCII separator, such as `order:`",
         ));
     }

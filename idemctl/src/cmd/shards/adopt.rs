@@ -58,7 +58,9 @@ pub(crate) struct Args {
 
 pub(super) async fn run(args: Args, out: Output) -> Result<()> {
     if !args.replaces.is_empty() && args.replaces.len() != args.new.len() {
-        return Err(Error::new("give --replaces once for each NEW, or not at all"));
+        return Err(Error::wrong_flag(
+            "give --replaces once for each NEW, or not at all",
+        ));
     }
     let deployment = Deployment::at(args.to.as_ref().unwrap_or(&args.new[0]), &args.connection)?;
     let mut news = Vec::new();

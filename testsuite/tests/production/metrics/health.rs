@@ -114,7 +114,7 @@ fn an_unusable_port_stops_the_start_before_the_directory_exists() {
     });
     let in_use = nodes::options().option("metrics-port", address.port().to_string());
     let mut second = Node::new("second", in_use);
-    for (port, code) in [(second.address.port(), 1), (address.port(), 2)] {
+    for (port, code) in [(second.address.port(), 1), (address.port(), 64)] {
         second.options = second.options.clone().port(port);
         let failure = second.refused_start();
         assert_eq!(failure.code(), code, "{failure:?}");

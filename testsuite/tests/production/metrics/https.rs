@@ -47,7 +47,7 @@ fn tls_metrics_needs_a_port_and_a_certificate() {
     ] {
         let failure = Node::new("refused", options.option("tls-metrics", "yes")).refused_start();
         assert!(
-            failure.code() == 2 && failure.stderr.contains(expected),
+            failure.code() == 64 && failure.stderr.contains(expected),
             "{failure:?}"
         );
     }
