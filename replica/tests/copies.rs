@@ -9,6 +9,7 @@ use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::results::{Checksum, FileId, ListedFile};
@@ -23,6 +24,7 @@ use idem_replica::{Address, LinkError, LinkHandle, history, install, repair};
 use idem_transport::Dialer;
 use idem_wal::recovery::{self, NullSink, OpenParams, VerifyOptions};
 use idem_wal::results::{self, marks};
+use idem_wal::retention::Pins;
 use idem_wal::snapshot::SnapshotWriter;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 use tempfile::{TempDir, tempdir};
@@ -64,6 +66,8 @@ struct Primary {
     snapshot: Option<Lsn>,
     repairable: BTreeSet<FileId>,
     reported: Arc<Mutex<Vec<FileId>>>,
+    live_replicas: Vec<NodeId>,
+    pins: Pins,
 }
 
 impl Primary {
@@ -79,6 +83,8 @@ impl Primary {
             snapshot: None,
             repairable: BTreeSet::new(),
             reported: Arc::default(),
+            live_replicas: Vec::new(),
+            pins: Pins::default(),
         };
         primary.seal(files);
         primary
@@ -147,11 +153,11 @@ impl Primary {
         );
         let address = listener.local_addr().unwrap().to_string().parse().unwrap();
         let source = Source {
-            live_replicas: Vec::new(),
+            live_replicas: self.live_replicas.clone(),
             storage: storage(&self.dir),
             hello: self.log.observer_hello(),
             snapshot: self.snapshot,
-            pins: Default::default(),
+            pins: self.pins.clone(),
             repairable: self.repairable.clone(),
             on_damage: Box::new(move |id| reported.lock().unwrap().push(id)),
             role: SourceRole::Primary,
@@ -338,4 +344,23 @@ fn a_primary_refuses_a_replica_that_cannot_read_its_format() {
     };
     let error = primary.copy_as(&dir, older, SEGMENT_BYTES).unwrap_err();
     assert!(error.to_string().contains("upgrade the replica"), "{error}");
+}
+
+#[test]
+fn a_server_with_the_id_of_a_replica_is_refused_for_that_and_releases_no_pin() {
+    let (mut primary, dir) = (Primary::new(0), tempdir().unwrap());
+    let own = primary.log.observer_hello();
+    let other = Hello {
+        kind: LinkKind::Replica,
+        node: NodeId([9; 16]),
+        address: ":7380".to_owned(),
+        durable_crc: !own.durable_crc,
+        ..own
+    };
+    let pin = primary.pins.pin(Lsn::ZERO, u64::MAX);
+    pin.park("127.0.0.1 :7380".to_owned(), Instant::now());
+    primary.live_replicas.push(other.node);
+    let error = primary.copy_as(&dir, other, SEGMENT_BYTES).unwrap_err();
+    assert!(matches!(error, LinkError::SameId { .. }), "{error}");
+    assert!(primary.pins.resume("127.0.0.1 :7380").is_some());
 }

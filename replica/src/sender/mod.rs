@@ -54,7 +54,20 @@ pub fn serve(
     if replica.kind == LinkKind::Repair {
         return repair::answer(link, &source.storage);
     }
-    // A refusal below releases the pin of an earlier copy.
+    // A second server with a replica's id must learn that, whatever its log has. An operator could otherwise promote it.
+    let node = replica.node;
+    let is_replica = matches!(replica.kind, LinkKind::Replica | LinkKind::AheadReplica);
+    let address = is_replica.then(|| client_address(&replica, peer)).transpose()?;
+    if let Some(address) = &address
+        && source.live_replicas.contains(&node)
+    {
+        let address = address.to_string();
+        let error = LinkError::SameId { node, address };
+        link.refuse(Refusal::SameId, error.to_string(), String::new());
+        return Err(error);
+    }
+    // The server above may have the name of the real replica, whose pin must stay. A refusal below releases the pin, because
+    // a replica that is ahead has declined its copy, and the primary would otherwise keep that log for hours.
     let name = format!("{peer} {}", replica.address);
     let mut pin = source.pins.resume(&name);
     let start = choose_start(
@@ -74,22 +87,12 @@ pub fn serve(
         return Err(LinkError::Rejected(text));
     };
     let is_copying = full_resync.is_some();
-    let mut joined = None;
-    if matches!(replica.kind, LinkKind::Replica | LinkKind::AheadReplica) {
-        let (node, address) = (replica.node, client_address(&replica, peer)?);
-        if source.live_replicas.contains(&node) {
-            let address = address.to_string();
-            let error = LinkError::SameId { node, address };
-            link.refuse(Refusal::SameId, error.to_string(), String::new());
-            return Err(error);
-        }
-        joined = Some(LinkEvent::Joined {
-            node,
-            address,
-            is_copying,
-            had_log: !replica.history.is_empty(),
-        });
-    }
+    let joined = address.map(|address| LinkEvent::Joined {
+        node,
+        address,
+        is_copying,
+        had_log: !replica.history.is_empty(),
+    });
     if is_copying {
         // This also releases the pin of an earlier copy.
         pin = Some(pin_copy(source));
