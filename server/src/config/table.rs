@@ -136,7 +136,8 @@ options! {
         "cluster-nodes" "HOST:PORT,...", default "", IMMUTABLE
             => cluster_nodes: Vec<NodeAddress> as List(parse_nodes);
 
-        /// The name that clients ask a cluster or a pair for. Required unless all nodes are on loopback, where it is idem
+        /// The name that clients ask a cluster or a pair for. On loopback, the default is idem. Elsewhere, a cluster node does not start
+        /// without it, and a server of a pair starts, but names no primary to clients
         "cluster-name" "NAME", default "", IMMUTABLE
             => given_cluster_name: String as Text(parse_name);
 

@@ -71,7 +71,7 @@ fn begin_log(args: &Args, destination: &Destination, out: &mut Output) -> Result
         .cluster;
     out.json_or_text(
         &object! { cluster: cluster.to_string() },
-        format_args!("{dir} has a new log with the cluster id {cluster}"),
+        format_args!("{dir} has a new log with the deployment id {cluster}"),
     )?;
     note!(
         "Next: start idemd on {dir}. Prepare a replica with walctl init --replicaof, or start the other nodes of a cluster with \
