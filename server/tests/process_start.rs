@@ -237,6 +237,8 @@ fn gate_all_addresses_include_ipv4_and_an_ipv6_host_may_have_brackets() {
     let port = server.address.port();
     let mut client = Client::connect(([127, 0, 0, 1], port).into());
     client.check("PING", "+PONG\r\n");
+    client.send(b"CLIENT INFO\r\n");
+    assert!(!client.bulk().contains("::ffff:"));
     let mut client = Client::connect((std::net::Ipv6Addr::LOCALHOST, port).into());
     client.check("REPLICAOF [::1] 1", "+OK\r\n");
 }

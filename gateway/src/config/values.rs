@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION, SET_COOKIE};
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use idem_client::DeploymentId;
+use idem_protocol::without_brackets;
 use ipnet::IpNet;
 
 /// `--principal`
@@ -112,6 +113,8 @@ pub(super) fn deployment(text: &str) -> Result<DeploymentId, String> {
 }
 
 pub(super) fn network(text: &str) -> Result<IpNet, String> {
+    let (address, length) = text.split_at(text.find('/').unwrap_or(text.len()));
+    let text = format!("{}{length}", without_brackets(address));
     let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
     network.map_err(|_| "expected an IP address or a range such as 10.0.0.0/8".to_owned())
 }

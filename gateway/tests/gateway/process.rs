@@ -41,7 +41,7 @@ fn an_invalid_option_is_named() {
         ("--principal cookie=a", "auth-url=URL or header=NAME"),
         ("--principal header=X-User", "--trusted-proxies"),
         (
-            "--scope header=X-Tenant --principal header=X-User --trusted-proxies ::1",
+            "--scope header=X-Tenant --principal header=X-User --trusted-proxies ::1,[::2],[fd00::]/8",
             "needs --principal auth-url",
         ),
         ("--upstream http://app:Zq9x@a", "without a user"),

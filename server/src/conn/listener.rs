@@ -16,6 +16,7 @@ use super::{socket, tls};
 use crate::clients;
 use crate::clients::{DropReason, Endpoint};
 use crate::core::{Shared, State};
+use crate::os::tcp::canonical;
 
 /// The delay after a failed `accept`, usually for lack of file descriptors. The connection stays queued, so the loop
 /// would otherwise spin.
@@ -40,9 +41,8 @@ pub(crate) struct Listener {
 
 impl Listener {
     fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<(AsyncStream, SocketAddr)>> {
-        let (stream, mut address) = ready!(self.socket.poll_accept(context))?;
-        // A listener on `::` sees an IPv4 client as `::ffff:10.0.0.1`, which no operator would search for.
-        address.set_ip(address.ip().to_canonical());
+        let (stream, address) = ready!(self.socket.poll_accept(context))?;
+        let address = canonical(address);
         // Both options are optimizations, so a failure does not close the connection.
         let _ = stream.set_nodelay(true);
         let keepalive = TcpKeepalive::new()
@@ -154,7 +154,7 @@ fn admit(shared: &Rc<Shared>, socket: clients::Socket, address: SocketAddr, pool
     core.state.stats.count_accepted();
     let endpoint = Endpoint {
         address,
-        local: socket.stream.tcp().local_addr().ok(),
+        local: socket.stream.tcp().local_addr().ok().map(canonical),
         descriptor: socket.stream.as_fd().as_raw_fd(),
     };
     let client = core.state.clients.add(endpoint, Instant::now());

@@ -25,6 +25,7 @@ use crate::clients::{ClientLine, DropReason, Wait};
 use crate::os::clock::{boot_time, wall_time};
 use crate::os::entropy::random;
 use crate::os::exit::end_at_once;
+use crate::os::tcp::canonical;
 use crate::replication::{PeerEvent, PeerPort, announced_address, copy_params};
 
 impl Serving<'_> {
@@ -294,7 +295,7 @@ impl Serving<'_> {
     /// A link on the peer port proves the cluster's secret, and has no user.
     fn audit_peer(&mut self, stream: &Stream, object: &str) {
         // Without an address, the link is already closed.
-        let Ok(address) = stream.socket().peer_addr() else {
+        let Ok(address) = stream.socket().peer_addr().map(canonical) else {
             return;
         };
         let actor = Actor {

@@ -50,3 +50,9 @@ impl Bound {
         TcpListener::from_std(self.0.into())
     }
 }
+
+/// A listener on `::` sees an IPv4 address as `::ffff:10.0.0.1`, which no operator would search for.
+pub(crate) fn canonical(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
+}

@@ -176,7 +176,7 @@ impl PeerPort {
         let (stream, input, hello, hello_bytes) =
             match timeout(HANDSHAKE_TIMEOUT, greet(socket, tls.as_ref(), &mut handshake)).await {
                 Ok(Ok(greeted)) => greeted,
-                Ok(Err(error)) => return self.log_rejection(&handshake, source.ip(), &error),
+                Ok(Err(error)) => return self.log_rejection(&handshake, source.ip().to_canonical(), &error),
                 Err(_) => return,
             };
         let removals = self.removals();

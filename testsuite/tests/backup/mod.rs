@@ -5,6 +5,7 @@ mod bootstrap;
 mod bucket;
 mod fetch;
 mod guide;
+mod ipv6;
 mod machines;
 mod new_log;
 mod region;

@@ -90,7 +90,7 @@ pub(crate) struct Args {
     new_log: Option<LogName>,
     #[command(flatten)]
     upload: UploadArgs,
-    /// Serve /metrics, /healthz and /readyz on this port of all interfaces.
+    /// Serve /metrics, /healthz and /readyz on this port of all addresses, of IPv4 and IPv6.
     #[arg(long, value_name = "PORT")]
     metrics_port: Option<u16>,
     #[command(flatten, next_help_heading = CONNECTION)]

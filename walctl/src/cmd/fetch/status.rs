@@ -1,6 +1,7 @@
 //! `--metrics-port`: `/metrics`, `/healthz` and `/readyz`. The primary reports the age of the backup itself.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
@@ -8,6 +9,7 @@ use idem_http_server::{Endpoints, Exposition, Kind, Service, Settings, line, rou
 use idem_options::watch::{FAILED_HELP, FAILED_METRIC};
 use idem_stderr::{DROPPED_HELP, DROPPED_METRIC};
 use idem_transport::Tls;
+use socket2::{Domain, Socket, Type};
 use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 
@@ -23,6 +25,7 @@ const SETTINGS: Settings = Settings {
     tls: None,
 };
 
+#[derive(Clone)]
 pub(super) struct Status {
     pub(super) login: WatchedLogin,
     pub(super) uploads: Option<Uploads>,
@@ -34,14 +37,33 @@ impl Status {
         let start = || {
             let runtime = Builder::new_current_thread().enable_all().build()?;
             let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
-            listener.set_nonblocking(true)?;
-            note!("serving metrics on {}", listener.local_addr()?);
-            let listener = runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?;
-            std::thread::Builder::new()
-                .spawn(move || LocalSet::new().block_on(&runtime, serve(listener, SETTINGS, self)))
+            let address = listener.local_addr()?;
+            let mut listeners = Vec::new();
+            // A machine without IPv6 still gets its probes.
+            for listener in [listener].into_iter().chain(listen_on_ipv6(address.port())) {
+                listener.set_nonblocking(true)?;
+                listeners.push(runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?);
+            }
+            note!("serving metrics on {address}");
+            std::thread::Builder::new().spawn(move || {
+                let tasks = LocalSet::new();
+                for listener in listeners {
+                    tasks.spawn_local(serve(listener, SETTINGS, self.clone()));
+                }
+                runtime.block_on(tasks);
+            })
         };
         start().map(drop).context(format_args!("--metrics-port {port}"))
     }
+}
+
+fn listen_on_ipv6(port: u16) -> io::Result<TcpListener> {
+    let socket = Socket::new(Domain::IPV6, Type::STREAM, None)?;
+    socket.set_reuse_address(true)?;
+    socket.set_only_v6(true)?;
+    socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
+    socket.listen(128)?;
+    Ok(socket.into())
 }
 
 impl Service for Status {
