@@ -1,6 +1,5 @@
 use std::fs;
 use std::net::TcpListener;
-use std::path::Path;
 
 use idem_harness::cluster::Cluster;
 use idem_harness::nodes::{Node, options};
@@ -171,15 +170,17 @@ fn idemctl_never_connects_to_an_address_that_a_replica_announces() {
     assert!(trap.accept().is_err());
 }
 
-/// A missing field reads as 0, so a renamed one would silently disable its check.
+/// A field that the server omits in some state would make status report that node as `unknown`.
 #[test]
 fn a_server_in_any_state_reports_every_info_field_that_the_tools_expect() {
+    let site = Site::create();
     let assert_known = |node: &Node| {
         let unknown = idem_cli::info::Info::parse(node.ask("INFO")).unknown_fields();
         assert_eq!(unknown, [""; 0], "{}", node.address);
     };
     let mut cluster = Cluster::three(
-        &options()
+        &site
+            .options()
             .option("key-prefixes", "shop:=10")
             .option("shard", "yes"),
     );
