@@ -34,16 +34,8 @@ pub(crate) struct Effects<'c> {
     pub(crate) resolved: Option<Resolved>,
     /// The record is that of a BEGIN with KEEP.
     pub(crate) begins_kept: Option<BeginsKept>,
-    pub(crate) merged: Option<Merged>,
-}
-
-/// What an IDEMMERGE means for a key that a command has destroyed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Merged {
-    /// The key has the offered record, or another attempt that the merge reports.
-    KeyIsBack,
-    /// The key still has another value, or a record whose life a command may have shortened.
-    NoChange,
+    /// After this IDEMMERGE, the key has the offered record, or another attempt that the merge reports.
+    pub(crate) is_key_back: bool,
 }
 
 /// The facts about a new kept record that matter outside the keyspace.

@@ -10,6 +10,7 @@
 mod values;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use idem_protocol::{Address, ClusterId, DeploymentId, Epoch, Lsn};
 
@@ -41,7 +42,12 @@ macro_rules! fields {
                 let mut names = Vec::new();
                 $(
                     let is_expected: fn(&Info) -> bool = $is_expected;
-                    $(names.extend((is_expected(self) && self.$name.is_none()).then(|| stringify!($name).to_owned()));)*
+                    $(
+                        let name = stringify!($name);
+                        if self.$name.is_none() && (is_expected(self) || self.lines.contains_key(name)) {
+                            names.push(name.to_owned());
+                        }
+                    )*
                 )*
                 names
             }
@@ -95,6 +101,7 @@ fields! {
         idem_expired_pending_records: u64,
         idem_destroyed_records: u64,
         idem_last_destruction_ms: u64,
+        idem_logged_deletion_ms: u64,
         idem_last_merge_ms: u64,
         idem_horizon_ms: u64,
         idem_horizon_cause: Option<String>,
@@ -110,7 +117,7 @@ fields! {
         wal_promotions: Vec<Epoch>,
         wal_recovery: Option<Recovery>,
         wal_ancestors: Vec<ClusterId>,
-        wal_last_destruction_lsn: Option<Lsn>,
+        wal_deletions_to_undo: Option<RangeInclusive<Lsn>>,
         wal_write_wait_ms: u64,
         wal_space_wait_ms: u64,
         wal_syncs: u64,
@@ -156,6 +163,9 @@ fields! {
         cluster_listed_nodes: Vec<String>,
         cluster_auto_init: bool,
     }
+    if |info| info.has_role("master") && info.loading == Some(false) && info.cluster_state.is_none() => {
+        deployment_id: DeploymentId,
+    }
     if |info| info.shard_id.is_some() => {
         shard_id: ClusterId,
         shard_slots: u64,
@@ -163,7 +173,6 @@ fields! {
     }
     // A server omits each of these if it has no such thing.
     if |_| false => {
-        deployment_id: DeploymentId,
         cluster_name: String,
         announced_address: String,
         tls_cert_expiry_time: u64,

@@ -1,6 +1,7 @@
 //! The notations of INFO's values.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use idem_protocol::{Address, ClusterId, Epoch, Lsn, NodeId};
 
@@ -79,6 +80,13 @@ impl<'a> Parts<'a> {
 
     fn get<T: Value>(&self, name: &str) -> Option<T> {
         T::parse(self.0.get(name)?)
+    }
+}
+
+impl Value for RangeInclusive<Lsn> {
+    fn parse(text: &str) -> Option<Self> {
+        let parts = Parts::of(text);
+        Some(parts.get("first")?..=parts.get("last")?)
     }
 }
 

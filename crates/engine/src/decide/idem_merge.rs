@@ -11,7 +11,7 @@ use idem_protocol::wal::Record;
 
 use super::call::{Call, Decided};
 use super::expire::with_deadline;
-use crate::decision::{Decision, Merged};
+use crate::decision::Decision;
 use crate::view::{Content, View};
 
 /// PEXPIREAT accepts deadlines up to this bound, so a copy can have them.
@@ -49,13 +49,9 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
             Decision::record(call.db, record, Reply::bulks(&[b"stored"]))
         }
     };
-    let is_back =
+    // An unchanged record may still have the life that a command has shortened.
+    decision.effects.is_key_back =
         decision.effects.record.is_some() || (outcome == Merge::Differs && existing != Existing::Other);
-    decision.effects.merged = Some(if is_back {
-        Merged::KeyIsBack
-    } else {
-        Merged::NoChange
-    });
     Ok(decision)
 }
 

@@ -10,12 +10,12 @@
 //! | IdempotencyPut (aborted), Delete | stays absent | removed |
 //! | DeadlinePut | no change | deadline set |
 
-use idem_protocol::horizon::Horizon;
+use idem_protocol::horizon::{Horizon, HorizonCause};
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::results::{Bucket, Item};
 use idem_protocol::shard::Ownership;
 use idem_protocol::snapshot::SnapshotItem;
-use idem_protocol::wal::Record;
+use idem_protocol::wal::{DeleteReason, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::Keyspace;
@@ -45,7 +45,14 @@ impl Keyspace {
             Record::StringPut { key, deadline, value } => {
                 self.put(time, db, key, deadline, Content::String(value));
             }
-            Record::Delete { key, .. } => self.delete(db, key),
+            Record::Delete { key, reason } => {
+                if reason == DeleteReason::Command
+                    && self.get(db, key).is_some_and(|entry| entry.is_pending())
+                {
+                    self.last_deletion = Some(time);
+                }
+                self.delete(db, key);
+            }
             Record::DeadlinePut { key, deadline } => self.put_deadline(time, db, key, deadline),
             Record::HashPut {
                 key,
@@ -55,7 +62,20 @@ impl Keyspace {
             Record::FlushDb => self.flush(db, position),
             Record::FlushAll => (0..=u8::MAX).for_each(|db| self.flush(db, position)),
             Record::Transaction { records } => {
+                let mut follows_tombstone = false;
                 for (part, (db, record)) in (0..).zip(records.iter()) {
+                    // A tombstone precedes each edit of a result, which need not be in memory.
+                    let is_deletion = match record {
+                        Record::Delete { reason, .. } => follows_tombstone && reason == DeleteReason::Command,
+                        Record::Horizon(horizon) => {
+                            horizon.is_some_and(|horizon| horizon.cause == HorizonCause::Flush)
+                        }
+                        _ => false,
+                    };
+                    if is_deletion {
+                        self.last_deletion = Some(time);
+                    }
+                    follows_tombstone = matches!(record, Record::Tombstone { .. });
                     self.apply(at.plus(part), time, db, &record);
                 }
             }

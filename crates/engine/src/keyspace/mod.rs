@@ -97,6 +97,8 @@ pub struct Keyspace {
     is_shard: bool,
     ownership: Option<Arc<Ownership>>,
     horizon: Option<Horizon>,
+    /// See [`Keyspace::last_deletion`].
+    last_deletion: Option<UnixMs>,
     flushes: u64,
     catalog: Catalog,
     /// The buffer in which `apply` packs a completed record.
@@ -123,6 +125,7 @@ impl Keyspace {
             is_shard: false,
             ownership: None,
             horizon: None,
+            last_deletion: None,
             flushes: 0,
             catalog: Catalog::default(),
             packed: Vec::new(),
@@ -300,6 +303,13 @@ impl Keyspace {
     /// The time before which the log may be incomplete, with its cause.
     pub fn horizon(&self) -> Option<Horizon> {
         self.horizon
+    }
+
+    /// The time of the last applied record with which a DEL or a flush has removed an operation.
+    ///
+    /// A replica and a restarted server know this too, so a failover does not hide a deletion. A snapshot does not store it.
+    pub fn last_deletion(&self) -> Option<UnixMs> {
+        self.last_deletion
     }
 
     /// The number of databases that clients may select.

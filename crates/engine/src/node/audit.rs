@@ -30,6 +30,11 @@ impl Node {
         &self.destroyed
     }
 
+    /// The time at which IDEMMERGE has last stored a record, since this process began.
+    pub fn last_merge(&self) -> Option<UnixMs> {
+        self.last_merge
+    }
+
     /// Reports the record of `effects`, unless it is a worker's.
     #[inline(always)]
     pub(super) fn audit(
@@ -61,10 +66,11 @@ impl Node {
         let mut losses = std::mem::take(&mut self.destroyed);
         let lsn = self.appended();
         let mut destroyed_total = 0;
-        let mut report = |key, destroyed| {
+        let mut report = |key: Option<_>, destroyed, old_deadline: Option<Deadline>| {
             destroyed_total += destroyed;
             if destroyed > 0 {
-                losses.add(call.db, key, lsn, now);
+                let id = key.map(|key| (call.db, self.keyspace.key_hash(key)));
+                losses.add(id.zip(old_deadline), lsn, now);
             }
             host.audit(AuditedWrite {
                 request: call.request(),
@@ -75,18 +81,19 @@ impl Node {
             });
         };
         match call.route.spec.id {
-            CommandId::Idem | CommandId::Idemmerge => report(Some(call.arg(1)), 0),
-            CommandId::Horizon => report(None, 0),
-            CommandId::Flushdb => report(None, self.keyspace.operations_in(call.db)),
+            CommandId::Idem | CommandId::Idemmerge => report(Some(call.arg(1)), 0, None),
+            CommandId::Horizon => report(None, 0, None),
+            CommandId::Flushdb => report(None, self.keyspace.operations_in(call.db), None),
             CommandId::Flushall => report(
                 None,
                 (0..=u8::MAX).map(|db| self.keyspace.operations_in(db)).sum(),
+                None,
             ),
             _ => {
                 let mut view = self.view(session, now);
                 let mut examine = |(db, part)| {
-                    if let Some(destroys) = effect_on_operation(db, &part, &mut view) {
-                        report(Record::key(&part), destroys.into());
+                    if let Some(lost) = effect_on_operation(db, &part, &mut view) {
+                        report(Record::key(&part), lost.is_some().into(), lost);
                     }
                 };
                 match record {
@@ -97,11 +104,14 @@ impl Node {
         }
         self.counters.idem_destroyed += destroyed_total;
         self.destroyed = losses;
+        if call.route.spec.id == CommandId::Idemmerge {
+            self.last_merge = Some(now);
+        }
     }
 }
 
-/// Whether the record of an ordinary command destroys an operation, or `None` if it touches no IDEM record.
-fn effect_on_operation(db: u8, record: &Record<'_>, view: &mut View<'_>) -> Option<bool> {
+/// `None` if the record of an ordinary command touches no IDEM record. Otherwise the deadline of the operation that it destroys, if any.
+fn effect_on_operation(db: u8, record: &Record<'_>, view: &mut View<'_>) -> Option<Option<Deadline>> {
     let key = match record {
         // A tombstone only accompanies the record that edits its key.
         Record::Tombstone { .. } => return None,
@@ -116,9 +126,11 @@ fn effect_on_operation(db: u8, record: &Record<'_>, view: &mut View<'_>) -> Opti
     };
     match (old, new) {
         (None, None) => None,
-        (None, Some(_)) => Some(false),
-        (Some(old), None) => Some(old.strength > Strength::Released),
-        (Some(old), Some(new)) => Some(old.strength > Strength::Released && !new.covers(old)),
+        (None, Some(_)) => Some(None),
+        (Some(old), new) => {
+            let is_destroyed = old.strength > Strength::Released && !new.is_some_and(|new| new.covers(old));
+            Some(is_destroyed.then_some(old.deadline))
+        }
     }
 }
 

@@ -203,7 +203,7 @@ impl Node {
             None => self.commit_read(log, attempt.now, dependency),
         };
         self.counters.count_lookups(lookups);
-        self.finish(session, call, effects, error, attempt.now);
+        self.finish(session, call, effects, error);
         Ok(depends_on)
     }
 
@@ -247,7 +247,6 @@ impl Node {
         call: Call<'_>,
         effects: Effects<'_>,
         error: Option<ErrorCode>,
-        now: UnixMs,
     ) {
         self.command_stats.count(call.route, error);
         self.counters.count_command(error);
@@ -268,8 +267,9 @@ impl Node {
             self.census
                 .note_resolved(&self.keyspace, call.db, call.arg(1), resolved);
         }
-        if let Some(merged) = effects.merged {
-            self.destroyed.note_merge(call.db, call.arg(1), merged, now);
+        if effects.is_key_back {
+            self.destroyed
+                .remove((call.db, self.keyspace.key_hash(call.arg(1))));
         }
         match effects.session {
             None => {}

@@ -110,6 +110,8 @@ pub struct Node {
     /// The last tick has left entries to remove, to move or to free.
     has_upkeep_left: bool,
     destroyed: Destroyed,
+    /// See [`Node::last_merge`].
+    last_merge: Option<UnixMs>,
     watches: WatchTable,
     /// The running copy of a move's source.
     export: Option<Box<Export>>,
@@ -153,6 +155,7 @@ impl Node {
             last_clock_record: (Lsn::ZERO, UnixMs::ZERO),
             has_upkeep_left: false,
             destroyed: Destroyed::default(),
+            last_merge: None,
             watches: WatchTable::default(),
             export: None,
             move_loads: Loads::default(),

@@ -223,7 +223,7 @@ impl Node {
                 self.keyspace.apply(position, now, *db, record);
             }
             self.counters.count_lookups(lookups);
-            self.finish(session, call, effects, error, now);
+            self.finish(session, call, effects, error);
         }
         self.counters.count_command(None);
         self.command_stats.count(exec.route, None);

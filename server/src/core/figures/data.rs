@@ -181,15 +181,15 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
             "idem_destroyed_records_total",
             "Operations that an ordinary command has destroyed.",
         );
-    let destroyed = node.destroyed();
     page.field(
         "idem_last_destruction_ms",
-        destroyed.last_time().map_or(0, UnixMs::get),
+        node.destroyed().last_time().map_or(0, UnixMs::get),
     );
     page.field(
-        "idem_last_merge_ms",
-        destroyed.last_merge().map_or(0, UnixMs::get),
+        "idem_logged_deletion_ms",
+        keyspace.last_deletion().map_or(0, UnixMs::get),
     );
+    page.field("idem_last_merge_ms", node.last_merge().map_or(0, UnixMs::get));
     page.field("idem_expired_pending_records", counters.idem_expired_pending)
         .counter(
             "idem_expired_pending_records_total",
@@ -251,11 +251,12 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
     if let Some(ownership) = node.keyspace().ownership() {
         page.lazy("wal_shards", || with_commas(ownership.layout.shards.keys()));
     }
-    let last_destruction = node.destroyed().last_lsn_to_undo();
-    page.field(
-        "wal_last_destruction_lsn",
-        last_destruction.map_or(-1, |lsn| lsn.get().cast_signed()),
-    );
+    page.lazy("wal_deletions_to_undo", || {
+        match node.destroyed().to_undo(state.clock.now()) {
+            Some(lsns) => format!("first={},last={}", lsns.start(), lsns.end()),
+            None => "none".to_owned(),
+        }
+    });
     page.field("wal_epoch_is_own", u8::from(state.role.has_begun(node.epoch())));
     page.lazy("wal_position", || super::log_position(node));
     page.field("wal_time_ms", node.log_time());
