@@ -63,12 +63,13 @@ impl Choices {
             condition: "If you do not know yet",
             command: format!("{resolve} --postpone 1d"),
         }));
-        Some(Choices {
-            advice: format!(
-                "Ask the provider now, because an answer from before {hold_end} can miss this attempt."
-            ),
-            commands,
-        })
+        let mut advice =
+            format!("Ask the provider now, because an answer from before {hold_end} can miss this attempt.");
+        if operation.is_http() && operation.derived_id(None).is_none() {
+            advice +=
+                " Ask by the derived id, for which `inspect --derive` needs the name that the handler uses.";
+        }
+        Some(Choices { advice, commands })
     }
 }
 

@@ -191,7 +191,7 @@ impl Description {
             ),
             (None, None) => (
                 "",
-                "the operation was never begun, was aborted or has expired, so a retry runs it, unless its creation time is so old that a record may be lost; check the key's prefix and database, or the arguments of `idemctl key`",
+                "the operation was never begun, was aborted or deleted, or has expired, so a retry runs it, unless its creation time is so old that a record may be lost; check the key's prefix and database, or the arguments of `idemctl key`",
             ),
         };
         format!("{}{remark}: {meaning}", word(self.state()))

@@ -24,8 +24,16 @@ pub(super) fn explain(survey: &Survey, problems: &mut Vec<Problem>) {
     let full = problems.iter().filter(|problem| problem.kind == Kind::Full);
     let mut full = Vec::from_iter(full.flat_map(|problem| problem.nodes.clone()));
     full.sort();
+    let has_little_space = |node: &String| {
+        problems
+            .iter()
+            .any(|problem| problem.kind == Kind::Disk && problem.nodes.contains(node))
+    };
+    // A cluster node reports any failed write as `unwritable`, whose advice is for a broken disk.
+    let is_only_full = full.iter().all(has_little_space);
     problems.retain_mut(|problem| {
-        let is_consequence = CONSEQUENCES.contains(&problem.kind);
+        let is_consequence =
+            CONSEQUENCES.contains(&problem.kind) || (problem.kind == Kind::Unwritable && is_only_full);
         problem
             .nodes
             .retain(|node| !(is_consequence && full.contains(node)));
@@ -40,7 +48,7 @@ pub(super) fn explain(survey: &Survey, problems: &mut Vec<Problem>) {
             full.contains(&node.address) && !info.is_linked() && info.upstream().is_some()
         });
     let cause = if full.contains(&primary.address) {
-        "The primary's disk is full, so BEGIN gets MISCONF. Running operations can still complete."
+        "The primary's disk is full or rejects writes, so BEGIN gets MISCONF. Running operations can still complete."
     } else if has_lost_a_full_replica {
         problems.retain(|problem| problem.kind != Kind::Noreplicas);
         "The primary needs a replica whose disk is full, so it answers NOREPLICAS."

@@ -31,7 +31,15 @@ pub(super) fn find(survey: &Survey) -> Vec<Problem> {
     let horizon = primary
         .and_then(|(_, info)| Horizon::of(info))
         .filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX);
-    let deletion = latest.or_else(|| Deletion::of_flush(horizon.as_ref()?));
+    let logged = survey
+        .answering()
+        .filter_map(|(_, info)| Deletion::of_log(info))
+        .reduce(Deletion::latest);
+    // The process that has run a command knows more about it than the log does.
+    let deletion = match (latest, logged) {
+        (Some(known), Some(logged)) if known.time_ms >= logged.time_ms => Some(known),
+        (known, logged) => logged.or(known).or_else(|| Deletion::of_flush(horizon.as_ref()?)),
+    };
 
     // Each event is paired with its age.
     let undo = deletion.and_then(|deletion| Some((deletion.problem(&merge)?, deletion.age_ms)));
@@ -41,7 +49,7 @@ pub(super) fn find(survey: &Survey) -> Vec<Problem> {
     let merge_age_ms = primary.and_then(|(_, info)| info.age_ms(info.idem_last_merge_ms?));
     let with_merge = |(mut problem, event_age_ms): (Problem, u64)| {
         if let Some(age_ms) = merge_age_ms.filter(|age_ms| *age_ms < event_age_ms) {
-            problem.cause += &format!(" A merge has run {} ago.", duration(age_ms));
+            problem.cause += &format!(" A merge has stored records {} ago.", duration(age_ms));
         }
         problem
     };
@@ -51,6 +59,7 @@ pub(super) fn find(survey: &Survey) -> Vec<Problem> {
 /// The last command that has destroyed operations.
 struct Deletion {
     cause: String,
+    time_ms: u64,
     age_ms: u64,
     /// The server has seen merges bring back every key.
     is_undone: bool,
@@ -58,7 +67,8 @@ struct Deletion {
 
 impl Deletion {
     fn of(info: &Info) -> Option<Deletion> {
-        let age_ms = info.age_ms(info.idem_last_destruction_ms.filter(|ms| *ms > 0)?)?;
+        let time_ms = info.idem_last_destruction_ms.filter(|ms| *ms > 0)?;
+        let age_ms = info.age_ms(time_ms)?;
         let cause = format!(
             "Commands such as DEL, EXPIRE or FLUSHALL have destroyed {}, last {} ago.",
             counted(info.idem_destroyed_records?, "operation"),
@@ -66,8 +76,24 @@ impl Deletion {
         );
         (age_ms < HORIZON_AGE_MS_MAX).then_some(Deletion {
             cause,
+            time_ms,
             age_ms,
-            is_undone: info.wal_last_destruction_lsn == Some(None),
+            is_undone: info.wal_deletions_to_undo == Some(None),
+        })
+    }
+
+    /// The alert also fires after the process that has run the command has ended.
+    fn of_log(info: &Info) -> Option<Deletion> {
+        let time_ms = info.idem_logged_deletion_ms.filter(|ms| *ms > 0)?;
+        let age_ms = info.age_ms(time_ms).filter(|age_ms| *age_ms < ALERT_MS)?;
+        Some(Deletion {
+            cause: format!(
+                "A DEL or a flush has destroyed operations {} ago.",
+                duration(age_ms)
+            ),
+            time_ms,
+            age_ms,
+            is_undone: false,
         })
     }
 
@@ -85,6 +111,7 @@ impl Deletion {
                 "A flush has destroyed operations {} ago.",
                 duration(horizon.age_ms)
             ),
+            time_ms: horizon.horizon_ms,
             age_ms: horizon.age_ms,
             is_undone: false,
         })
@@ -101,7 +128,8 @@ impl Deletion {
                         This problem ends 10 minutes after the last one, as the alert does.";
             return (self.severity() == Critical).then(|| lost(next));
         }
-        let next = "Unless that was intended or is undone, merge a node's own directory, with a TIME before the first such command. \
+        let next = "A retry of those operations runs them again. Unless that was intended or is undone, stop the client that has sent \
+                    the commands, pause the workers, and merge the primary's own directory, with a TIME before the first one. \
                     Without that flag, walctl prints the time. See undo-a-deletion.md.";
         Some(lost(next).with_command(format!("{merge} --undelete-since TIME")))
     }

@@ -62,7 +62,16 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
                 let kind = node.info.as_ref().err().map(|failure| failure.kind);
                 matches!(kind, Some(FailureKind::Unverified | FailureKind::AtMaxclients))
             };
-            let cause = "No node acts as the primary, so clients cannot begin or complete operations.";
+            let is_cut_off = |(_, info): &(&Node, &Info)| info.cluster_state.as_deref() == Some("noreplicas");
+            let cause = &match survey.answering().find(is_cut_off) {
+                Some((node, _)) => format!(
+                    "The primary {} reaches too few members, so clients cannot begin or complete operations.",
+                    node.address
+                ),
+                None => {
+                    "No node acts as the primary, so clients cannot begin or complete operations.".to_owned()
+                }
+            };
             vec![if survey.nodes.iter().any(is_hidden) {
                 let next = "Fix the problems of the nodes. The primary may be a node that rejects idemctl, so promote no other.";
                 problem(Critical, Kind::NoPrimary, cause, next)
@@ -320,9 +329,11 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     problems
 }
 
+type ByVoter<T> = Option<Vec<(String, T)>>;
+
 /// The value for a voter in a field of the primary's INFO that lists `address=value`.
 fn listed_by_primary<'a, T>(
-    field: fn(&Info) -> &Option<Vec<(String, T)>>,
+    field: fn(&Info) -> &ByVoter<T>,
     node: &Node,
     survey: &'a Survey,
 ) -> Option<&'a T> {

@@ -15,7 +15,7 @@ const CERTIFICATE_MS_MIN: u64 = 14 * 86_400_000;
 
 /// A server that lacks space gives up its old log by itself, so no option frees any.
 pub(super) const ADD_SPACE: &str = "Grow the volume, or delete other programs' files. Keep the data directory, and delete no file in it. \
-    See \"The disk is full\" in runbook.md.";
+    If the disk has room, the node's log names the error. See \"The disk is full\" in runbook.md.";
 
 /// The problem that `cluster_health` names. `conflict` is also a state.
 pub(super) fn of_health(health: &str) -> Option<Problem> {

@@ -20,16 +20,29 @@ fn wait_for_problem(node: &Node, text: &str) {
 }
 
 #[test]
-fn the_cron_job_of_the_guide_fails_after_a_deletion_and_a_flush_outlasts_a_restart() {
-    for command in ["DEL k", "EXPIRE k 100", "FLUSHALL"] {
+fn the_cron_job_of_the_guide_fails_after_a_deletion_also_on_a_replica_and_after_a_restart() {
+    for command in [
+        "DEL pending",
+        "UNLINK done",
+        "FLUSHALL; HORIZON CLEAR",
+        "EXPIRE done 100",
+    ] {
         let mut node = Node::primary(options());
-        node.ask("IDEM k BEGIN f o 600000");
+        let replica = Node::replica(node.address, options());
+        node.ask("IDEM pending BEGIN f o 600000; IDEM done BEGIN f o 600000; IDEM done COMPLETE f o r");
+        node.ask("IDEM aborted BEGIN f o 600000; IDEM aborted ABORT f o; SET text v; DEL text");
         check(&idemctl(&node, "status ADDR --nodes-only"), 0, "healthy");
         node.ask(command);
-        if command == "FLUSHALL" {
-            node.kill_and_start();
-        }
         check(&idemctl(&node, "status ADDR --nodes-only"), 2, "critical: lost");
+        // The log does not show whether an EXPIRE has shortened a life.
+        if !command.starts_with("EXPIRE") {
+            replica.catch_up(&node);
+            replica.promote();
+            node.kill_and_start();
+            for node in [&node, &replica] {
+                check(&idemctl(node, "status ADDR --nodes-only"), 2, "critical: lost");
+            }
+        }
     }
 }
 

@@ -83,7 +83,7 @@ impl ServerClock {
     fn cutoff_ms(&self, address: &str, time_ms: u64) -> Result<u64> {
         if time_ms > self.now_ms {
             return Err(Error::new(format!(
-                "--abandoned-before is in the future of {address}, whose clock shows {}; check both clocks. Nothing was changed",
+                "--abandoned-before is in the future of {address}, whose clock shows {}; nothing was changed. Correct the clocks, then note a new time, and ask the provider again",
                 time(self.now_ms)
             )));
         }

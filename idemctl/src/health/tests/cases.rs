@@ -33,7 +33,7 @@ pub(super) fn cases() -> Vec<(String, Status)> {
         ),
         (
             "deleted",
-            on_primary(&format!("{DELETED} wal_last_destruction_lsn:8000")),
+            on_primary(&format!("{DELETED} wal_deletions_to_undo:first=1,last=2")),
         ),
         (
             "deleted-and-undone",
@@ -46,7 +46,7 @@ pub(super) fn cases() -> Vec<(String, Status)> {
                 &[
                     &format!("{PRIMARY} replicas_lack_space:1"),
                     "cluster_health:full disk_available_bytes:0 rdb_last_bgsave_status:err",
-                    "cluster_health:full disk_available_bytes:0 cluster_state:syncing",
+                    "cluster_health:unwritable aof_last_write_status:err disk_available_bytes:0 cluster_state:syncing",
                 ],
             ),
         ),

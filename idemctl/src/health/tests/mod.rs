@@ -76,14 +76,16 @@ fn a_node_without_any_one_field_is_not_healthy_and_the_field_is_named() {
 fn a_deletion_is_critical_for_as_long_as_its_alert_fires() {
     let alerts = include_str!("../../../../packaging/monitoring/alerts.yml");
     assert!(alerts.contains("increase(idem_destroyed_records_total[10m]) > 0"));
-    for (age_ms, lsn, expected) in [
-        (599_999, 8000, Some(Severity::Critical)),
-        (599_999, -1, Some(Severity::Critical)),
-        (600_000, 8000, Some(Severity::Notice)),
-        (600_000, -1, None),
+    for (age_ms, lsns, expected) in [
+        (599_999, "first=1,last=2", Some(Severity::Critical)),
+        (599_999, "none", Some(Severity::Critical)),
+        (600_000, "first=1,last=2", Some(Severity::Notice)),
+        (600_000, "none", None),
     ] {
         let time_ms = 1_800_000_000_000u64 - age_ms;
-        let deleted = format!("{DELETED} idem_last_destruction_ms:{time_ms} wal_last_destruction_lsn:{lsn}");
+        let deleted = format!(
+            "{DELETED} idem_last_destruction_ms:{time_ms} idem_logged_deletion_ms:{time_ms} wal_deletions_to_undo:{lsns}"
+        );
         for nodes in [[&format!("{PRIMARY} {deleted}"), "", ""], [PRIMARY, "", &deleted]] {
             let severity = status(CLUSTER, &nodes)
                 .problems

@@ -14,7 +14,7 @@ pub(super) const SERVER: &str = "server_name:idemd idemd_version:0.4.0 server_ti
     idem_abandoned_nearest_deadline_ms:0 idem_expired_pending_records:0 idem_destroyed_records:0 idem_last_destruction_ms:0 \
     idem_last_merge_ms:0 idem_horizon_ms:0 idem_horizon_cause:none idem_horizon_survived_ms:-1 wal_lsn:9000 wal_synced_lsn:9000 \
     wal_position:1/a/9000 wal_epoch:1 wal_epoch_time_ms:0 wal_epoch_is_own:0 wal_epoch_ends: wal_promotions: wal_recovery:none \
-    wal_ancestors: wal_last_destruction_lsn:-1 wal_write_wait_ms:0 wal_space_wait_ms:0 wal_syncs:0 wal_sync_usec_total:0 \
+    wal_ancestors: wal_deletions_to_undo:none idem_logged_deletion_ms:0 deployment_id:0123456789abcdef0123456789abcdef wal_write_wait_ms:0 wal_space_wait_ms:0 wal_syncs:0 wal_sync_usec_total:0 \
     sync_replicas:0 sync_replicas_missing:0 has_had_replica:1 replicaof_is_set:0 role:slave master_host:? master_port:0 \
     master_link_status:unused master_link_refusal:none master_last_io_seconds_ago:0 master_sync_in_progress:0 \
     master_is_cluster:0 replica_is_ahead:0 primary_has_other_log:0 replica_lag_ms:0";
