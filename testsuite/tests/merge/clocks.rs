@@ -2,7 +2,7 @@
 
 use idem_testsuite::nodes::{Node, options, with_shifted_clock};
 
-use super::support::{assert_stored, assert_valid_log, consent, merge, stop_with_consent};
+use super::support::{INCOMPLETE, assert_stored, assert_valid_log, consent, merge};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -41,13 +41,8 @@ fn with_operations(node: Node) -> Node {
 #[ignore = "needs faketime"]
 fn a_source_whose_clock_is_behind_keeps_its_remaining_times() {
     let (source, target) = (with_operations(with_offset("-2h")), Node::primary(options()));
+    assert_stored(&merge(&source.data, &target, &consent(&source)), INCOMPLETE, 1, 1);
     let [deadline, hold, created] = times(&source);
-    assert_stored(
-        &merge(&source.data, &target, &stop_with_consent(&source)),
-        0,
-        1,
-        1,
-    );
     assert_eq!(
         times(&target),
         [deadline + 2 * HOUR_MS, hold + 2 * HOUR_MS, created]
@@ -59,14 +54,8 @@ fn a_source_whose_clock_is_behind_keeps_its_remaining_times() {
 #[ignore = "needs faketime"]
 fn a_source_whose_clock_is_ahead_keeps_its_deadlines_and_its_ages() {
     let (source, target) = (with_operations(with_offset("+2h")), Node::primary(options()));
-    let [deadline, hold, created] = times(&source);
-    assert_stored(
-        &merge(&source.data, &target, &stop_with_consent(&source)),
-        0,
-        1,
-        1,
-    );
-    let merged = times(&target);
+    assert_stored(&merge(&source.data, &target, &consent(&source)), INCOMPLETE, 1, 1);
+    let ([deadline, hold, created], merged) = (times(&source), times(&target));
     assert_eq!(merged[..2], [deadline, hold]);
     assert_eq!(merged[2], created - 2 * HOUR_MS);
     assert_valid_log(&target);

@@ -118,11 +118,18 @@ fn a_folder_supplies_its_earlier_logs_and_they_hide_no_later_loss() {
     wait_until("the backup has followed the new log", || {
         earlier_logs(&folder).len() == 1
     });
+    // The present log covers this deletion, but not the promotion.
+    let since = undelete_from_now(&second);
+    second.ask("DEL op:0");
     backup.catch_up(&second);
     drop(backup);
+    assert_eq!(
+        reasons(&merge(&folder, &second, &format!("{since} --prefix op:0"))),
+        ["prefix", "other_recovery"]
+    );
     let report = merge(&folder, &second, "");
     assert_stored(&report, INCOMPLETE, 10, 0);
-    assert_eq!(reasons(&report), ["backup"]);
+    assert_eq!(reasons(&report), ["other_recovery"]);
     let sources = Vec::from_iter(report.stderr.lines().filter(|line| line.contains(": source: ")));
     assert!(sources.len() == 2 && sources[1].contains(".until-"), "{report:?}");
 
@@ -188,7 +195,7 @@ fn an_old_primary_gives_no_all_clear_for_a_deletion_on_the_new_one_however_often
         let report = merge(&old.data, &new, flags);
         assert_eq!(reasons(&report), ["deletion_not_in_source"]);
     }
-    // The promotion is within that time, and only the old primary covers it.
+    // Only the old primary covers the promotion.
     assert_stored(&merge(&new.data, &new, &since), INCOMPLETE, 1, 0);
     assert_stored(&merge(&old.data, &new, ""), 0, 0, 0);
     assert_replays(&new, 0..30);

@@ -453,7 +453,7 @@ fn the_refusal_has_the_time_of_the_first_flush_and_the_lsn_of_the_last() {
 fn assert_unreadable(node: &Node, since: &str) {
     let report = merge(&node.data, node, since);
     assert_stored(&report, INCOMPLETE, 1, 0);
-    assert_eq!(reasons(&report), ["unreadable"]);
+    assert!(reasons(&report).contains(&"unreadable"), "{report:?}");
 }
 
 #[test]

@@ -9,13 +9,14 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::nodes::{Node, options, outrun_the_log};
 use idem_testsuite::process::{binaries, program};
 use idem_testsuite::shards::{Shard, Shards, key_in};
 use idem_testsuite::{files, walctl};
 
 use super::support::{
-    Backup, INCOMPLETE, LISTED, arguments, assert_stored, listed, merge, reasons, undelete_from_now,
+    Backup, INCOMPLETE, LISTED, arguments, assert_stored, listed, merge, now_ms, reasons, stop_with_consent,
+    undelete_from_now,
 };
 use crate::results::support::{assert_replays, fill};
 
@@ -154,7 +155,7 @@ fn the_lost_primary_gives_an_all_clear_if_nothing_was_lost_and_the_last_two_line
             &new,
             INCOMPLETE,
             "Records can still be missing.",
-            "Merge the stopped directory",
+            "After a deletion",
         ),
     ] {
         let mut command = Command::new("sh");
@@ -194,18 +195,96 @@ fn a_removal_whose_keys_are_back_is_no_omission() {
         });
         assert_stored(&merge(&old.data, &new, ""), 0, 0, 0);
 
-        // The promotion is older than this deletion, so it does not count.
+        // The servers' own log cannot cover the promotion, until the operator has settled that.
         fill(&new, 10..11);
         let since = undelete_from_now(&new);
         new.ask("DEL op:10");
         assert_eq!(
             reasons(&merge(&new.data, &new, "")),
-            ["deletion_left_out", "own_log"]
+            ["deletion_left_out", "other_recovery"]
         );
-        assert_stored(&merge(&new.data, &new, &since), 0, 1, 0);
+        assert_eq!(reasons(&merge(&new.data, &new, &since)), ["other_recovery"]);
+        new.ask("HORIZON CLEAR");
+        assert_stored(&merge(&new.data, &new, &since), 0, 0, 0);
         assert_stored(&merge(&old.data, &new, ""), 0, 0, 0);
         assert_replays(&new, 0..11);
     }
+}
+
+#[test]
+fn the_record_of_a_retry_does_not_pass_for_the_removed_one() {
+    for removal in ["DEL op:0 op:1", "FLUSHALL"] {
+        let node = Node::primary(options());
+        fill(&node, 0..2);
+        node.ask(removal);
+        node.ask("IDEM op:0 BEGIN f second 600000; IDEM op:0 COMPLETE f second again; IDEM op:1 BEGIN f second 600000");
+        let report = merge(&node.data, &node, "");
+        assert!(![0, LISTED].contains(&report.code), "{removal}: {report:?}");
+
+        node.ask("IDEM op:1 COMPLETE f second again");
+        let report = merge(&node.data, &node, "");
+        assert_eq!(
+            (report.code, listed(&report).len()),
+            (LISTED, 2),
+            "{removal}: {report:?}"
+        );
+    }
+}
+
+#[test]
+fn a_deletion_that_has_left_the_log_gives_no_all_clear_while_the_server_remembers_it() {
+    let node = Node::primary(options());
+    fill(&node, 0..2);
+    node.ask("DEL op:0");
+    outrun_the_log(&node);
+    node.settle_with_new_snapshots();
+    let since = undelete_from_now(&node);
+    node.ask("DEL op:1");
+    assert_eq!(
+        reasons(&merge(&node.data, &node, &since)),
+        ["deletion_not_in_source"]
+    );
+    assert_stored(
+        &merge(&node.data, &node, &format!("{since} --no-undelete")),
+        0,
+        0,
+        0,
+    );
+}
+
+/// The guide lists the provider's charges from the verdict's time on.
+#[test]
+fn a_backup_that_has_followed_the_new_primary_does_not_hide_the_time_of_the_loss() {
+    let old = Node::primary(options());
+    let mut new = Node::replica(old.address, options());
+    fill(&old, 0..10);
+    new.catch_up(&old);
+    new.stop();
+    undelete_from_now(&old);
+    let lost_since_ms = now_ms(&old);
+    undelete_from_now(&old);
+    fill(&old, 10..20);
+    old.kill();
+    new.start();
+    new.promote();
+    let backup = Backup::start(std::slice::from_ref(&new), "");
+    backup.catch_up(&new);
+
+    let report = merge(&backup.folder, &new, "");
+    let end_ms = report.last()["lost_log_end_ms"].as_u64().unwrap();
+    assert!(report.code == INCOMPLETE && end_ms < lost_since_ms, "{report:?}");
+}
+
+#[test]
+fn a_restored_copy_of_a_backup_does_not_pass_for_the_primary_of_a_wrong_volume() {
+    let (lost, servers) = (Node::primary(options()), Node::primary(options()));
+    fill(&lost, 0..10);
+    let copy = restored(&lost.data);
+    assert_eq!(
+        reasons(&merge(&copy.data, &servers, &stop_with_consent(&copy))),
+        ["replica"]
+    );
+    assert_stored(&merge(&lost.data, &servers, &stop_with_consent(&lost)), 0, 0, 0);
 }
 
 #[test]
@@ -230,11 +309,15 @@ fn an_undelete_within_a_prefix_names_the_deletions_outside_it() {
 fn a_server_that_has_started_on_an_old_copy_gets_an_all_clear_only_from_the_later_directory() {
     let mut node = Node::primary(options());
     let [old, later] = ["old", "later"].map(|name| node.dir.path().join(name));
-    fill(&node, 0..10);
+    fill(&node, 0..11);
+    // An old deletion that is undone does not make the own log a source for this loss.
+    let since = undelete_from_now(&node);
+    node.ask("DEL op:10");
+    assert_stored(&merge(&node.data, &node, &since), 0, 1, 0);
     node.stop();
     files::copy(&node.data, &old);
     node.start();
-    fill(&node, 10..20);
+    fill(&node, 11..20);
     node.stop();
     fs::rename(&node.data, &later).unwrap();
     files::copy(&old, &node.data);
@@ -243,12 +326,12 @@ fn a_server_that_has_started_on_an_old_copy_gets_an_all_clear_only_from_the_late
     for source in [&node.data, &old] {
         assert!(reasons(&merge(source, &node, "")).contains(&"own_log"));
     }
-    assert_stored(&merge(&later, &node, ""), 0, 10, 0);
+    assert_stored(&merge(&later, &node, ""), 0, 9, 0);
     assert_replays(&node, 0..20);
 }
 
 #[test]
-fn after_the_restore_of_all_shards_only_the_last_merge_gives_an_all_clear() {
+fn after_the_restore_of_all_shards_no_merge_gives_an_all_clear_until_the_other_shard_is_settled() {
     let mut shards = Shards::created(&[1, 1], &options());
     let keys = [key_in("k", "0"), key_in("k", "16383")];
     for (index, key) in keys.iter().enumerate() {
@@ -268,8 +351,10 @@ fn after_the_restore_of_all_shards_only_the_last_merge_gives_an_all_clear() {
     shards.run("shards adopt @2 @3 --all-lost");
 
     let merge_lost = |index: usize| merge(&shards[index].nodes()[0].data, shards[2].primary(), "");
-    assert_eq!(reasons(&merge_lost(0)), ["other_shard"]);
-    assert_stored(&merge_lost(1), 0, 1, 0);
+    assert_eq!(reasons(&merge_lost(0)), ["other_recovery"]);
+    assert_eq!(reasons(&merge_lost(1)), ["other_recovery"]);
+    shards[2].primary().ask("HORIZON CLEAR");
+    assert_stored(&merge_lost(1), 0, 0, 0);
     for (index, key) in keys.iter().enumerate() {
         assert_eq!(
             shards[2 + index]
@@ -304,7 +389,9 @@ fn corrections_and_erasures_are_listed_apart_from_the_duplicates() {
 
     let preview = merge(&old.data, &servers, "--dry-run");
     assert!(
-        preview.stderr.contains("1 would be added, 1 agree, 20 differ"),
+        preview
+            .stderr
+            .contains("1 would be added, 1 agree, 0 differ, 20 were corrected"),
         "{preview:?}"
     );
     for (code, duplicates) in [(0, vec![]), (LISTED, vec!["twice".to_owned()])] {

@@ -9,6 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
 use idem_cli::text::Escaped;
+use idem_protocol::idem::IdemRecord;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,16 @@ pub(super) struct Attempt<'a> {
     pub(super) owner: &'a [u8],
 }
 
+impl<'a> From<IdemRecord<'a>> for Attempt<'a> {
+    fn from(record: IdemRecord<'a>) -> Attempt<'a> {
+        Attempt {
+            state: record.state.word().as_bytes(),
+            fingerprint: record.fingerprint,
+            owner: record.owner,
+        }
+    }
+}
+
 /// A key under which the source and the server have different attempts.
 pub(super) struct Finding<'a> {
     pub(super) db: u8,
@@ -34,6 +45,9 @@ pub(super) struct Finding<'a> {
     /// The offer replaces the server's attempt.
     pub(super) is_replaced: bool,
 }
+
+/// Takes the findings of a check that may run before the list is open.
+pub(super) type Listing<'a> = &'a mut dyn FnMut(&Finding<'_>) -> Result<()>;
 
 /// A line of the file. Bytes have the notation of all commands.
 #[derive(Serialize, Deserialize)]

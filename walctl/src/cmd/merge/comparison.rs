@@ -25,8 +25,10 @@ pub(super) struct Comparison {
     added: usize,
     added_bytes: usize,
     agreeing: usize,
-    /// The servers have another attempt, another result or another value.
+    /// The servers have another attempt or another value.
     differing: usize,
+    /// The servers have another result of the same attempt.
+    corrected: usize,
     has_all_offers: bool,
     has_all_undeleted: bool,
 }
@@ -53,6 +55,10 @@ impl Comparison {
             for (offer, outcome) in outcomes {
                 compared += 1;
                 undeleted += u64::from(offer.is_undeleted);
+                let Some(outcome) = outcome else {
+                    comparison.corrected += 1;
+                    continue;
+                };
                 match outcome {
                     Merge::Store if added_keys.insert((offer.db, offer.key.clone())) => {
                         comparison.added += 1;
@@ -87,27 +93,31 @@ impl fmt::Display for Comparison {
             added,
             agreeing,
             differing,
+            corrected,
             ..
         } = self;
         write!(f, "{added} would be added, {agreeing} agree, {differing} differ")?;
+        if *corrected > 0 {
+            write!(f, ", {corrected} were corrected or erased on one side")?;
+        }
         if !self.has_all_offers {
             write!(
                 f,
                 " (a sample of the first {} records)",
-                added + agreeing + differing
+                added + agreeing + differing + corrected
             )?;
         }
         Ok(())
     }
 }
 
-/// What IDEMMERGE would do with an offer. Another result of the same attempt counts as [`Merge::Differs`].
-fn predict(offer: &Offer, existing: Existing<'_>, shift: Shift) -> Merge {
+/// What IDEMMERGE would do with an offer. `None` for another result of the same attempt.
+fn predict(offer: &Offer, existing: Existing<'_>, shift: Shift) -> Option<Merge> {
     let offered = offer.shifted(shift);
     match existing {
-        _ if offer.restores_deadline(shift) && merge::prolongs(existing, offered) => Merge::Store,
-        Existing::Record(found) if is_correction(found.record, offered.record) => Merge::Differs,
-        _ => merge::decide(existing, offered.record),
+        _ if offer.restores_deadline(shift) && merge::prolongs(existing, offered) => Some(Merge::Store),
+        Existing::Record(found) if is_correction(found.record, offered.record) => None,
+        _ => Some(merge::decide(existing, offered.record)),
     }
 }
 

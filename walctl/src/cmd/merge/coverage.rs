@@ -13,9 +13,9 @@
 //! Only a primary's directory is sure to have its last records, and only once that primary has stopped. Even then, a slightly
 //! older copy of it looks the same, so the verdict prints the time of the source's last record.
 //!
-//! **Which losses count.** The servers know their last recovery, but not whether a merge has followed it. If it always counted,
-//! no later incident could end with an all-clear. It is therefore left out if it is older than the loss that the operator asks
-//! about: if it precedes `--undelete-since`, or the point at which the source and the servers have parted.
+//! **A recovery that belongs to another incident.** The operator may be undoing a later deletion, or merging a wrong volume or
+//! another shard. The servers know their last recovery, but not whether a merge has covered it, so it still gives 12. That ends only
+//! when it is [settled](ServerLog::is_recovery_settled), because the horizon is the servers' one durable note of a possible loss.
 //!
 //! A primary knows the deletions of its own process, and each start or promotion begins an epoch. So a copy of its log shows all
 //! deletions only if it has the present epoch.
@@ -25,37 +25,52 @@
 
 use idem_cli::info::{Info, Recovery};
 use idem_cli::text::Time;
-use idem_protocol::{Address, UnixMs};
+use idem_protocol::{Address, Lsn, UnixMs};
 
 use super::omissions::{Omission, Reason};
 use super::preview::Preview;
-use super::server_log::ServerLog;
-use super::sources::Selection;
+use super::selection::Selection;
+use super::server_log::{self, ServerLog};
 use super::target::Primaries;
 
 const MERGE_LOST_PRIMARY: &str = "Merge the stopped directory of the primary that had the lost records.";
 
+/// `before` has the primaries' answers from before the merge, which can raise their horizons. `primaries` has the present ones.
 pub(super) fn find(
     sources: &[Preview<'_>],
+    before: &Primaries,
     primaries: &Primaries,
     selection: Selection<'_>,
 ) -> Vec<Omission> {
-    let mut omissions = Vec::new();
-    // One source that covers the loss is enough. Otherwise the newest one explains why none does.
+    // One source that covers the loss is enough. Otherwise the first reason explains why none does.
     let gaps = sources.iter().map(|source| gap(source, primaries, selection));
-    omissions.extend(
-        gaps.collect::<Option<Vec<_>>>()
-            .and_then(|gaps| gaps.into_iter().next()),
-    );
-    omissions.extend(
+    let gap = gaps
+        .collect::<Option<Vec<_>>>()
+        .and_then(|gaps| gaps.into_iter().min());
+    let mut omissions = Vec::from_iter(
         sources
             .iter()
             .find_map(|source| outside_prefix(source, primaries)),
     );
     for (address, info) in &primaries.answering {
         omissions.extend(unknown_fields(address, info));
-        omissions.extend(missed_deletion(sources, address, info, selection));
-        omissions.extend(outage_of_other_shard(sources, address, info));
+        let earlier = before
+            .answering
+            .get(address)
+            .filter(|earlier| earlier.wal_recovery == info.wal_recovery);
+        // A backup's folder can have both the log before a recovery and the present one, which covers only deletions.
+        let is_dealt_with = |source: &Preview<'_>| {
+            recovery_of(source, info)
+                .is_some_and(|recovery| gap.is_some() || gap_of_recovery(source, &recovery).is_none())
+        };
+        if !sources.iter().any(is_dealt_with) {
+            omissions.extend(other_recovery(address, earlier.unwrap_or(info)));
+        }
+        let own = latest_own_log(sources, info);
+        let known = known_deletion(own, address, info, selection);
+        omissions.extend(known.or_else(|| {
+            forgotten_deletions(sources, own, address, info, selection).filter(|_| gap.is_none())
+        }));
     }
     omissions.extend(primaries.silent.iter().map(|address| {
         let detail = format!("the shard at {address} does not answer, and may have lost records too");
@@ -65,72 +80,114 @@ pub(super) fn find(
             "Check `idemctl status`, and repeat the command.",
         )
     }));
+    omissions.extend(gap);
     omissions
 }
 
-/// The reason why `source` does not cover the loss.
-fn gap(source: &Preview<'_>, primaries: &Primaries, selection: Selection<'_>) -> Option<Omission> {
-    let is_own_log = is_own_log(source, primaries);
-    let is_older = |recovery: &Recovery| {
-        let precedes_time = selection.undelete_since.is_some() && !source.offers.has_recovery_since();
-        source.offers.origin().end_of(recovery.epoch).is_some() && (!is_own_log || precedes_time)
+/// The time until which the servers and the sources together have the records of a lost log, if the sources are about such a loss.
+///
+/// The last record of a source can be much later, for example in a backup that has followed the new primary.
+pub(super) fn lost_log_end(sources: &[Preview<'_>], primaries: &Primaries) -> Option<UnixMs> {
+    let ends_in_lost_log = |source: &&Preview<'_>| {
+        let origin = source.offers.origin();
+        match recoveries_of(source, primaries).next() {
+            Some(recovery) => {
+                is_own_log(source, primaries)
+                    || (origin.reaches(&recovery) && !origin.has_recovery(Some(recovery.left_epoch)))
+            }
+            None => !is_own_log(source, primaries),
+        }
     };
-    let own_shard = primaries
+    let ends = sources
+        .iter()
+        .filter(ends_in_lost_log)
+        .map(|source| source.offers.end().time);
+    let survived = || {
+        let mut own = primaries
+            .answering
+            .values()
+            .filter(|info| info.descends_from(sources[0].offers.cluster()));
+        own.find_map(|info| info.idem_horizon_survived_ms?.filter(|ms| *ms > 0))
+            .map(UnixMs::new)
+    };
+    ends.max().or_else(survived)
+}
+
+/// Whether the source can cover only deletions.
+pub(super) fn is_only_own_log(source: &Preview<'_>, primaries: &Primaries) -> bool {
+    is_own_log(source, primaries) && recoveries_of(source, primaries).next().is_none()
+}
+
+/// The last recovery of `info`, if the source is from the log before it.
+fn recovery_of(source: &Preview<'_>, info: &Info) -> Option<Recovery> {
+    let recovery = info.wal_recovery.flatten()?;
+    let is_earlier = source.offers.origin().end_of(recovery.epoch).is_none();
+    (info.descends_from(source.offers.cluster()) && is_earlier).then_some(recovery)
+}
+
+fn recoveries_of(source: &Preview<'_>, primaries: &Primaries) -> impl Iterator<Item = Recovery> {
+    primaries
         .answering
         .values()
-        .filter(|info| !is_other_shard(source, info));
-    let recoveries = Vec::from_iter(
-        own_shard
-            .filter_map(|info| info.wal_recovery?)
-            .filter(|recovery| !is_older(recovery)),
-    );
-    if !recoveries.is_empty() {
-        recoveries
-            .iter()
-            .find_map(|recovery| gap_of_recovery(source, recovery))
-    } else if !is_own_log {
-        not_stopped(source).or_else(|| (!source.offers.origin().was_last_primary()).then(|| replica(source)))
-    } else if source.counts.undeleted == 0 && !source.left_out.has_removals() {
+        .filter_map(|info| recovery_of(source, info))
+}
+
+/// The reason why `source` does not cover the loss that it shows.
+fn gap(source: &Preview<'_>, primaries: &Primaries, selection: Selection<'_>) -> Option<Omission> {
+    if let Some(recovery) = recoveries_of(source, primaries).next() {
+        return gap_of_recovery(source, &recovery);
+    }
+    let origin = source.offers.origin();
+    if !is_own_log(source, primaries) {
+        // A restored copy of a backup has been a primary too, but has no more than that backup.
+        let is_foreign = !primaries
+            .answering
+            .values()
+            .any(|info| info.descends_from(source.offers.cluster()));
+        let is_copy = !origin.was_last_primary() || (is_foreign && origin.has_recovery(None));
+        return not_stopped(source).or_else(|| is_copy.then(replica));
+    }
+    let has_deleted = |info: &Info| is_earlier_part(source, info) && info.idem_last_destruction_ms > Some(0);
+    let checks_deletions = !selection.no_undelete && primaries.answering.values().any(has_deleted);
+    (source.counts.undeleted == 0 && !checks_deletions).then(|| {
         let detail = format!(
             "the source is a part of the servers' own log up to {}, and shows no deletion to undo",
             end_time(source)
         );
-        let next = format!(
-            "After a deletion, merge the primary's own directory, or a backup that reaches further back, with --undelete-since and \
-             a time before it. After any other loss: {MERGE_LOST_PRIMARY}"
-        );
-        Some(Omission::new(Reason::OwnLog, detail, next))
-    } else {
-        None
-    }
+        let next = "After a deletion that was not intended, merge the primary's own directory, or a backup that reaches further back, \
+                    with --undelete-since and a time before it. After any other loss, merge the stopped directory of the primary that \
+                    had the lost records.";
+        Omission::new(Reason::OwnLog, detail, next)
+    })
 }
 
 fn gap_of_recovery(source: &Preview<'_>, recovery: &Recovery) -> Option<Omission> {
     let origin = source.offers.origin();
-    if !source.offers.source().is_backup() && origin.end_of(recovery.epoch).is_some() {
-        let detail = "the source is the servers' own log, so it has nothing that their last promotion or restore has dropped";
-        return Some(Omission::new(Reason::OwnLog, detail, MERGE_LOST_PRIMARY));
-    }
     not_stopped(source).or_else(|| {
         if !origin.reaches(recovery) {
-            let detail = format!(
-                "the source ends at {}, and does not reach the point at which the servers' last promotion or restore has left \
-                 their log",
-                end_time(source)
-            );
+            let detail = "the source does not reach the point at which the servers' last promotion or restore has left their log";
             return Some(Omission::new(Reason::EndsEarly, detail, MERGE_LOST_PRIMARY));
         }
-        (!origin.is_lost_primary(recovery)).then(|| replica(source))
+        (!origin.is_lost_primary(recovery)).then(replica)
+    })
+}
+
+fn other_recovery(address: &Address, info: &Info) -> Option<Omission> {
+    info.wal_recovery.flatten()?;
+    (!info.is_recovery_settled()).then(|| {
+        let detail = format!(
+            "{address} has had a promotion or a restore whose lost records the source cannot have; walctl \
+             cannot see whether another merge has covered that"
+        );
+        let next = "Unless an earlier merge has covered that promotion or restore, merge the stopped directory of its lost primary.";
+        Omission::new(Reason::OtherRecovery, detail, next)
     })
 }
 
 fn not_stopped(source: &Preview<'_>) -> Option<Omission> {
     let files = source.offers.source();
     if files.is_backup() {
-        let detail = format!(
-            "the source is a backup that ends at {}, and its primary may have served after that",
-            end_time(source)
-        );
+        let detail = "the source is a backup, and its primary may have served after that backup had stopped following it";
         return Some(Omission::new(Reason::Backup, detail, MERGE_LOST_PRIMARY));
     }
     files.is_live().then(|| {
@@ -143,11 +200,8 @@ fn not_stopped(source: &Preview<'_>) -> Option<Omission> {
     })
 }
 
-fn replica(source: &Preview<'_>) -> Omission {
-    let detail = format!(
-        "the source has followed another primary, which may have had records that it lacks; it ends at {}",
-        end_time(source)
-    );
+fn replica() -> Omission {
+    let detail = "the source has followed another primary, or was made from its log, and that primary may have had later records";
     Omission::new(Reason::Replica, detail, MERGE_LOST_PRIMARY)
 }
 
@@ -161,7 +215,7 @@ fn outside_prefix(source: &Preview<'_>, primaries: &Primaries) -> Option<Omissio
 }
 
 fn unknown_fields(address: &Address, info: &Info) -> Option<Omission> {
-    let fields = Some(info.unknown_fields()).filter(|fields| !fields.is_empty())?;
+    let fields = Some(server_log::unknown_fields(info)).filter(|fields| !fields.is_empty())?;
     let detail = format!(
         "{address} does not report {}, so its losses are unknown",
         fields.join(", ")
@@ -173,68 +227,66 @@ fn unknown_fields(address: &Address, info: &Info) -> Option<Omission> {
     ))
 }
 
-fn missed_deletion(
-    sources: &[Preview<'_>],
+/// The latest source that is a copy of the log of `info`. A lost primary's log can be a part of it too, but has ended for good.
+fn latest_own_log<'s, 'a>(sources: &'s [Preview<'a>], info: &Info) -> Option<&'s Preview<'a>> {
+    sources
+        .iter()
+        .filter(|source| is_earlier_part(source, info) && recovery_of(source, info).is_none())
+        .max_by_key(|source| source.offers.end().lsn)
+}
+
+/// The primary knows of deletions that are not undone, and `own` does not have all of them.
+fn known_deletion(
+    own: Option<&Preview<'_>>,
     address: &Address,
     info: &Info,
     selection: Selection<'_>,
 ) -> Option<Omission> {
-    let since = selection.undelete_since;
-    let is_wanted = |time: UnixMs| !selection.no_undelete || since.is_some_and(|since| time >= since);
-    let deletion = info.deletion_to_undo().filter(|(_, time)| is_wanted(*time));
-    // After a recovery that has lost nothing, the lost primary's log is a part of the servers' too.
-    let is_lost_primary = |source: &Preview<'_>| {
-        let recovery = info.wal_recovery.flatten();
-        recovery.is_some_and(|recovery| gap_of_recovery(source, &recovery).is_none())
-    };
-    let own = sources
-        .iter()
-        .filter(|source| is_earlier_part(source, info) && !is_lost_primary(source))
-        .max_by_key(|source| source.offers.end().lsn);
-
-    let detail = if let Some((_, time)) =
-        deletion.filter(|(lsn, _)| own.is_none_or(|own| !own.offers.has_log_at(*lsn)))
-    {
-        format!(
-            "a command has destroyed operations on {address} at {}, and the source does not have that part of its log",
-            Time::from(time)
-        )
-    } else {
-        let may_have_forgotten = match own {
-            Some(own) => !info.is_in_epoch(own.offers.end().epoch),
-            None => since.is_some() && sources.iter().all(|source| is_other_shard(source, info)),
-        };
-        let start = info.primary_since().filter(|start| {
-            may_have_forgotten && is_wanted(*start) && (own.is_some() || Some(*start) >= since)
-        })?;
-        format!(
-            "{address} has been primary only since {}, so it cannot rule out earlier deletions that the source does not have",
-            Time::from(start)
-        )
-    };
-    let next = format!(
-        "Merge the own directory of {address} with --undelete-since and a time before the first deletion. If the deletions were \
-         intended, add --no-undelete instead."
-    );
-    Some(Omission::new(Reason::DeletionNotInSource, detail, next))
+    let lsns = info.wal_deletions_to_undo.clone()??;
+    let last_time = UnixMs::new(info.idem_last_destruction_ms?);
+    let has = |lsn: &Lsn| own.is_some_and(|own| own.offers.has_log_at(*lsn));
+    let lacks_first = !selection.no_undelete && !has(lsns.start());
+    let lacks_last = selection.counts_deletion_at(last_time) && !has(lsns.end());
+    (lacks_first || lacks_last).then(|| {
+        let detail = format!(
+            "commands have destroyed operations on {address}, last at {}, and the source does not have all of them",
+            Time::from(last_time)
+        );
+        deletion_not_in_source(address, detail)
+    })
 }
 
-/// A shard's log has only its own keys, and one event can hit several shards.
-fn outage_of_other_shard(sources: &[Preview<'_>], address: &Address, info: &Info) -> Option<Omission> {
-    let time = info.outage_without_merge()?;
-    let is_same_event =
-        |source: &Preview<'_>| is_other_shard(source, info) && time >= source.offers.end().time;
-    sources.iter().all(is_same_event).then(|| {
+/// An earlier process of the primary may have run deletions after the end of `own`, or on another shard since `--undelete-since`.
+fn forgotten_deletions(
+    sources: &[Preview<'_>],
+    own: Option<&Preview<'_>>,
+    address: &Address,
+    info: &Info,
+    selection: Selection<'_>,
+) -> Option<Omission> {
+    let start = info.primary_since()?;
+    let may_have_forgotten = match own {
+        Some(own) => !info.is_in_epoch(own.offers.end().epoch) && selection.counts_deletion_at(start),
+        None => {
+            let is_in_time_span = selection.undelete_since.is_some_and(|since| start >= since);
+            is_in_time_span && sources.iter().all(|source| is_other_shard(source, info))
+        }
+    };
+    may_have_forgotten.then(|| {
         let detail = format!(
-            "the shard at {address} was promoted or restored too, at {}, and no merge has followed",
-            Time::from(time)
+            "{address} has been primary only since {}, so it cannot rule out earlier deletions that the source does not have",
+            Time::from(start)
         );
-        Omission::new(
-            Reason::OtherShard,
-            detail,
-            "Merge the stopped directory of that shard's lost primary.",
-        )
+        deletion_not_in_source(address, detail)
     })
+}
+
+fn deletion_not_in_source(address: &Address, detail: String) -> Omission {
+    let next = format!(
+        "Merge the own directory of {address}, or a backup that reaches further back, with --undelete-since and a time before the \
+         first deletion. If the deletions were intended or are undone, add --no-undelete instead."
+    );
+    Omission::new(Reason::DeletionNotInSource, detail, next)
 }
 
 fn is_other_shard(source: &Preview<'_>, info: &Info) -> bool {

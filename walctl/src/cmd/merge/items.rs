@@ -56,16 +56,13 @@ impl<'a> Item<'a> {
 }
 
 /// Visits the readable items in no particular order. It reads only the keys of the result files, so a preview is quick.
-///
-/// Returns whether it has found all items of those files.
-pub(super) fn each_key(replay: &Replay, visit: &mut dyn FnMut(Item<'_>)) -> Result<bool> {
+pub(super) fn each_key(replay: &Replay, visit: &mut dyn FnMut(Item<'_>)) -> Result<()> {
     for range in logged_ranges(replay)? {
         let gaps = each_entry(&replay.source, range, &mut |entry| {
             Item::all_of(entry).for_each(&mut *visit)
         })?;
         check_known(replay, &gaps)?;
     }
-    let mut has_all_items = true;
     for listed in replay.files() {
         let class = listed.id.class;
         let read = ResultFile::open(&replay.source, &listed).and_then(|mut file| {
@@ -84,19 +81,16 @@ pub(super) fn each_key(replay: &Replay, visit: &mut dyn FnMut(Item<'_>)) -> Resu
         });
         if read.is_err() {
             // The merge reports the damage. It takes the items from the log if it can.
-            let mut found = 0;
             for range in by_segment(&replay.source, span(&listed))? {
                 each_entry(&replay.source, range, &mut |entry| {
                     Item::all_of(entry)
                         .filter(|item| is_in(&listed, item))
-                        .inspect(|_| found += 1)
                         .for_each(&mut *visit);
                 })?;
             }
-            has_all_items &= found == listed.items;
         }
     }
-    Ok(has_all_items)
+    Ok(())
 }
 
 /// Visits the wanted items with their records. Returns what was wanted and is unreadable.

@@ -2,20 +2,27 @@
 //!
 //! A merge leaves out the removals before `--undelete-since` or outside `--prefix`, and all of them without that time. A removal
 //! stays in the log after another merge has undone it, so the log alone cannot show that a record is missing.
+//!
+//! A key is *back* if offering its removed record would store nothing. The pending record of a retry is not enough, because an abort
+//! would free the key. The result of a retry is enough, but that operation has run twice, so its key goes into the list.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use idem_cli::text::Time;
-use idem_protocol::idem::merge::{self, Existing};
+use idem_protocol::idem::merge::{self, Existing, Merge, Timed};
+use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
+use super::audit::{Finding, Listing};
 use super::comparison::each_existing;
 use super::history::History;
+use super::items::Item;
 use super::offers::BATCH_OFFERS_MAX;
 use super::omissions::{Omission, Reason};
 use super::removals::{Fate, Removals};
 use super::replay::Replay;
-use super::sources::Selection;
+use super::selection::Selection;
 use super::target::Target;
 use super::{items, replay};
 use crate::terminal::exit::{Error, Result};
@@ -34,8 +41,8 @@ pub(super) struct LeftOut<'a> {
 struct Removed {
     db: u8,
     key: Box<[u8]>,
-    /// `None` if the record is older than the source's files.
-    deadline: Option<Deadline>,
+    /// The packed record without its result, and its deadline. `None` for a result that the source no longer has.
+    record: Option<(Vec<u8>, Deadline)>,
     time: UnixMs,
 }
 
@@ -57,10 +64,6 @@ impl<'a> LeftOut<'a> {
             flushes,
             edits,
         })
-    }
-
-    pub(super) fn has_removals(&self) -> bool {
-        self.has_flush() || !self.edits.is_empty()
     }
 
     pub(super) fn has_flush(&self) -> bool {
@@ -87,15 +90,24 @@ impl<'a> LeftOut<'a> {
     }
 
     /// The removals whose keys the servers lack at present.
-    pub(super) fn omissions(&self, target: &mut Target) -> Result<Vec<Omission>> {
+    pub(super) fn omissions(&self, target: &mut Target, list: Listing<'_>) -> Vec<Omission> {
+        // A user who may not read the keys can still merge.
+        self.compare(target, list).unwrap_or_else(|error| {
+            let detail = format!("walctl cannot check whether the source's deletions are undone: {error}");
+            let next = "Correct that, and repeat the command. If the deletions were intended, add --no-undelete instead.";
+            vec![Omission::new(Reason::Unknown, detail, next)]
+        })
+    }
+
+    fn compare(&self, target: &mut Target, list: Listing<'_>) -> Result<Vec<Omission>> {
         let mut omissions = Vec::new();
-        if self.is_flush_missing(target)? {
+        if self.is_flush_missing(target, list)? {
             omissions.push(self.omission(
                 "a flush has removed records that the servers lack",
                 self.flushes[0].1,
             ));
         }
-        let missing = self.missing(&self.edits, target)?;
+        let missing = self.missing(&self.edits, target, list)?;
         if let Some(first) = missing.iter().map(|edit| edit.time).min() {
             let keys = BTreeSet::from_iter(missing.iter().map(|edit| (edit.db, &edit.key)));
             let what = format!(
@@ -133,85 +145,146 @@ impl<'a> LeftOut<'a> {
     }
 
     /// Whether the servers lack a flushed key, or the source no longer has all of those keys.
-    pub(super) fn is_flush_missing(&self, target: &mut Target) -> Result<bool> {
-        let is_left_out = |flush: &(Lsn, UnixMs)| self.flushes.contains(flush);
+    pub(super) fn is_flush_missing(&self, target: &mut Target, list: Listing<'_>) -> Result<bool> {
         for replay in &self.replays {
             let removals = removals(replay);
-            if !removals.lossy_flushes.iter().any(is_left_out) {
+            if !removals
+                .lossy_flushes
+                .iter()
+                .any(|flush| self.flushes.contains(flush))
+            {
                 continue;
             }
-            let mut batch = Vec::from_iter(pending_of(removals, |fate| fate == Fate::Flushed));
-            let mut is_missing = Ok(!replay.unreadable.is_empty());
-            let mut check = |batch: &mut Vec<Removed>| {
-                batch.retain(|flushed| !self.selection.undeletes(&flushed.key, flushed.time));
-                if matches!(is_missing, Ok(false)) {
-                    is_missing = self.missing(batch, target).map(|missing| !missing.is_empty());
-                }
-                batch.clear();
-            };
-            let has_all_keys = items::each_key(replay, &mut |item| {
+            let flushed_at = |item: Item<'_>| {
                 let is_shown = |_: &UnixMs| replay.state.shows(item.db, item.key, item.place, item.deadline);
-                let time = removals.flushed_at(item.db, item.place).filter(is_shown);
-                batch.extend(time.map(|time| Removed::of_item(replay, item, time)));
-                if batch.len() >= BATCH_OFFERS_MAX {
-                    check(&mut batch);
+                removals.flushed_at(item.db, item.place).filter(is_shown)
+            };
+            let mut batch = Vec::from_iter(pending_of(removals, |fate| fate == Fate::Flushed));
+            // After the first missing key, no further result needs to be read.
+            let is_missing = Cell::new(!replay.unreadable.is_empty());
+            let mut check = |batch: &mut Vec<Removed>| -> Result<()> {
+                batch.retain(|flushed| !self.selection.undeletes(&flushed.key, flushed.time));
+                is_missing.set(is_missing.get() || !self.missing(batch, target, list)?.is_empty());
+                batch.clear();
+                Ok(())
+            };
+            let is_wanted = |item: Item<'_>| !is_missing.get() && flushed_at(item).is_some();
+            let unreadable = items::each_result(replay, &is_wanted, &mut |item, packed| {
+                batch.extend(flushed_at(item).map(|time| Removed::of_item(replay, item, &packed, time)));
+                if batch.len() < BATCH_OFFERS_MAX {
+                    Ok(())
+                } else {
+                    check(&mut batch)
                 }
             })?;
-            check(&mut batch);
-            if is_missing? || !has_all_keys {
+            check(&mut batch)?;
+            if is_missing.get() || !unreadable.is_empty() {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// The unexpired records among `removed` that the servers do not have, or that expire too early there.
-    fn missing<'r>(&self, removed: &'r [Removed], target: &mut Target) -> Result<Vec<&'r Removed>> {
+    /// The unexpired records among `removed` that are not back.
+    fn missing<'r>(
+        &self,
+        removed: &'r [Removed],
+        target: &mut Target,
+        list: Listing<'_>,
+    ) -> Result<Vec<&'r Removed>> {
         let Some(newest) = self.replays.first().filter(|_| !removed.is_empty()) else {
             return Ok(Vec::new());
         };
         let now = target.system_time()?.of_source(&newest.source);
-        let live = Vec::from_iter(
+        let is_live = |removed: &&Removed| {
             removed
-                .iter()
-                .filter(|record| !record.deadline.is_some_and(|deadline| deadline.has_expired(now))),
-        );
+                .timed()
+                .is_none_or(|timed| !timed.deadline.has_expired(now))
+        };
         let mut missing = Vec::new();
-        for batch in live.chunks(BATCH_OFFERS_MAX) {
-            let compared = each_existing(
-                target,
-                batch,
-                |record| (record.db, &record.key),
-                |record, existing, _| (!record.is_back(existing)).then_some(*record),
-            );
-            match compared {
-                Ok(found) => missing.extend(found.into_iter().flatten()),
-                // A user who may not read the keys can still merge.
-                Err(_) => return Ok(live),
+        for batch in Vec::from_iter(removed.iter().filter(is_live)).chunks(BATCH_OFFERS_MAX) {
+            let judge =
+                |removed: &&'r Removed, existing: Existing<'_>, _: &_| (*removed, removed.compare(existing));
+            for (removed, state) in each_existing(target, batch, |removed| (removed.db, &removed.key), judge)?
+            {
+                match (state, removed.timed()) {
+                    (KeyState::Missing, _) => missing.push(removed),
+                    (KeyState::RanAgain(packed), Some(offered)) => list(&Finding {
+                        db: removed.db,
+                        key: &removed.key,
+                        offered: offered.record.into(),
+                        found: Some(decode(&packed).into()),
+                        is_replaced: false,
+                    })?,
+                    _ => {}
+                }
             }
         }
         Ok(missing)
     }
 }
 
+/// What the servers have under the key of a removed record.
+enum KeyState {
+    Back,
+    Missing,
+    /// The packed record of another attempt that has completed, without its result.
+    RanAgain(Vec<u8>),
+}
+
 impl Removed {
-    fn of_item(replay: &Replay, item: items::Item<'_>, time: UnixMs) -> Removed {
+    fn of_item(replay: &Replay, item: Item<'_>, packed: &[u8], time: UnixMs) -> Removed {
         Removed {
             db: item.db,
             key: item.key.into(),
-            deadline: Some(replay.deadline(item.place, item.deadline)),
+            record: Some((
+                without_result(decode(packed)),
+                replay.deadline(item.place, item.deadline),
+            )),
             time,
         }
     }
 
-    fn is_back(&self, existing: Existing<'_>) -> bool {
-        let Existing::Record(found) = existing else {
-            return false;
-        };
-        // The result of a kept record gets a new deadline.
-        let is_resolved = self.deadline == Some(Deadline::KEPT) && !found.record.state.is_pending();
-        merge::is_offered(found.record.state) && (Some(found.deadline) >= self.deadline || is_resolved)
+    fn timed(&self) -> Option<Timed<'_>> {
+        let (packed, deadline) = self.record.as_ref()?;
+        Some(Timed {
+            record: decode(packed),
+            deadline: *deadline,
+        })
     }
+
+    fn compare(&self, existing: Existing<'_>) -> KeyState {
+        let Existing::Record(found) = existing else {
+            return KeyState::Missing;
+        };
+        let is_completed = found.record.state == IdemState::Completed;
+        let Some(removed) = self.timed() else {
+            return if is_completed {
+                KeyState::Back
+            } else {
+                KeyState::Missing
+            };
+        };
+        match merge::decide(existing, removed.record) {
+            Merge::Unchanged if !merge::prolongs(existing, removed) => KeyState::Back,
+            Merge::Differs if is_completed => KeyState::RanAgain(without_result(found.record)),
+            _ => KeyState::Missing,
+        }
+    }
+}
+
+fn decode(packed: &[u8]) -> IdemRecord<'_> {
+    IdemRecord::decode(packed).expect("the bytes are those of an IDEM record")
+}
+
+fn without_result(record: IdemRecord<'_>) -> Vec<u8> {
+    let mut packed = Vec::new();
+    IdemRecord {
+        result: b"",
+        ..record
+    }
+    .encode(&mut packed);
+    packed
 }
 
 fn removals(replay: &Replay) -> &Removals {
@@ -226,7 +299,7 @@ fn pending_of(removals: &Removals, is_wanted: fn(Fate) -> bool) -> impl Iterator
     pending.map(|(name, removed)| Removed {
         db: name.db,
         key: name.key.clone(),
-        deadline: Some(removed.deadline),
+        record: Some((removed.packed.clone(), removed.deadline)),
         time: removed.time,
     })
 }
@@ -236,11 +309,11 @@ fn edits_of(replay: &Replay) -> Result<Vec<Removed>> {
     let mut edits = Vec::from_iter(pending_of(removals, |fate| fate != Fate::Flushed));
     let mut found_items = BTreeSet::new();
     if !removals.edits.is_empty() || !removals.heirs.is_empty() {
-        items::each_key(replay, &mut |item| {
-            if let Some(time) = removals.edited_at(item.place, item.deadline) {
-                found_items.insert(item.place.position);
-                edits.push(Removed::of_item(replay, item, time));
-            }
+        let edited_at = |item: Item<'_>| removals.edited_at(item.place, item.deadline);
+        items::each_result(replay, &|item| edited_at(item).is_some(), &mut |item, packed| {
+            found_items.insert(item.place.position);
+            edits.extend(edited_at(item).map(|time| Removed::of_item(replay, item, &packed, time)));
+            Ok(())
         })?;
     }
     // A deletion counts even if its item is older than the source's files.
@@ -253,7 +326,7 @@ fn edits_of(replay: &Replay) -> Result<Vec<Removed>> {
         Some(Removed {
             db,
             key,
-            deadline: None,
+            record: None,
             time: edit.time,
         })
     }));

@@ -73,6 +73,7 @@ mod preview;
 mod removals;
 mod replay;
 mod report;
+mod selection;
 mod sender;
 mod server_log;
 mod sources;
@@ -86,13 +87,13 @@ use idem_cli::manual::CONNECTION;
 use idem_cli::text::Time;
 use idem_protocol::{Address, DeploymentId, UnixMs};
 
-use self::audit::Audit;
+use self::audit::{Audit, Listing};
 use self::offers::each_batch;
 use self::omissions::Omission;
 use self::preview::Preview;
 use self::report::{List, Report};
+use self::selection::Selection;
 use self::sender::Sender;
-use self::sources::Selection;
 use self::target::{Primaries, Target};
 use crate::terminal::exit::{Exit, Result};
 use crate::terminal::output::{Output, confirm, note};
@@ -118,8 +119,8 @@ The exit code of a finished merge says whether records can still be missing:
   11  no, and the listed operations may have run twice
   12  yes; the last line names the next step
 
-After a promotion or a restore, only the lost primary's stopped directory gives 0 or 11. A slightly older copy of it looks the \
-same, so check the time of the last record in the verdict. A source that the servers do not know gives 6, and nothing is merged.
+After a promotion or a restore, only the lost primary's stopped directory gives 0 or 11. An older copy of it looks the same, and so \
+does an earlier primary, so check that the verdict's time is when your callers were last served. A source that the servers do not know gives 6, and nothing is merged.
 
 Examples:
   walctl merge /var/lib/idemd --to 10.0.0.1:6379 --undelete-since 2026-01-31T14:05:00Z
@@ -148,7 +149,7 @@ pub(crate) struct Args {
     /// The directory for the lists of keys.
     #[arg(long, value_name = "DIR", default_value = ".")]
     list_dir: PathBuf,
-    /// Print the preview and write nothing. The exit code is 12 if the merge is expected to give 12, and otherwise 0.
+    /// Print the preview and write nothing. This gives no verdict, but exits with 12 if it already finds a reason for that code.
     #[arg(long)]
     dry_run: bool,
     /// Do not ask.
@@ -188,19 +189,24 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     sources
         .iter()
         .try_for_each(|source| source.check_databases(&mut target))?;
-    let find_omissions = |target: &mut Target| -> Result<Vec<Omission>> {
+    let find_omissions = |target: &mut Target, list: Listing<'_>| -> Result<Vec<Omission>> {
         let mut omissions = skipped.clone();
         for source in &sources {
-            omissions.extend(source.omissions(target)?);
+            omissions.extend(source.omissions(target, list));
         }
-        omissions.extend(coverage::find(&sources, &target.survey(&slots)?, selection));
+        omissions.extend(coverage::find(
+            &sources,
+            &primaries,
+            &target.survey(&slots)?,
+            selection,
+        ));
         omissions.sort();
         Ok(omissions)
     };
 
     print_plan(&sources, &primaries, &target);
     if args.dry_run || !args.yes {
-        let omissions = find_omissions(&mut target)?;
+        let omissions = find_omissions(&mut target, &mut |_| Ok(()))?;
         for omission in &omissions {
             note!(
                 "records may still be missing afterwards, for the {omission}. {}",
@@ -230,7 +236,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         })?);
     }
     let (totals, corrections) = (sender.totals, sender.corrections);
-    let mut omissions = find_omissions(&mut target)?;
+    let mut omissions = find_omissions(&mut target, &mut |finding| audit.add(finding))?;
     omissions.extend(unreadable.into_iter().map(Omission::unreadable));
     let (count, overwritten) = (audit.len(), audit.other_values());
     let report = Report {
@@ -241,6 +247,10 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         overwritten,
         omissions,
         source_end: sources[0].offers.end().time,
+        lost_log_end: coverage::lost_log_end(&sources, &primaries),
+        is_own_log: sources
+            .iter()
+            .any(|source| coverage::is_only_own_log(source, &primaries)),
     };
     report.print(out)
 }

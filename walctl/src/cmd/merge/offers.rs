@@ -189,14 +189,6 @@ impl<'a> Offers<'a> {
         }
     }
 
-    /// Whether an operator has promoted, restored or repaired the source's log since `--undelete-since`.
-    pub(super) fn has_recovery_since(&self) -> bool {
-        self.removed
-            .iter()
-            .flat_map(|replay| &replay.removals)
-            .any(|removals| removals.has_recovery)
-    }
-
     /// The time of the last flush, if the source's horizon still shows it. The log may no longer do so.
     pub(super) fn flush_time(&self) -> Option<UnixMs> {
         let horizon = self.last.state.keyspace.horizon()?;

@@ -8,16 +8,16 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Reason {
-    /// The source shows a DEL, an EXPIRE or a flush that the merge leaves out, and the servers lack its keys.
-    DeletionLeftOut,
-    /// A primary knows of a deletion that the source cannot show, or cannot rule one out.
-    DeletionNotInSource,
     Backup,
     Running,
     Replica,
     /// The source does not reach the point at which the servers' log has left that of the lost primary.
     EndsEarly,
-    /// The source is a part of the servers' own log, so it has nothing that they have lost in another way than by a deletion.
+    /// The source shows a DEL, an EXPIRE or a flush that the merge leaves out, and the servers lack its keys.
+    DeletionLeftOut,
+    /// A primary knows of a deletion that the source cannot show, or cannot rule one out.
+    DeletionNotInSource,
+    /// The source is a part of the servers' own log, and shows no deletion.
     OwnLog,
     Unreadable,
     /// A backup in the source's folder belongs to servers that the target does not know.
@@ -25,8 +25,10 @@ pub(super) enum Reason {
     Prefix,
     OtherShard,
     Overwritten,
-    /// A primary's INFO lacks a field.
+    /// A primary's INFO lacks a field, or walctl may not read the keys.
     Unknown,
+    /// The servers have had a promotion or a restore that only another source can cover.
+    OtherRecovery,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -23,6 +23,12 @@ impl Origin<'_> {
         self.history.last().is_some_and(|last| last.node == self.node)
     }
 
+    /// Whether an operator has promoted, restored or repaired the source, after `epoch` or at any time.
+    pub(super) fn has_recovery(&self, after: Option<Epoch>) -> bool {
+        let later = after.and_then(|epoch| self.after(epoch)).unwrap_or(self.history);
+        later.iter().any(|entry| entry.is_recovery)
+    }
+
     pub(super) fn reaches(&self, recovery: &Recovery) -> bool {
         self.tail_start == Some(recovery.lsn) || self.end_of(recovery.left_epoch) >= Some(recovery.lsn)
     }
@@ -34,8 +40,9 @@ impl Origin<'_> {
     pub(super) fn is_lost_primary(&self, recovery: &Recovery) -> bool {
         let has_written_epoch = self.node == recovery.left_node;
         match self.after(recovery.left_epoch) {
-            Some(later) => {
-                self.was_last_primary() && (has_written_epoch || later.iter().all(|entry| !entry.is_recovery))
+            Some(_) => {
+                self.was_last_primary()
+                    && (has_written_epoch || !self.has_recovery(Some(recovery.left_epoch)))
             }
             None => has_written_epoch && self.history.iter().all(|entry| entry.node == self.node),
         }

@@ -3,6 +3,7 @@
 use idem_cli::text::Time;
 use idem_protocol::UnixMs;
 
+use super::audit::Listing;
 use super::comparison::Comparison;
 use super::connection::Failure;
 use super::left_out::LeftOut;
@@ -41,11 +42,11 @@ impl<'a> Preview<'a> {
     }
 
     /// The removals and the parts of this source that the merge leaves out.
-    pub(super) fn omissions(&self, target: &mut Target) -> Result<Vec<Omission>> {
-        let mut omissions = self.left_out.omissions(target)?;
+    pub(super) fn omissions(&self, target: &mut Target, list: Listing<'_>) -> Vec<Omission> {
+        let mut omissions = self.left_out.omissions(target, list);
         omissions.extend(self.own_omissions.iter().cloned());
         omissions.extend(self.offers.unreadable().into_iter().map(Omission::unreadable));
-        Ok(omissions)
+        omissions
     }
 
     pub(super) fn check_databases(&self, target: &mut Target) -> Result<()> {

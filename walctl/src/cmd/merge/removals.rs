@@ -22,8 +22,6 @@ pub(super) struct Removals {
     pub(super) since: UnixMs,
     /// The replay has read a record from before `since`, so it has missed no removal.
     pub(super) began_earlier: bool,
-    /// An operator has promoted, restored or repaired the log since that time.
-    pub(super) has_recovery: bool,
     /// A command has deleted a key or set its deadline, and the table lacks that key. Without a base, it may be a pending record.
     has_hit_unknown_key: bool,
     /// The edits that have hidden an item, by its position.
@@ -88,7 +86,6 @@ impl Removals {
             prefix: prefix.into(),
             since,
             began_earlier: false,
-            has_recovery: false,
             has_hit_unknown_key: false,
             edits: BTreeMap::new(),
             last_hidden: None,
@@ -143,10 +140,7 @@ impl Removals {
     /// Notes what `part` is about to remove from `state`.
     pub(super) fn note(&mut self, state: &State, part: &Part<'_>, position: Lsn) {
         let hidden = self.last_hidden.take();
-        self.has_recovery |= part
-            .record
-            .history_entry(position)
-            .is_some_and(|entry| entry.is_recovery);
+
         if part.key().is_some_and(|key| !key.starts_with(&self.prefix)) {
             return;
         }

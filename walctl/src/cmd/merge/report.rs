@@ -31,6 +31,10 @@ pub(super) struct Report {
     pub(super) omissions: Vec<Omission>,
     /// The time of the newest source's last record.
     pub(super) source_end: UnixMs,
+    /// See [`lost_log_end`](super::coverage::lost_log_end).
+    pub(super) lost_log_end: Option<UnixMs>,
+    /// The sources are the servers' own log, which shows only deletions.
+    pub(super) is_own_log: bool,
 }
 
 impl Report {
@@ -61,6 +65,7 @@ impl Report {
         let conclusion = object! {
             verdict: if self.omissions.is_empty() { "complete" } else { "incomplete" },
             source_end_ms: self.source_end.get(),
+            lost_log_end_ms: self.lost_log_end.filter(|_| !self.omissions.is_empty()).map(UnixMs::get),
             reasons: self.omissions,
             next: next,
         };
@@ -84,15 +89,21 @@ impl Report {
     }
 
     fn verdict(&self) -> String {
-        let mut verdict = match self.omissions.is_empty() {
-            true => "No record is missing",
-            false => "Records can still be missing",
-        }
-        .to_owned();
-        verdict += &format!(
-            ". The source's last record is from {}.",
-            Time::from(self.source_end)
-        );
+        let mut verdict = match (self.omissions.is_empty(), self.lost_log_end) {
+            (true, _) if self.is_own_log => {
+                "No record is missing. The source is the servers' own log, so this covers only deletions."
+                    .to_owned()
+            }
+            (true, _) => format!(
+                "No record is missing. The source's last record is from {}.",
+                Time::from(self.source_end)
+            ),
+            (false, Some(end)) => format!(
+                "Records can still be missing. walctl has seen the lost log only up to {}.",
+                Time::from(end)
+            ),
+            (false, None) => "Records can still be missing.".to_owned(),
+        };
         if let Some(list) = self.list.as_ref().filter(|list| list.count > self.overwritten) {
             verdict += &format!(
                 " {} operations may have run twice; see {}.",

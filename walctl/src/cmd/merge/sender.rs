@@ -84,11 +84,7 @@ impl<'a> Sender<'a> {
         );
         let Offer { db, key, .. } = &request.offer;
         let record = request.offer.record();
-        let offered = Attempt {
-            state: record.state.word().as_bytes(),
-            fingerprint: record.fingerprint,
-            owner: record.owner,
-        };
+        let offered = Attempt::from(record);
         let finding = |found, is_replaced| Finding {
             db: *db,
             key,

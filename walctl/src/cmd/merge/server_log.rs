@@ -1,7 +1,7 @@
 //! What a node's INFO says about its log.
 //!
 //! An unknown field makes each of these answers "no". That refuses a source, or raises the horizon. It could also hide a loss, so
-//! [`coverage`](super::coverage) gives no all-clear while any field is unknown.
+//! [`coverage`](super::coverage) gives no all-clear while such a field is unknown.
 
 use idem_cli::info::Info;
 use idem_protocol::horizon::HorizonCause;
@@ -25,11 +25,9 @@ pub(super) trait ServerLog {
     /// The time at which the primary started or was promoted, unless its log began then. It knows of no earlier deletion.
     fn primary_since(&self) -> Option<UnixMs>;
 
-    /// The last command of this process that has destroyed an operation, unless merges have brought back all such keys.
-    fn deletion_to_undo(&self) -> Option<(Lsn, UnixMs)>;
-
-    /// The end of the outage that the horizon marks, unless a merge has run since.
-    fn outage_without_merge(&self) -> Option<UnixMs>;
+    /// Whether the node's last recovery needs no merge: the operator has cleared the horizon since, or the replica that was
+    /// promoted had `sync-replicas`.
+    fn is_recovery_settled(&self) -> bool;
 }
 
 fn epochs(info: &Info) -> &[(Epoch, Lsn)] {
@@ -67,21 +65,25 @@ impl ServerLog for Info {
             .map(UnixMs::new)
     }
 
-    fn deletion_to_undo(&self) -> Option<(Lsn, UnixMs)> {
-        Some((
-            self.wal_last_destruction_lsn??,
-            UnixMs::new(self.idem_last_destruction_ms?),
-        ))
+    fn is_recovery_settled(&self) -> bool {
+        let is_restored = self.wal_ancestors != Some(Vec::new())
+            || self.idem_horizon_cause == Some(Some(HorizonCause::Restore.word().to_owned()));
+        self.idem_horizon_cause == Some(None) || (self.sync_replicas > Some(0) && !is_restored)
     }
+}
 
-    fn outage_without_merge(&self) -> Option<UnixMs> {
-        use HorizonCause::{Adoption, ForcedFailover, Promotion, Restore};
-        let cause = self.idem_horizon_cause.as_ref()?.as_ref()?;
-        let is_outage = [Restore, Adoption, ForcedFailover, Promotion]
-            .iter()
-            .any(|known| known.word() == cause);
-        self.idem_horizon_ms
-            .filter(|ms| is_outage && self.idem_last_merge_ms < Some(*ms))
-            .map(UnixMs::new)
-    }
+/// The fields that the verdict depends on, and that are missing from `info`.
+pub(super) fn unknown_fields(info: &Info) -> Vec<String> {
+    let is_needed = |name: &String| {
+        [
+            "wal_",
+            "idem_horizon_",
+            "idem_last_",
+            "sync_replicas",
+            "master_replid",
+        ]
+        .iter()
+        .any(|start| name.starts_with(start))
+    };
+    Vec::from_iter(info.unknown_fields().into_iter().filter(is_needed))
 }

@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 
 use idem_cli::text::Time;
-use idem_protocol::{DeploymentId, UnixMs};
+use idem_protocol::DeploymentId;
 use idem_wal::storage::{Dir, Storage};
 
 use super::history::History;
@@ -16,27 +16,12 @@ use super::left_out::LeftOut;
 use super::offers::Offers;
 use super::omissions::{Omission, Reason};
 use super::preview::Preview;
+use super::selection::Selection;
 use super::server_log::ServerLog;
 use super::target::{Primaries, Target};
 use crate::read::generations;
 use crate::terminal::exit::{Error, Exit, Result};
 use crate::terminal::output::note;
-
-/// The records that the operator has asked for.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Selection<'a> {
-    pub(super) prefix: &'a [u8],
-    pub(super) undelete_since: Option<UnixMs>,
-    /// The operator knows of the removals that the merge leaves out.
-    pub(super) no_undelete: bool,
-}
-
-impl Selection<'_> {
-    /// Whether the merge undoes a removal of `key` at `time`.
-    pub(super) fn undeletes(&self, key: &[u8], time: UnixMs) -> bool {
-        key.starts_with(self.prefix) && self.undelete_since.is_some_and(|since| time >= since)
-    }
-}
 
 /// A source before any server was asked.
 pub(super) struct Opened<'a> {
@@ -100,10 +85,17 @@ impl<'a> Opened<'a> {
         self.left_out.flush_refusal()
     }
 
-    /// Fails with [`Opened::flush_refusal`], unless the servers have the flushed keys again.
+    /// Fails with [`Opened::flush_refusal`], unless walctl can see that the servers have the flushed keys again.
     pub(super) fn refuse_missing_flush(&self, target: &mut Target) -> Result<()> {
         match self.flush_refusal() {
-            Some(refusal) if self.left_out.is_flush_missing(target)? => Err(refusal),
+            Some(refusal)
+                if self
+                    .left_out
+                    .is_flush_missing(target, &mut |_| Ok(()))
+                    .unwrap_or(true) =>
+            {
+                Err(refusal)
+            }
             _ => Ok(()),
         }
     }
