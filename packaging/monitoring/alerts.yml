@@ -136,7 +136,7 @@ groups:
             journalctl --unit idemd --grep destroyed
             ```
 
-            Then bring the records back soon, because a node holds only its recent history.
+            Then pause the workers, and bring the records back soon, because a node holds only its recent history.
           procedure: |
             [Undo a deletion](docs/guides/undo-a-deletion.md) brings them back with `walctl merge --undelete-since`, while the servers
             keep running.

@@ -166,6 +166,9 @@ def test_an_operator_resolves_the_receipt_and_a_retry_finishes(server, providers
     commands = re.findall(r"^\$ ((?:idemctl|echo) .*)", (ROOT / PAGE).read_text(), re.MULTILINE)
     script = "\n".join(commands).replace(":1002", ":1001").replace("7379", str(server.port))
     path = {"PATH": str(Path(os.environ["IDEMD"]).parent)}
+    inspect = ["idemctl", "inspect", f"127.0.0.1:{server.port}", "payments:receipt:1001"]
+    owner = re.search(r"--owner \S+", subprocess.check_output(inspect, env=path, text=True))[0]
+    script = re.sub(r"--owner \S+", owner, script)
     assert b"payments:receipt:1001" in subprocess.check_output(["/bin/sh", "-ec", script], env=path, cwd=tmp_path)
     assert shop.pay(order) == AUTHORIZED
     assert effects_of(shop) == (["bank"], 1)
