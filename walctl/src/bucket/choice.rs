@@ -44,7 +44,7 @@ pub(super) fn folder(store: &Store) -> Result<Folder<'_>> {
             }
             folders.sort();
             message.extend(folders.iter().map(|(_, line)| format!("\n  {line}")));
-            return Err(Error::usage(message));
+            return Err(Error::failed(message));
         }
     };
     Ok(folder)
@@ -77,7 +77,7 @@ pub(crate) fn check_has_no_copy(url: &str) -> Result<()> {
     {
         let folder = Folder::list(&store, id)?;
         if !folder.copies().is_empty() {
-            return Err(Error::usage(format!(
+            return Err(Error::failed(format!(
                 "not beginning a first log, which would run every retry again, because {}. Restore that copy. \
                  If it belongs to other callers, upload to another URL",
                 describe(&store, &folder)

@@ -112,7 +112,7 @@ impl History {
         match (failure, earlier.pop(), starts.iter().min()) {
             (Some(error), _, _) => Err(error),
             (None, Some(name), _) => self.read(folder, &name).map(|manifest| (name, manifest)),
-            (None, None, Some(start)) => Err(Error::usage(format!(
+            (None, None, Some(start)) => Err(Error::failed(format!(
                 "{target} is before the earliest state in {}, lsn {} ({})",
                 folder.url(""),
                 start.lsn,
@@ -132,7 +132,7 @@ impl History {
     fn read(&self, folder: &Folder<'_>, copy: &CopyName) -> Result<Manifest> {
         let manifest = read(folder, copy)?;
         match &self.tip {
-            Some(tip) if !manifest.leads_to(tip) && !tip.leads_to(&manifest) => Err(Error::usage(format!(
+            Some(tip) if !manifest.leads_to(tip) && !tip.leads_to(&manifest) => Err(Error::failed(format!(
                 "{} has another history than the other copies; make its last manifest readable, and repeat the command",
                 folder.url(copy.generation.prefix())
             ))),
@@ -185,7 +185,7 @@ fn only_tip<'a>(
                 Time::from(UnixMs::new(stored_ms.unwrap_or(0)))
             );
         }
-        return Err(Error::usage(message));
+        return Err(Error::failed(message));
     }
     Ok(tips.pop())
 }

@@ -46,7 +46,7 @@ pub(super) fn run(folder: &Folder<'_>, own: &[&Generation], own_end: Moment, cut
     for generation in &retained {
         let prefix = generation.needs();
         let key = objects.keys().find(|key| key.starts_with(&prefix));
-        let key = key.ok_or_else(|| Error::usage(format!("{}* is missing", folder.url(&prefix))))?;
+        let key = key.ok_or_else(|| Error::failed(format!("{}* is missing", folder.url(&prefix))))?;
         let list = folder.get_description(key)?;
         needed.extend(String::from_utf8_lossy(&list).lines().map(str::to_owned));
     }

@@ -161,5 +161,5 @@ fn failure(verb: &str, url: &str, error: &dyn std::error::Error) -> Error {
         true => "the object is archived, so ask the provider to make it readable",
         false => "check the bucket, and the endpoint and the credentials in the environment",
     };
-    Error::usage(format!("cannot {verb} {url}; {next} ({text})"))
+    Error::failed(format!("cannot {verb} {url}; {next} ({text})"))
 }

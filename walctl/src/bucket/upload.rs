@@ -94,7 +94,7 @@ impl Uploader {
 fn read_control(source: &Source) -> Result<Control> {
     let path = source.path().display();
     source.control().ok_or_else(|| {
-        Error::usage(format!(
+        Error::failed(format!(
             "{path} has no valid control file; run walctl verify on it"
         ))
     })
@@ -398,7 +398,7 @@ impl LocalFile {
     fn read(&self, offset: u64, bytes: u32) -> Result<Vec<u8>> {
         let mut contents = vec![0; bytes as usize];
         if read_exact_or_end(&self.file, offset, &mut contents).context(&self.path)? < contents.len() {
-            return Err(Error::usage(format!(
+            return Err(Error::failed(format!(
                 "{} is too short; run walctl verify",
                 self.path
             )));

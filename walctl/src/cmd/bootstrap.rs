@@ -111,7 +111,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 );
             }
             (Decision::FinishRestore, Some(source)) if first_log(source).is_some() => {
-                return Err(Error::usage(format!(
+                return Err(Error::failed(format!(
                     "{} has an unfinished restore; name its source again, and this command finishes it",
                     args.into.display()
                 )));

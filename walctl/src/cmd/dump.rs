@@ -125,7 +125,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 progress::finish();
                 out.sleep(FOLLOW_POLL);
                 if file_id(source.path()) != directory_id {
-                    return Err(Error::usage(
+                    return Err(Error::failed(
                         "the directory was moved or replaced; run the command again",
                     ));
                 }

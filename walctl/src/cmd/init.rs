@@ -97,7 +97,7 @@ fn prepare_replica(
 }
 
 fn refusal(args: &Args, problem: &str) -> Error {
-    Error::usage(format!("nothing was changed: {} {problem}", args.dir.display()))
+    Error::failed(format!("nothing was changed: {} {problem}", args.dir.display()))
 }
 
 /// Checks that the command only corrects the address of a replica that has no copy of `primary` yet.

@@ -14,7 +14,7 @@ use crate::terminal::output::note;
 pub(crate) fn dialer(args: &ConnectArgs) -> Result<Dialer> {
     Ok(Dialer::new(
         load_tls(args)?,
-        read_login(args).map_err(Error::usage)?,
+        read_login(args).map_err(Error::failed)?,
     ))
 }
 
@@ -32,7 +32,7 @@ fn load_tls(args: &ConnectArgs) -> Result<Option<Tls>> {
         ca: args.cacert.clone(),
     };
     let tls = args.tls.then(|| Tls::load(files, ClientAuth::Off)).transpose();
-    tls.map_err(|error| Error::usage(error.to_string()))
+    tls.map_err(|error| Error::failed(error.to_string()))
 }
 
 /// The login of a command that outlives its password and its certificate. New links use the present files.
@@ -51,7 +51,7 @@ impl WatchedLogin {
         let mut password = Watch::new("the password", args.password_file.clone());
         let tls = load_tls(args)?;
         let login = WatchedLogin {
-            dialer: Dialer::new(tls.clone(), read_login(args).map_err(Error::usage)?),
+            dialer: Dialer::new(tls.clone(), read_login(args).map_err(Error::failed)?),
             tls,
             has_failed: Arc::default(),
         };

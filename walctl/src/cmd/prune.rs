@@ -38,7 +38,7 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let dir = args.dir.display();
     if marker::exists(&args.dir)? {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{dir} is a backup, and has nothing to prune"
         )));
     }
@@ -46,7 +46,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let storage = &destination.storage;
     // Beside an unfinished or damaged log, the old files may be the better copy.
     if let Some(journal) = destination.journal()? {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{dir} is unfinished; repeat `{}`",
             journal.command
         )));

@@ -67,7 +67,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     if let Some(path) = &export_path
         && presence::exists(path)?
     {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{} already exists; choose a new file name",
             path.display()
         )));

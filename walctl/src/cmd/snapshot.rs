@@ -43,7 +43,7 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let file = SourceFile::at(&args.file)?;
     if HeaderPage::read(&file).is_ok_and(|page| page.first.is_ok()) {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{} is a segment; use walctl dump",
             args.file.display()
         )));

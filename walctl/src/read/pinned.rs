@@ -66,7 +66,7 @@ impl Pinned {
         match disk.open(dir, &name) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => {
-                return Err(Error::usage(
+                return Err(Error::failed(
                     "the source has more files than walctl may open; raise the hard limit of `ulimit -n`",
                 ));
             }

@@ -233,7 +233,7 @@ impl Source {
     /// Fails if the whole directory is being removed, which would look like damage.
     pub(crate) fn check_not_removed(&self) -> Result<()> {
         if self.had_control && self.lacks(Dir::Root, CONTROL_NAME) {
-            return Err(Error::usage(format!(
+            return Err(Error::failed(format!(
                 "{} was removed while walctl was reading it, so ignore any findings; retry. Stop a walctl fetch before you read its previous copy",
                 self.path.display()
             )));
@@ -320,7 +320,7 @@ impl Source {
     }
 
     pub(crate) fn no_log(&self) -> Error {
-        Error::usage(format!("{} contains no log; check the path", self.path.display()))
+        Error::failed(format!("{} contains no log; check the path", self.path.display()))
     }
 
     /// The valid segment headers, oldest first.

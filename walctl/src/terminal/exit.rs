@@ -56,7 +56,7 @@ pub(crate) enum Error {
 }
 
 impl Error {
-    pub(crate) fn usage(message: impl Into<String>) -> Error {
+    pub(crate) fn failed(message: impl Into<String>) -> Error {
         Error::Failed(Exit::Failed, message.into())
     }
 

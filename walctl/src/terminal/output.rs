@@ -34,7 +34,7 @@ pub(crate) fn write_note(message: fmt::Arguments<'_>) {
 /// Fails unless a person answers `question` with yes. A script has no terminal, and must pass `--yes`.
 pub(crate) fn confirm(question: &str) -> Result<()> {
     progress::finish();
-    idem_cli::confirm("walctl", question).map_err(|refusal| Error::usage(refusal.to_string()))
+    idem_cli::confirm("walctl", question).map_err(|refusal| Error::failed(refusal.to_string()))
 }
 
 /// Named fields in a fixed order. Null fields are omitted. The text form has one field per line.

@@ -45,12 +45,12 @@ impl Destination {
     /// Takes the lock that a server holds.
     pub(crate) fn lock(path: &Path) -> Result<Destination> {
         let lock = DirLock::exclusive(path, LOCK_WAIT).map_err(|error| match error {
-            LockError::Held => Error::usage(format!(
+            LockError::Held => Error::failed(format!(
                 "{} is in use by a server or another walctl; nothing was changed. \
                  Check the path, or stop the running server",
                 path.display()
             )),
-            LockError::Io(error) => Error::usage(format!("{}: {error}; check the path", path.display())),
+            LockError::Io(error) => Error::failed(format!("{}: {error}; check the path", path.display())),
         })?;
         let metadata = fs::metadata(path).context(path.display())?;
         let mut storage = lock.storage().context(path.display())?;
@@ -82,7 +82,7 @@ impl Destination {
         let free = self.storage.available_bytes_in(Dir::Root);
         let free = free.context("measuring the free space")?;
         if free < bytes {
-            return Err(Error::usage(format!(
+            return Err(Error::failed(format!(
                 "{}: {bytes} bytes are needed, but only {free} are free; add space, and repeat the command",
                 self.path.display()
             )));

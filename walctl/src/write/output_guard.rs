@@ -48,7 +48,7 @@ pub(crate) fn check_outside_data_directories(output: &Path) -> Result<PathBuf> {
 fn inside(output: &Path, dir: &Path) -> Error {
     let output = output.display();
     let dir = dir.display();
-    Error::usage(format!(
+    Error::failed(format!(
         "{output} is inside the data directory {dir}; choose a path outside it"
     ))
 }

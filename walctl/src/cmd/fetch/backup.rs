@@ -36,7 +36,7 @@ impl Backup {
     pub(super) fn open(path: &Path, copy: impl FnOnce() -> Result<()>) -> Result<Backup> {
         let dir = path.display();
         let refuse = |problem: &str| {
-            Err(Error::usage(format!(
+            Err(Error::failed(format!(
                 "{dir} {problem}; fetch into a new directory"
             )))
         };
@@ -212,7 +212,7 @@ fn check_unused(dir: &Path) -> Result<()> {
             .iter()
             .any(|known| name == *known)
         {
-            return Err(Error::usage(format!(
+            return Err(Error::failed(format!(
                 "{} contains {} and no log; fetch into a new directory",
                 dir.display(),
                 name.display()

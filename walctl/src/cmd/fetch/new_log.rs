@@ -126,7 +126,7 @@ pub(super) fn put_backup_aside(dir: &Path, log: &Hello) -> Result<PathBuf> {
     let _lock = DirLock::exclusive(dir, LOCK_WAIT).context(dir.display())?;
     // Each copy has its own node id.
     if Source::directory(dir)?.control().map(|control| control.node) != Some(log.node) {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "another process has replaced {}; run only one walctl fetch for it",
             dir.display()
         )));

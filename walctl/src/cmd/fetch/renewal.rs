@@ -163,7 +163,7 @@ impl Renewal {
             loop {
                 let link = nodes.find(&new.hello())?;
                 if let Some(reason) = link.needs_copy {
-                    return Err(Error::usage(format!("{reason}; raise wal-keep-bytes")));
+                    return Err(Error::failed(format!("{reason}; raise wal-keep-bytes")));
                 }
                 let until = old.end().max(link.receiver.primary().durable);
                 new.follow(link, until, |_| false)?;
@@ -173,13 +173,13 @@ impl Renewal {
             }
             let storage = DiskStorage::open(&self.new).context(self.new.display())?;
             if damage == Damage::Refuse && !marks::list(&storage).context(self.new.display())?.is_empty() {
-                return Err(Error::usage(
+                return Err(Error::failed(
                     "the primary has a damaged result file; follow \"A file is damaged\" in runbook.md",
                 ));
             }
             match compare(&old.hello(), &new.hello()) {
                 Relation::Prefix => Ok(new),
-                _ => Err(Error::usage("the new copy is missing records of the old one")),
+                _ => Err(Error::failed("the new copy is missing records of the old one")),
             }
         };
         let result = finish();
@@ -211,7 +211,7 @@ impl Renewal {
 /// Fails if `dir` is a mount point, which `flag` could not rename.
 pub(super) fn check_renamable(dir: &Path, flag: &str) -> Result<()> {
     match file_id(dir).zip(dir.parent().and_then(file_id)) {
-        Some(((device, _), (parent_device, _))) if device != parent_device => Err(Error::usage(format!(
+        Some(((device, _), (parent_device, _))) if device != parent_device => Err(Error::failed(format!(
             "{flag} renames {}, but it is a mount point; fetch into a directory inside it",
             dir.display()
         ))),
@@ -254,7 +254,7 @@ fn remove_backup(dir: &Path) -> Result<()> {
         return Ok(());
     }
     if !marker::exists(dir)? {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{} is not a backup, but --renew-after needs its name; move it away",
             dir.display()
         )));

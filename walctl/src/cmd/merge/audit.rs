@@ -80,7 +80,7 @@ impl Audit {
     /// Opens the unfinished list at `path`, or begins it.
     pub(super) fn open(path: PathBuf) -> Result<Audit> {
         let cannot = |error: io::Error| {
-            Error::usage(format!(
+            Error::failed(format!(
                 "cannot write the list {}: {error}; nothing was changed. Pass --list-dir",
                 path.display()
             ))
@@ -93,7 +93,7 @@ impl Audit {
             .open(&path)
             .map_err(cannot)?;
         if file.try_lock().is_err() {
-            return Err(Error::usage(format!(
+            return Err(Error::failed(format!(
                 "another merge of this source uses {}; wait for its end",
                 path.display()
             )));
@@ -197,7 +197,7 @@ impl Audit {
                 return Ok(valid_bytes);
             }
             let entry = serde_json::from_slice(&line).map_err(|error| {
-                Error::usage(format!(
+                Error::failed(format!(
                     "{} has a damaged line at byte {valid_bytes}: {error}; delete that line, and repeat the command",
                     self.path.display()
                 ))

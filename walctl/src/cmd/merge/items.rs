@@ -120,7 +120,7 @@ fn check_known(replay: &Replay, gaps: &[Gap]) -> Result<()> {
         replay.gaps.iter().any(|known| known.contains(&first))
     };
     match gaps.iter().find(|gap| !is_known(gap)) {
-        Some(gap) => Err(Error::usage(format!(
+        Some(gap) => Err(Error::failed(format!(
             "{}: {gap}, although an earlier read succeeded; check the disk, and run the command again",
             replay.source.path().display()
         ))),
@@ -207,7 +207,7 @@ fn read_segment(
     let path = source.describe(Dir::Wal, &name);
     let file = source.open(Dir::Wal, &name).context(&path)?;
     let has_changed = || {
-        Error::usage(format!(
+        Error::failed(format!(
             "{path} has changed between two reads; check the disk, and run the command again"
         ))
     };
@@ -293,7 +293,7 @@ fn read_file(
     }
 
     if let Some(fault) = faults.iter().find(|fault| matches!(fault, Fault::Transient(_))) {
-        return Err(Error::usage(fault.to_string()));
+        return Err(Error::failed(fault.to_string()));
     }
     if !unread_blocks.is_empty() {
         lost.push(unknown_keys);

@@ -83,7 +83,7 @@ impl<'a> LeftOut<'a> {
                 count - 1
             ),
         };
-        self.selection.undelete_since.is_none().then(|| Error::usage(format!(
+        self.selection.undelete_since.is_none().then(|| Error::failed(format!(
             "the source has {found}, with the lsn {lsn}; nothing was changed. Add --undelete-since {first} to bring \
              back the flushed records, or --no-undelete to leave them out"
         )))

@@ -354,7 +354,7 @@ pub(super) fn each_batch(
             read_batches(offers, |batch| {
                 sender
                     .send(batch)
-                    .map_err(|_| Error::usage("the merge has ended"))
+                    .map_err(|_| Error::failed("the merge has ended"))
             })
         });
         // An error drops the receiver, which ends the reader.
@@ -374,7 +374,7 @@ pub(super) fn each_batch_while(
     let read = read_batches(offers, |batch| {
         has_stopped = !visit(batch)?;
         match has_stopped {
-            true => Err(Error::usage("the visitor has stopped")),
+            true => Err(Error::failed("the visitor has stopped")),
             false => Ok(()),
         }
     });

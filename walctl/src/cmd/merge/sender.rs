@@ -123,7 +123,7 @@ impl<'a> Sender<'a> {
                     return Ok(Some(request));
                 }
             }
-            _ => return Err(Error::usage(format!("unexpected reply to IDEMMERGE: {reply:?}"))),
+            _ => return Err(Error::failed(format!("unexpected reply to IDEMMERGE: {reply:?}"))),
         }
         Ok(None)
     }

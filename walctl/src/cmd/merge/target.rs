@@ -56,7 +56,7 @@ impl Target {
             noted: BTreeSet::new(),
         };
         if let Err(Failure::Down(text)) = target.search() {
-            return Err(Error::usage(format!("{text}; nothing was changed. Check --to")));
+            return Err(Error::failed(format!("{text}; nothing was changed. Check --to")));
         }
         target.retry(Target::search_if_due)?;
         Ok(target)
@@ -212,7 +212,7 @@ impl Target {
                     self.noted.clear();
                     return Ok(value);
                 }
-                Err(Failure::Rejected(text)) => return Err(Error::usage(text)),
+                Err(Failure::Rejected(text)) => return Err(Error::failed(text)),
                 Err(Failure::Full(text)) => {
                     self.unavailable_since = None;
                     (format!("waiting for space or memory on {text}"), RETRY_FULL_AFTER)
@@ -221,7 +221,7 @@ impl Target {
                     if self.unavailable_since.get_or_insert_with(Instant::now).elapsed()
                         >= UNAVAILABLE_FOR_MAX
                     {
-                        return Err(Error::usage(format!(
+                        return Err(Error::failed(format!(
                             "{text}; no primary has answered for {UNAVAILABLE_FOR_MAX:?}. Check `idemctl status`, and run the command again"
                         )));
                     }

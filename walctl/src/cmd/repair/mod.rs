@@ -69,7 +69,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let lacks_only_proof = !args.new_cluster && truncated_end::can_accept(args, &site, &report)?;
     let is_behind = (report.verdict.starts() || lacks_only_proof) && old_copy::is_behind(&report, logs)?;
     if is_behind && logs.iter().any(old_copy::is_replica) {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{} is an old copy or has lost its end, because its replica has later records. \
              Leave this server stopped, and run `idemctl status` with the replica's address",
             args.dir.display()
@@ -92,7 +92,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         obstacles.iter().for_each(|obstacle| note!("{obstacle}"));
     }
     if has_other_nodes(&report, &args.dir) && !args.new_cluster {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{} cannot be repaired without loss, and other nodes have its data. `idemctl status` with their addresses says \
              how to start this node empty. Only if all other nodes are lost for good, add --new-cluster",
             args.dir.display()
@@ -105,12 +105,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 fn check_kind(args: &Args) -> Result<()> {
     let dir = args.dir.display();
     if marker::exists(&args.dir)? {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{dir} is a backup; walctl restore makes a data directory from it, and walctl fetch a new backup"
         )));
     }
     if crate::read::presence::exists(&args.dir.join(NEXT_NAME).join(CONTROL_NAME))? {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{dir} has a complete copy in next/; start the server once, so that it installs the copy"
         )));
     }

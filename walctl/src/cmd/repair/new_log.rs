@@ -29,7 +29,7 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
     };
     let mut prepared = prepare(&request, own, damaged.iter().map(|file| file.id).collect())?;
     if prepared.state.history.is_empty() && prepared.state.lsn.get() == 0 {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{} has no records, so it may be that of a witness; use the directory of a data node, or walctl restore",
             args.dir.display()
         )));

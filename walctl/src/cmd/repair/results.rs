@@ -76,7 +76,7 @@ fn without_keys(own: &Source, files: &[ListedFile]) -> Result<BTreeSet<ListedFil
         // Each index stores its own hash key.
         for (file, fault) in inspect(own, files, Params::new([0; 16])).unknown {
             if fault.is_transient() {
-                return Err(Error::usage(fault.to_string()));
+                return Err(Error::failed(fault.to_string()));
             }
             found.insert(file);
         }
@@ -108,7 +108,7 @@ fn replace(site: &mut Site, backups: &[Source], file: &ListedFile) -> Result<boo
                     return Ok(());
                 }
                 let path = source.path().display();
-                Err(Error::usage(format!("{path} has changed between two reads")))
+                Err(Error::failed(format!("{path} has changed between two reads")))
             })?;
             return Ok(true);
         }

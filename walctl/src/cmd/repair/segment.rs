@@ -170,7 +170,7 @@ impl Segment<'_> {
         site.replace(Dir::Wal, &segment_name(self.first), |new| {
             new.write_all(&header.encode_page()).context(WRITING)?;
             let written = self.write_frames(self.backups, end, salt, new)?;
-            written.map(drop).map_err(Error::usage)
+            written.map(drop).map_err(Error::failed)
         })?;
         let is_short = !is_proven && reached < self.control.committed;
         Ok(if is_short { Err(unknown_end) } else { Ok(()) })

@@ -37,7 +37,7 @@ impl Site {
         let dir = args.dir.display();
         match destination.journal()? {
             Some(journal) if journal.step == Step::Restoring || args.dry_run => {
-                return Err(Error::usage(format!(
+                return Err(Error::failed(format!(
                     "{dir} is unfinished; repeat `{}`",
                     journal.command
                 )));

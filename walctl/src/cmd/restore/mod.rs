@@ -261,7 +261,7 @@ fn has_unused_log(destination: &Destination) -> bool {
 }
 
 fn refusal(path: &Path, problem: &str) -> Error {
-    Error::usage(format!("cannot restore into {}: {problem}", path.display()))
+    Error::failed(format!("cannot restore into {}: {problem}", path.display()))
 }
 
 fn next_steps(dir: &Path, prepared: &Prepared) -> String {

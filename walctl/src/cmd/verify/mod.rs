@@ -66,7 +66,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     if args.dir.is_file() {
-        return Err(Error::usage(format!(
+        return Err(Error::failed(format!(
             "{} is a file, and a verdict needs the whole directory; for one file, use walctl dump or walctl snapshot",
             args.dir.display()
         )));

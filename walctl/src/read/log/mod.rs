@@ -98,7 +98,7 @@ impl Log {
     pub(crate) fn refresh(&mut self) -> Result<()> {
         if self.reader.refresh().context("reading the log")? == Refresh::Changed {
             let lsn = self.lsn();
-            return Err(Error::usage(format!(
+            return Err(Error::failed(format!(
                 "the log was truncated or replaced before lsn {lsn}; run the command again"
             )));
         }

@@ -39,7 +39,7 @@ pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Res
     }
     match (source.segments()?.first().copied(), earliest) {
         (Some(Lsn::ZERO), _) => Ok(State::new(source)),
-        (_, Some((lsn, time))) if !any_invalid && !report.row.refuses() => Err(Error::usage(format!(
+        (_, Some((lsn, time))) if !any_invalid && !report.row.refuses() => Err(Error::failed(format!(
             "{target} is before the earliest available state, lsn {lsn} ({time}); use a backup to go further back"
         ))),
         (first, _) => Err(no_base(first)),

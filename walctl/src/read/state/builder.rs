@@ -139,7 +139,7 @@ impl Builder<'_> {
             }
             _ => return Ok(!included || unsynced),
         };
-        Err(Error::usage(format!("{target} {problem}")))
+        Err(Error::failed(format!("{target} {problem}")))
     }
 
     fn gap(&mut self, gap: Gap) -> Result<()> {
@@ -217,7 +217,7 @@ impl Builder<'_> {
             Target::Time(time) if time.get() <= now_ms() => {
                 note!("{end}, before {target}; using the end of the log")
             }
-            _ => return Err(Error::usage(format!("{target} is outside the log; {end}"))),
+            _ => return Err(Error::failed(format!("{target} is outside the log; {end}"))),
         }
         // A full disk removes a dead file early, and a point before its death needs it.
         let missing = Vec::from_iter(

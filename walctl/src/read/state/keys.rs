@@ -182,7 +182,7 @@ impl State {
         if is_same {
             return Ok(());
         }
-        Err(Error::usage(
+        Err(Error::failed(
             "the source has changed between two reads; check the disk and retry",
         ))
     }
@@ -226,7 +226,7 @@ impl State {
             }
         }
         if let Some(fault) = faults.iter().find(|fault| matches!(fault, Fault::Transient(_))) {
-            return Err(Error::usage(fault.to_string()));
+            return Err(Error::failed(fault.to_string()));
         }
         lost_files.extend((readable_blocks < listed.blocks).then_some(listed));
         Ok(())

@@ -35,7 +35,7 @@ impl State {
                 });
                 match scanned {
                     Ok(()) => {}
-                    Err(fault) if fault.is_transient() => return Err(Error::usage(fault.to_string())),
+                    Err(fault) if fault.is_transient() => return Err(Error::failed(fault.to_string())),
                     Err(_) => unreadable.push(listed),
                 }
             }

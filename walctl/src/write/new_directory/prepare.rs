@@ -66,7 +66,7 @@ pub(crate) fn prepare(
     let Built { mut state, loss, .. } = built;
     if let Some(old) = state.keyspace.ownership() {
         if request.same_deployment {
-            return Err(Error::usage(
+            return Err(Error::failed(
                 "--same-deployment: a restored shard needs a new id, because its slots may have moved",
             ));
         }
@@ -144,7 +144,7 @@ fn origin(source: &Source, state: &State, highest_epoch: u64, same_deployment: b
     let known = source.identity().map(|(cluster, _)| cluster).or(state.cluster);
     let mut ancestors = source.control().map_or(Vec::new(), |control| control.ancestors);
     let cluster = if same_deployment {
-        known.ok_or_else(|| Error::usage("--same-deployment: no readable file contains the cluster id"))?
+        known.ok_or_else(|| Error::failed("--same-deployment: no readable file contains the cluster id"))?
     } else {
         ancestors = Vec::from_iter(known.into_iter().chain(ancestors).take(ANCESTORS_MAX));
         ClusterId(random()?)
