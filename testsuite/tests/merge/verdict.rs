@@ -276,6 +276,36 @@ fn a_backup_that_has_followed_the_new_primary_does_not_hide_the_time_of_the_loss
 }
 
 #[test]
+fn a_start_does_not_make_an_old_copy_look_recent() {
+    let mut old = Node::primary(options());
+    fill(&old, 0..10);
+    let paid_ms = walctl::dump(&old.data, &["--key", "op:9"]).last()["time_ms"].clone();
+    let servers = restored(&old.data);
+    old.save();
+    old.kill_and_start();
+    assert_eq!(merge(&old.data, &servers, "").last()["lost_log_end_ms"], paid_ms);
+    old.stop();
+    assert_eq!(
+        merge(&old.data, &servers, "").last()["last_operation_ms"],
+        paid_ms
+    );
+}
+
+#[test]
+fn a_flush_that_the_lost_primary_has_undone_needs_no_flag() {
+    let old = Node::primary(options());
+    fill(&old, 0..5);
+    let servers = restored(&old.data);
+    fill(&old, 5..10);
+    let since = undelete_from_now(&old);
+    old.ask("FLUSHALL");
+    assert_stored(&merge(&old.data, &old, &since), 0, 10, 0);
+    old.stop();
+    assert_stored(&merge(&old.data, &servers, ""), 0, 5, 0);
+    assert_replays(&servers, 0..10);
+}
+
+#[test]
 fn a_restored_copy_of_a_backup_does_not_pass_for_the_primary_of_a_wrong_volume() {
     let (lost, servers) = (Node::primary(options()), Node::primary(options()));
     fill(&lost, 0..10);

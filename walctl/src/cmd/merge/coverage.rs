@@ -11,7 +11,7 @@
 //! | a deletion | a copy of the present log that includes the command |
 //!
 //! Only a primary's directory is sure to have its last records, and only once that primary has stopped. Even then, a slightly
-//! older copy of it looks the same, so the verdict prints the time of the source's last record.
+//! older copy of it looks the same, so the verdict prints the time of the source's last operation.
 //!
 //! **A recovery that belongs to another incident.** The operator may be undoing a later deletion, or merging a wrong volume or
 //! another shard. The servers know their last recovery, but not whether a merge has covered it, so it still gives 12. That ends only
@@ -101,7 +101,7 @@ pub(super) fn lost_log_end(sources: &[Preview<'_>], primaries: &Primaries) -> Op
     let ends = sources
         .iter()
         .filter(ends_in_lost_log)
-        .map(|source| source.offers.end().time);
+        .filter_map(|source| source.offers.last_operation());
     let survived = || {
         let mut own = primaries
             .answering

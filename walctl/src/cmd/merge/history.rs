@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use idem_protocol::{ClusterId, Lsn, NodeId};
+use idem_protocol::wal::Record;
+use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
 use idem_wal::recovery::Verdict;
 
 use crate::read::generations;
-use crate::read::log::{Cause, Gap, Log};
+use crate::read::log::{Cause, Entry, Gap, Log};
 use crate::read::source::Source;
 use crate::read::verdict;
 use crate::terminal::exit::{Error, Exit, Result, retry_if_overtaken};
@@ -58,6 +59,30 @@ impl History {
         })
     }
 
+    /// The time of the last BEGIN, COMPLETE or ABORT in the newest generation's log.
+    ///
+    /// A start writes records too, so the very last one would make an old copy look recent once a server has run on it.
+    pub(super) fn last_operation(&self) -> Result<Option<UnixMs>> {
+        let Generation { source, end, .. } = self.newest();
+        let mut end = *end;
+        for segment in source.segments()?.into_iter().rev() {
+            let mut log = Log::open(source, segment..end)?.salvage(true);
+            let mut last = None;
+            while let Some(next) = log.next_record()? {
+                last = next
+                    .ok()
+                    .filter(is_operation)
+                    .map(|entry| entry.raw.time)
+                    .or(last);
+            }
+            if last.is_some() {
+                return Ok(last);
+            }
+            end = segment;
+        }
+        Ok(None)
+    }
+
     pub(super) fn newest(&self) -> &Generation {
         &self.generations[0]
     }
@@ -95,6 +120,13 @@ impl Generation {
             lost_tail,
         })
     }
+}
+
+/// A merge and a compaction log the records of earlier operations again. The second does so behind a tombstone.
+fn is_operation(entry: &Entry<'_>) -> bool {
+    let has = |is_kind: fn(Record<'_>) -> bool| entry.parts().any(|part| is_kind(part.record));
+    has(|record| matches!(record, Record::IdempotencyPut { is_merged: false, .. }))
+        && !has(|record| matches!(record, Record::Tombstone { .. }))
 }
 
 /// Whether invalid bytes at the end of the log are a write that is running, or that a crash has torn. No client was told of it.

@@ -70,6 +70,16 @@ impl<'a> LeftOut<'a> {
         !self.flushes.is_empty()
     }
 
+    /// Whether the source's own records may include the flushed ones again. Only the servers can show that, after this merge.
+    pub(super) fn has_merge_after_flush(&self) -> bool {
+        let last_merged = self
+            .replays
+            .iter()
+            .filter_map(|replay| removals(replay).last_merged)
+            .max();
+        last_merged > self.flushes.last().map(|(lsn, _)| *lsn)
+    }
+
     /// The error for a merge without a flag. After a flush, the source's last records are only the few since then.
     ///
     /// An undelete must begin at the first flush. A restore must end at the last one, or it would lose the records between them.
@@ -103,7 +113,7 @@ impl<'a> LeftOut<'a> {
         let mut omissions = Vec::new();
         if self.is_flush_missing(target, list)? {
             omissions.push(self.omission(
-                "a flush has removed records that the servers lack",
+                "a flush has removed records that are not known to be back",
                 self.flushes[0].1,
             ));
         }
@@ -139,7 +149,7 @@ impl<'a> LeftOut<'a> {
             Reason::DeletionLeftOut,
             format!("{what}, first at {}", Time::from(first)),
             format!(
-                "Repeat the command with --undelete-since {since}{without_prefix}. If those deletions were intended, add --no-undelete instead."
+                "Repeat the command with --undelete-since {since}{without_prefix}. If those deletions were intended or are undone, add --no-undelete instead."
             ),
         )
     }

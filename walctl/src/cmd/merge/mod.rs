@@ -247,6 +247,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         overwritten,
         omissions,
         source_end: sources[0].offers.end().time,
+        last_operation: sources[0].offers.last_operation(),
         lost_log_end: coverage::lost_log_end(&sources, &primaries),
         is_own_log: sources
             .iter()

@@ -72,6 +72,7 @@ pub(super) struct Offers<'a> {
     cluster: ClusterId,
     node: NodeId,
     start: Lsn,
+    last_operation: Option<UnixMs>,
     clock_offset_ms: Option<i64>,
     /// The time that the source's clock would show now.
     now: UnixMs,
@@ -145,6 +146,7 @@ impl<'a> Offers<'a> {
             cluster: history.cluster,
             node: history.node,
             start: history.start,
+            last_operation: history.last_operation()?,
             clock_offset_ms,
         })
     }
@@ -173,6 +175,11 @@ impl<'a> Offers<'a> {
             lsn: self.last.state.lsn,
             time: self.last.state.time,
         }
+    }
+
+    /// See [`History::last_operation`].
+    pub(super) fn last_operation(&self) -> Option<UnixMs> {
+        self.last_operation
     }
 
     /// Whether the source has the record at `lsn` of its log.

@@ -33,6 +33,8 @@ pub(super) struct Removals {
     flushes: Vec<Flush>,
     /// The lsn and the time of each record with a flush that has removed operations.
     pub(super) lossy_flushes: Vec<(Lsn, UnixMs)>,
+    /// The position of the last record that a merge has stored.
+    pub(super) last_merged: Option<Lsn>,
     pub(super) pending: BTreeMap<AttemptName, RemovedPending>,
 }
 
@@ -92,6 +94,7 @@ impl Removals {
             heirs: BTreeMap::new(),
             flushes: Vec::new(),
             lossy_flushes: Vec::new(),
+            last_merged: None,
             pending: BTreeMap::new(),
         }
     }
@@ -140,6 +143,9 @@ impl Removals {
     /// Notes what `part` is about to remove from `state`.
     pub(super) fn note(&mut self, state: &State, part: &Part<'_>, position: Lsn) {
         let hidden = self.last_hidden.take();
+        if matches!(part.record, Record::IdempotencyPut { is_merged: true, .. }) {
+            self.last_merged = Some(position);
+        }
 
         if part.key().is_some_and(|key| !key.starts_with(&self.prefix)) {
             return;

@@ -31,6 +31,8 @@ pub(super) struct Report {
     pub(super) omissions: Vec<Omission>,
     /// The time of the newest source's last record.
     pub(super) source_end: UnixMs,
+    /// The time of its last BEGIN, COMPLETE or ABORT.
+    pub(super) last_operation: Option<UnixMs>,
     /// See [`lost_log_end`](super::coverage::lost_log_end).
     pub(super) lost_log_end: Option<UnixMs>,
     /// The sources are the servers' own log, which shows only deletions.
@@ -65,6 +67,7 @@ impl Report {
         let conclusion = object! {
             verdict: if self.omissions.is_empty() { "complete" } else { "incomplete" },
             source_end_ms: self.source_end.get(),
+            last_operation_ms: self.last_operation.map(UnixMs::get),
             lost_log_end_ms: self.lost_log_end.filter(|_| !self.omissions.is_empty()).map(UnixMs::get),
             reasons: self.omissions,
             next: next,
@@ -95,8 +98,13 @@ impl Report {
                     .to_owned()
             }
             (true, _) => format!(
-                "No record is missing. The source's last record is from {}.",
-                Time::from(self.source_end)
+                "No record is missing. The source's last record is from {}, and its last operation {}.",
+                Time::from(self.source_end),
+                self.last_operation
+                    .map_or("is not in its log".to_owned(), |time| format!(
+                        "from {}",
+                        Time::from(time)
+                    ))
             ),
             (false, Some(end)) => format!(
                 "Records can still be missing. walctl has seen the lost log only up to {}.",

@@ -85,9 +85,12 @@ impl<'a> Opened<'a> {
         self.left_out.flush_refusal()
     }
 
-    /// Fails with [`Opened::flush_refusal`], unless walctl can see that the servers have the flushed keys again.
+    /// Fails with [`Opened::flush_refusal`], unless the source or the servers may have the flushed keys again.
     pub(super) fn refuse_missing_flush(&self, target: &mut Target) -> Result<()> {
-        match self.flush_refusal() {
+        match self
+            .flush_refusal()
+            .filter(|_| !self.left_out.has_merge_after_flush())
+        {
             Some(refusal)
                 if self
                     .left_out
