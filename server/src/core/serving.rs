@@ -118,6 +118,11 @@ impl Serving<'_> {
                 self.progress(self.node.written(), synced.max(self.node.synced()));
             }
             WalEvent::WriteFailed { reason } => {
+                // The storage rejects all writes after a failed sync on any thread. That thread is about to end the
+                // process, and no client may get a reply meanwhile.
+                if reason.contains("an earlier sync failed: ") {
+                    crate::os::exit::end_at_once(&reason);
+                }
                 tracing::error!(
                     "the log cannot be written: {reason}; retrying, and writes get MISCONF meanwhile"
                 );
