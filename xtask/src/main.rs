@@ -35,7 +35,7 @@ use failure::Failure;
 const EXAMPLES: &str = "\
 Examples:
   cargo xtask demo
-  cargo xtask bench --only latency,failover
+  cargo xtask bench --only commands,latency --out results
   cargo xtask package --only deb,python
   cargo xtask docs
   cargo xtask tidy

@@ -6,18 +6,24 @@ use std::process::Command;
 
 use idem_harness::process::program::try_run;
 
-use crate::memory;
+use crate::usage;
 
-const INSTALL: &str = "on Debian and Ubuntu: apt-get install redis-server postgresql";
+/// The first version with `SET … IFEQ`.
+const REDIS_VERSION_MIN: (u32, u32) = (8, 4);
+
+const INSTALL: &str = "the benchmark needs Redis 8.4 or newer and PostgreSQL 15 or newer. \
+    `micromamba create --prefix DIR --channel conda-forge redis-server postgresql` installs both; then put DIR/bin first in PATH";
 
 /// A table for the report. The error names a missing program, before the run spends minutes on the others.
-pub(crate) fn describe(command: &str, idemd: &Path, root: &Path, has_rivals: bool) -> Result<String, String> {
+pub(crate) fn describe(idemd: &Path, root: &Path, has_rivals: bool) -> Result<String, String> {
     let mut rows = vec![
-        ("command", format!("`{command}`")),
         ("commit", commit()),
         ("date", jiff::Timestamp::now().strftime("%F %R UTC").to_string()),
         ("processor", processor()),
-        ("memory", format!("{:.1} GB", memory::total_bytes() as f64 / 1e9)),
+        (
+            "memory",
+            format!("{:.1} GB", usage::machine_memory_bytes() as f64 / 1e9),
+        ),
         (
             "kernel",
             format!("Linux {}", read("/proc/sys/kernel/osrelease").trim()),
@@ -26,13 +32,23 @@ pub(crate) fn describe(command: &str, idemd: &Path, root: &Path, has_rivals: boo
         ("idemd", output(Command::new(idemd).arg("--version"))?),
     ];
     if has_rivals {
-        for (name, program) in [("Redis", "redis-server"), ("PostgreSQL", "pg_config")] {
-            let version = output(Command::new(program).arg("--version"));
-            rows.push((name, version.map_err(|reason| format!("{reason}; {INSTALL}"))?));
+        let version_of = |program| {
+            output(Command::new(program).arg("--version")).map_err(|reason| format!("{reason}; {INSTALL}"))
+        };
+        let redis = version_of("redis-server")?;
+        if redis_version(&redis).is_none_or(|version| version < REDIS_VERSION_MIN) {
+            return Err(format!("redis-server is too old ({redis}); {INSTALL}"));
         }
+        rows.extend([("Redis", redis), ("PostgreSQL", version_of("pg_config")?)]);
     }
     let rows = rows.iter().map(|(name, value)| format!("| {name} | {value} |\n"));
     Ok(format!("| | |\n|---|---|\n{}", String::from_iter(rows)))
+}
+
+/// The major and minor version in a line such as `Redis server v=8.4.0 sha=…`.
+fn redis_version(line: &str) -> Option<(u32, u32)> {
+    let mut numbers = line.split_once(" v=")?.1.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 /// The commit of this source tree, marked when the tree has uncommitted changes.

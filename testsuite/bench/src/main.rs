@@ -1,18 +1,19 @@
-//! The benchmark: runs one workload on idemd, Redis and PostgreSQL, while all of them sync before each reply.
+//! The benchmark: runs the same loads on idemd, Redis and PostgreSQL, while all of them sync before each reply.
 //!
-//! `cargo xtask bench` builds and runs it. The Markdown report goes to stdout, and progress to stderr.
-//! Its parts are [`sustained`], [`latency`] and [`failover`].
+//! `cargo xtask bench` builds and runs it. Each of its [`parts`] prints a report in Markdown, and progress goes to stderr.
 //!
 //! # Vocabulary
 //!
-//! * **operation**: a BEGIN and its COMPLETE ([`operation`]).
+//! * **operation**: a BEGIN and its COMPLETE ([`operation`]). In the part `commands`, it is a single command.
 //! * **set-up**: a system with a number of synchronous replicas ([`systems`]).
 //! * **deployment**: the running servers of a set-up.
-//! * **generator**: the closed loop that sends requests and checks replies ([`load`]).
+//! * **generator**: the loop that sends requests and checks replies ([`load`]).
+//! * **run**: one load on one deployment, divided into **windows** of time ([`run`]).
+//! * **round**: one measurement of each set-up of a part, each on new servers ([`report`]).
 //!
 //! # Invariants
 //!
-//! * All systems get the same generator, data and file system, and the whole machine.
+//! * All systems get the same generator, data, file system and cores.
 //! * A wrong reply panics, as does any other failure. That ends one measurement, and the report names it.
 //! * The servers are stopped and their directories removed, also after a failure.
 //!
@@ -21,51 +22,50 @@
 //! Targets. Timed runs are too noisy for them, so `idem-costs` guards against regressions.
 
 mod disk;
-mod failover;
-mod latency;
 mod load;
 mod machine;
 mod markdown;
-mod memory;
 mod operation;
+mod parts;
 mod plan;
-mod plot;
 mod report;
+mod run;
 mod statistics;
-mod sustained;
 mod systems;
+mod usage;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 use idem_harness::testdir::{TestDir, expect_failure};
 
-use crate::plan::Plan;
+use crate::parts::{commands, failover, latency, steady, store};
+use crate::plan::{FULL_SECONDS, Plan};
 use crate::report::Report;
+use crate::systems::Setup;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask bench --out report.md                 all parts, in about 45 minutes
-  cargo xtask bench --only sustained --seconds 30   a first impression
-  cargo xtask bench --only latency,failover";
+  cargo xtask bench --out results                 all parts, in about two hours
+  cargo xtask bench --only single --seconds 12    a first impression, in three minutes
+  cargo xtask bench --only commands,failover";
 
-/// Measures idemd beside Redis and PostgreSQL, and prints a report in Markdown.
+/// Measures idemd beside Redis 8.4 or newer and PostgreSQL, and prints a report in Markdown.
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench", after_help = EXAMPLES)]
 struct Flags {
-    /// Duration of the sustained load on each of the seven set-ups.
-    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u64).range(10..))]
-    seconds: u64,
+    /// Duration of each run of `single` and `replicated`. Retentions, windows, and the sizes of other parts scale with it.
+    #[arg(long, default_value_t = FULL_SECONDS, value_parser = clap::value_parser!(u32).range(6..))]
+    seconds: u32,
     /// Run only these parts, separated by commas.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     only: Vec<Part>,
     /// Run briefly and with small files, only to check that the benchmark works.
     #[arg(long, conflicts_with = "seconds")]
     quick: bool,
-    /// Also write the report to this file after each measurement. The plot gets the same name with the extension svg.
-    #[arg(long, value_name = "FILE")]
+    /// After each measurement, write the report to PART.md and the raw results to PART.csv in this directory.
+    #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Parent of the data directories, on the file system to measure [default: next to this program].
     #[arg(long, value_name = "DIR")]
@@ -77,30 +77,49 @@ struct Flags {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// The rate of 50 connections over time, with memory, disk and replays.
-    Sustained,
-    /// The latency of one caller, beside two bare syncs.
+    /// Each command by itself on one core, beside Redis (4 minutes).
+    Commands,
+    /// The highest steady rate of single nodes and of two shards (25 minutes).
+    Single,
+    /// The highest steady rate with one and with two replicas (40 minutes).
+    Replicated,
+    /// The latency at 1,000 operations per second, also with slow syncs and with TLS (25 minutes).
     Latency,
-    /// The pause of writes when a cluster loses a node.
+    /// The memory and disk for a million results, and their replay from disk (15 minutes).
+    Store,
+    /// The pause of writes when a cluster loses a node (10 minutes).
     Failover,
 }
 
-impl Flags {
-    fn selects(&self, part: Part) -> bool {
-        self.only.is_empty() || self.only.contains(&part)
+impl Part {
+    fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
     }
 
-    /// The command without this machine's paths.
-    fn command(&self) -> String {
-        let mut command = "cargo xtask bench".to_owned();
+    fn run(self, plan: &Plan, report: &mut Report) {
+        match self {
+            Part::Commands => commands::run(plan, report),
+            Part::Single => steady::run(
+                plan,
+                report,
+                &[Setup::SINGLE.as_slice(), &[Setup::TWO_SHARDS]].concat(),
+            ),
+            Part::Replicated => steady::run(plan, report, &Setup::REPLICATED),
+            Part::Latency => latency::run(plan, report),
+            Part::Store => store::run(plan, report),
+            Part::Failover => failover::run(plan, report),
+        }
+    }
+}
+
+impl Flags {
+    /// The command that repeats one part, without this machine's paths.
+    fn command(&self, part: Part) -> String {
+        let mut command = format!("cargo xtask bench --only {}", part.name());
         if self.quick {
             command += " --quick";
-        } else if self.selects(Part::Sustained) {
+        } else if self.seconds != FULL_SECONDS {
             command += &format!(" --seconds {}", self.seconds);
-        }
-        if !self.only.is_empty() {
-            let names = self.only.iter().map(|part| format!("{part:?}").to_lowercase());
-            command += &format!(" --only {}", Vec::from_iter(names).join(","));
         }
         command
     }
@@ -118,32 +137,44 @@ fn main() -> ExitCode {
     let plan = if flags.quick {
         Plan::quick(&idemd, root.path())
     } else {
-        Plan::full(&idemd, root.path(), Duration::from_secs(flags.seconds))
+        Plan::full(&idemd, root.path(), flags.seconds)
     };
 
-    let has_rivals = flags.selects(Part::Sustained) || flags.selects(Part::Latency);
-    let description = match machine::describe(&flags.command(), &idemd, root.path(), has_rivals) {
-        Ok(description) => description,
+    let parts = if flags.only.is_empty() {
+        Part::value_variants()
+    } else {
+        &flags.only
+    };
+    let has_rivals = parts.iter().any(|part| *part != Part::Failover);
+    // The description is taken once, because the files of an earlier part would mark the commit as changed.
+    let machine = match machine::describe(&idemd, root.path(), has_rivals) {
+        Ok(machine) => machine,
         Err(reason) => {
             eprintln!("bench: {reason}");
             return ExitCode::FAILURE;
         }
     };
-    let mut report = Report::new(flags.out.clone());
-    report.set_section("The run", description);
-    if flags.selects(Part::Sustained) {
-        sustained::run(&plan, &mut report);
+    if let Some(out) = &flags.out
+        && let Err(error) = std::fs::create_dir_all(out)
+    {
+        eprintln!("bench: cannot create the directory {}: {error}", out.display());
+        return ExitCode::FAILURE;
     }
-    if flags.selects(Part::Latency) {
-        latency::run(&plan, &mut report);
+
+    let mut exit_code = ExitCode::SUCCESS;
+    for part in parts {
+        let heading = format!(
+            "# The part `{}`\n\nThe command was `{}`. Each figure is the median of the rounds, followed by the lowest and \
+             the highest value.\n\n{machine}",
+            part.name(),
+            flags.command(*part)
+        );
+        let mut report = Report::new(flags.out.as_ref().map(|out| out.join(part.name())), heading);
+        part.run(&plan, &mut report);
+        println!("{}", report.text());
+        if report.has_failures() {
+            exit_code = ExitCode::FAILURE;
+        }
     }
-    if flags.selects(Part::Failover) {
-        failover::run(&plan, &mut report);
-    }
-    print!("{}", report.text());
-    if report.has_failures() {
-        ExitCode::FAILURE
-    } else {
-        ExitCode::SUCCESS
-    }
+    exit_code
 }

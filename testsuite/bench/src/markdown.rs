@@ -1,5 +1,7 @@
 //! Tables and numbers as the documentation writes them.
 
+use crate::statistics::{median, percentile};
+
 /// A table whose first column has names, and whose other columns have numbers.
 pub(crate) fn table<const N: usize>(
     header: [&str; N],
@@ -21,14 +23,41 @@ pub(crate) fn whole(number: f64) -> String {
     digits
 }
 
-/// A size in units of 1,000,000 bytes.
-pub(crate) fn megabytes(bytes: u64) -> String {
-    whole(bytes as f64 / 1e6)
+/// A number with at least three significant digits, unless it is below 1.
+pub(crate) fn rounded(number: f64) -> String {
+    match number {
+        ..10.0 => format!("{number:.2}"),
+        ..100.0 => format!("{number:.1}"),
+        _ => whole(number),
+    }
+}
+
+/// The median of one figure over the rounds, with its lowest and highest value.
+pub(crate) fn spread<T>(rounds: &[T], figure: impl Fn(&T) -> f64) -> String {
+    if rounds.is_empty() {
+        return "not measured".to_owned();
+    }
+    let values = Vec::from_iter(rounds.iter().map(figure));
+    let [middle, lowest, highest] = [
+        median(&values),
+        percentile(&values, 0.0),
+        percentile(&values, 100.0),
+    ]
+    .map(rounded);
+    format!("{middle} ({lowest}–{highest})")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::whole;
+    use super::{spread, whole};
+
+    #[test]
+    fn a_spread_has_the_median_and_both_extremes() {
+        assert_eq!(
+            spread(&[1234.4, 0.961, 25.0], |value| *value),
+            "25.0 (0.96–1,234)"
+        );
+    }
 
     #[test]
     fn thousands_are_separated() {

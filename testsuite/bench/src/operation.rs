@@ -1,59 +1,77 @@
 //! The data of an operation. It follows from the operation's number, so a replay can be checked without a copy.
 
-use idem_harness::rng::Rng;
+use std::time::Duration;
 
-/// One day, so that no record expires during a run.
-pub(crate) const TTL_MS: &[u8] = b"86400000";
+use idem_harness::rng::Rng;
 
 /// A duplicate is another attempt, so it has another owner.
 pub(crate) const DUPLICATE_OWNER: &[u8; 32] = b"00000000000000000000000000000000";
 
-const RESULT_BYTES: usize = 1024;
+/// No record with this retention expires during a run.
+pub(crate) const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The steps of a new operation.
+pub(crate) const WRITE: &[Step] = &[Step::Begin, Step::Complete];
 
 /// One request about an operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
     /// Acquires a new key.
     Begin,
+    /// A second BEGIN, which finds the key pending.
+    Duplicate,
     /// Stores the result.
     Complete,
-    /// Fetches the result, as a duplicate does.
+    /// A second BEGIN, which fetches the result.
     Replay,
 }
 
 /// The fingerprint and the owner have the sizes that our libraries send.
 pub(crate) struct Operation {
-    pub(crate) key: Vec<u8>,
-    pub(crate) fingerprint: Vec<u8>,
-    pub(crate) owner: Vec<u8>,
-    pub(crate) result: Vec<u8>,
+    pub(crate) key: [u8; 38],
+    pub(crate) fingerprint: [u8; 64],
+    pub(crate) owner: [u8; 32],
+    /// Only some steps need the result, so it is drawn on demand.
+    result_rng: Rng,
+    result_bytes: usize,
 }
 
 impl Operation {
     /// Different seeds give different first draws, so no two operations share a key.
-    pub(crate) fn new(number: u64) -> Operation {
+    pub(crate) fn new(number: u64, result_bytes: usize) -> Operation {
         let mut rng = Rng::new(number);
+        let mut key = [0; 38];
+        let (prefix, id) = key.split_at_mut(6);
+        prefix.copy_from_slice(b"order:");
+        id.copy_from_slice(&random_hex::<32>(&mut rng));
         Operation {
-            key: [b"order:".as_slice(), &random_hex(&mut rng, 32)].concat(),
-            fingerprint: random_hex(&mut rng, 64),
-            owner: random_hex(&mut rng, 32),
-            result: random_bytes(&mut rng, RESULT_BYTES),
+            key,
+            fingerprint: random_hex(&mut rng),
+            owner: random_hex(&mut rng),
+            result_rng: rng,
+            result_bytes,
         }
     }
-}
 
-fn random_bytes(rng: &mut Rng, count: usize) -> Vec<u8> {
-    let mut bytes = vec![0; count];
-    for chunk in bytes.chunks_exact_mut(8) {
-        chunk.copy_from_slice(&rng.next().to_le_bytes());
+    /// Random bytes, which no system can compress.
+    pub(crate) fn result(&self) -> Vec<u8> {
+        let (mut bytes, mut rng) = (Vec::with_capacity(self.result_bytes + 8), self.result_rng.clone());
+        while bytes.len() < self.result_bytes {
+            bytes.extend_from_slice(&rng.next().to_le_bytes());
+        }
+        bytes.truncate(self.result_bytes);
+        bytes
     }
-    bytes
 }
 
-fn random_hex(rng: &mut Rng, digits: usize) -> Vec<u8> {
-    let bytes = random_bytes(rng, digits / 2);
-    let nibbles = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    nibbles
-        .map(|nibble| b"0123456789abcdef"[usize::from(nibble)])
-        .collect()
+fn random_hex<const DIGITS: usize>(rng: &mut Rng) -> [u8; DIGITS] {
+    let mut digits = [0; DIGITS];
+    for chunk in digits.chunks_exact_mut(16) {
+        for (pair, byte) in chunk.chunks_exact_mut(2).zip(rng.next().to_le_bytes()) {
+            pair.copy_from_slice(
+                &[byte >> 4, byte & 15].map(|nibble| b"0123456789abcdef"[usize::from(nibble)]),
+            );
+        }
+    }
+    digits
 }

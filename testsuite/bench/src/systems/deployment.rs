@@ -1,40 +1,58 @@
-//! What the parts need from the running servers of a set-up.
+//! What the generator and the parts need from the running servers of a set-up.
 
-use std::net::TcpStream;
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 
+use idem_transport::Stream;
+
+use super::reply::Reply;
 use crate::operation::{Operation, Step};
 
-/// A request and its only correct reply, as they are on the wire.
-pub(crate) struct Exchange {
-    pub(crate) request: Vec<u8>,
-    pub(crate) reply: Vec<u8>,
+/// How the generator speaks to a system.
+pub(crate) trait Protocol: Sync {
+    /// A connection to a shard's primary that is ready for the first request.
+    fn connect(&self, shard: usize) -> Stream;
+
+    /// Appends a request to `out`, and returns its correct reply.
+    fn request(&self, step: Step, operation: &Operation, out: &mut Vec<u8>) -> Reply;
+
+    fn shards(&self) -> usize {
+        1
+    }
+
+    fn shard_of(&self, _operation: &Operation) -> usize {
+        0
+    }
 }
 
 /// Dropping a deployment stops its servers and removes their directories.
-pub(crate) trait Deployment: Sync {
-    /// A connection to the primary that is ready for the first exchange.
-    fn connect(&self) -> TcpStream;
+pub(crate) trait Deployment: Protocol {
+    /// The main process of each primary.
+    fn pids(&self) -> Vec<u32>;
 
-    fn exchange(&self, step: Step, operation: &Operation) -> Exchange;
+    /// The data directory of each primary.
+    fn directories(&self) -> Vec<PathBuf>;
 
-    /// The primary's main process.
-    fn pid(&self) -> u32;
+    /// Runs under load, so it must be cheap for the server.
+    fn status(&self) -> Status;
 
-    /// The primary's data directory.
-    fn directory(&self) -> &Path;
-
-    /// Runs once a second under sustained load. Returns a reason if the load must stop.
-    fn watch(&self) -> Option<String> {
-        None
-    }
+    /// Whether the primary still has the record of an operation.
+    fn has(&self, operation: &Operation) -> bool;
 
     /// Runs after a measurement, and panics unless the primary is the same and its replicas are synchronous. A cluster may
     /// have removed a replica by its own rules, and returns a sentence about that.
-    fn check_replicas(&self) -> Option<String> {
-        None
-    }
+    fn check_replicas(&self) -> Option<String>;
+}
 
-    /// Sentences on the settings and the stored data, after the sustained load.
-    fn describe(&self) -> String;
+/// What the primaries report about themselves.
+#[derive(Default)]
+pub(crate) struct Status {
+    /// The stored records, including those that have expired and await their deletion.
+    pub(crate) records: u64,
+    /// The snapshots, AOF rewrites or checkpoints that have begun so far.
+    pub(crate) snapshots: u64,
+    /// PostgreSQL does not report this.
+    pub(crate) is_snapshot_running: bool,
+    /// The files of idemd's log.
+    pub(crate) segments: BTreeSet<PathBuf>,
 }

@@ -4,23 +4,48 @@
 //! The formats are in the chapter "Frontend/Backend Protocol" of PostgreSQL's manual.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
-use idem_harness::wait::TIMEOUT;
+use idem_harness::process::postgres::USER as SUPERUSER;
+use idem_transport::{Stream, Tls};
+
+use super::connection::{PASSWORD, USER, open_socket, start_stream};
 
 const VERSION: [u8; 4] = [0, 3, 0, 0];
+/// This code takes the place of the version in a request for TLS.
+const TLS_REQUEST: [u8; 4] = [4, 210, 22, 47];
+const PASSWORD_REQUEST: [u8; 4] = [0, 0, 0, 3];
 /// A list with one format code, which then applies to all values.
 const ALL_BINARY: [u8; 4] = [0, 1, 0, 1];
 
-/// Logs in without a password, and prepares each pair of a name and a statement.
-pub(super) fn connect(address: SocketAddr, user: &str, statements: &[(&str, &str)]) -> TcpStream {
-    let mut stream = TcpStream::connect(address).expect("PostgreSQL listens");
-    stream
-        .set_read_timeout(Some(TIMEOUT))
-        .expect("TCP has this option");
+/// Connects, and prepares each pair of a name and a statement. With `tls`, the server must ask for a password.
+pub(super) fn connect(address: SocketAddr, tls: Option<&Tls>, statements: &[(&str, &str)]) -> Stream {
+    let mut socket = open_socket(address);
+    if tls.is_some() {
+        let mut answer = [0];
+        socket
+            .write_all(&message(b"", &[&TLS_REQUEST]))
+            .and_then(|()| socket.read_exact(&mut answer))
+            .expect("PostgreSQL replies");
+        assert_eq!(&answer, b"S", "PostgreSQL refuses TLS");
+    }
+    let mut stream = start_stream(socket, tls);
+    let user = if tls.is_some() { USER } else { SUPERUSER };
     let parameters = format!("user\0{user}\0database\0postgres\0\0");
-    // Only the first message has no type.
-    call(&mut stream, &message(b"", &[&VERSION, parameters.as_bytes()]));
+    // Only the messages that open a connection have no type.
+    let startup = message(b"", &[&VERSION, parameters.as_bytes()]);
+    if tls.is_some() {
+        stream.write_all(&startup).expect("PostgreSQL reads");
+        let request = (b'R', PASSWORD_REQUEST.to_vec());
+        assert_eq!(
+            receive(&mut stream),
+            request,
+            "PostgreSQL does not ask for a password"
+        );
+        call(&mut stream, &message(b"p", &[&string(PASSWORD)]));
+    } else {
+        call(&mut stream, &startup);
+    }
     for (name, sql) in statements {
         let no_parameter_types = [0, 0];
         let parse = message(b"P", &[&string(name), &string(sql), &no_parameter_types]);
@@ -54,22 +79,26 @@ pub(super) fn reply(row: Option<&[&[u8]]>, tag: &str) -> Vec<u8> {
     [bind_complete, data_row, command_complete, ready_and_idle].concat()
 }
 
-/// Sends a request, and reads messages until the server is ready again. Panics at an error.
-fn call(stream: &mut TcpStream, request: &[u8]) {
+/// Sends a request, and reads messages until the server is ready again.
+fn call(stream: &mut Stream, request: &[u8]) {
     stream.write_all(request).expect("PostgreSQL reads");
-    loop {
-        let mut header = [0; 5];
-        stream.read_exact(&mut header).expect("PostgreSQL replies");
-        let [kind, length @ ..] = header;
-        let mut body = Vec::new();
-        let mut rest = Read::take(&*stream, u64::from(u32::from_be_bytes(length)) - 4);
-        rest.read_to_end(&mut body).expect("PostgreSQL replies");
-        match kind {
-            b'Z' => return,
-            b'E' => panic!("PostgreSQL replied with an error: {}", body.escape_ascii()),
-            _ => {}
-        }
-    }
+    while receive(stream).0 != b'Z' {}
+}
+
+/// The type and the body of the next message. Panics at an error.
+fn receive(stream: &mut Stream) -> (u8, Vec<u8>) {
+    let mut header = [0; 5];
+    stream.read_exact(&mut header).expect("PostgreSQL replies");
+    let [kind, length @ ..] = header;
+    let mut body = Vec::new();
+    let mut rest = stream.take(u64::from(u32::from_be_bytes(length)) - 4);
+    rest.read_to_end(&mut body).expect("PostgreSQL replies");
+    assert!(
+        kind != b'E',
+        "PostgreSQL replied with an error: {}",
+        body.escape_ascii()
+    );
+    (kind, body)
 }
 
 fn sync() -> Vec<u8> {

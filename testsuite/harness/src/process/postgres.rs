@@ -28,15 +28,20 @@ pub struct Postgres {
 impl Postgres {
     /// Starts a server with an empty database on a reserved port, or returns the reason why this machine cannot.
     pub fn start(port: (Socket, SocketAddr)) -> Result<Postgres, String> {
-        Postgres::start_in(TestDir::in_memory("postgres", 1, 1 << 30), port, &[])
+        Postgres::start_in(TestDir::in_memory("postgres", 1, 1 << 30), port, &[], &[])
     }
 
-    /// Like [`Postgres::start`], in `dir` and with `settings` of the form `name=value`.
-    pub fn start_in(dir: TestDir, port: (Socket, SocketAddr), settings: &[&str]) -> Result<Postgres, String> {
+    /// Like [`Postgres::start`], in `dir`, with `settings` of the form `name=value`, and with more environment variables.
+    pub fn start_in(
+        dir: TestDir,
+        port: (Socket, SocketAddr),
+        settings: &[&str],
+        environment: &[(&str, &str)],
+    ) -> Result<Postgres, String> {
         let programs = PathBuf::from(try_run(Command::new("pg_config").arg("--bindir"))?.trim());
         let mut initdb = command(&programs, "initdb", &dir);
         try_run(initdb.args(["--username", USER, "--auth=trust", "--locale=C", "--no-sync"]))?;
-        Ok(Postgres::serve(programs, dir, port, settings))
+        Ok(Postgres::serve(programs, dir, port, settings, environment))
     }
 
     /// Copies this server into `dir`, and starts the copy as a streaming standby. A slot keeps the log that it still needs.
@@ -52,7 +57,7 @@ impl Postgres {
                 .args(["--dbname", &self.url(), "--create-slot", "--slot", &slot])
                 .args(["--write-recovery-conf", "--checkpoint=fast", "--no-sync"]),
         )?;
-        Ok(Postgres::serve(self.programs.clone(), dir, port, settings))
+        Ok(Postgres::serve(self.programs.clone(), dir, port, settings, &[]))
     }
 
     fn serve(
@@ -60,11 +65,13 @@ impl Postgres {
         dir: TestDir,
         (reservation, address): (Socket, SocketAddr),
         settings: &[&str],
+        environment: &[(&str, &str)],
     ) -> Postgres {
         let server = Daemon::start(
             command(&programs, "postgres", &dir)
                 .args(["-h", "127.0.0.1", "-k", "", "-p", &address.port().to_string()])
-                .args(settings.iter().flat_map(|setting| ["-c", setting])),
+                .args(settings.iter().flat_map(|setting| ["-c", setting]))
+                .envs(environment.iter().copied()),
         );
         // A standby accepts "read-only connections".
         server.logged("ready to accept");

@@ -2,10 +2,10 @@
 
 use idem_harness::cluster::outage::{DiskFault, Outage, Stage};
 
-use crate::markdown::{table, whole};
+use crate::markdown::{spread, table};
 use crate::plan::Plan;
-use crate::report::Report;
-use crate::statistics::{median, milliseconds, percentile};
+use crate::report::{Notes, Report};
+use crate::statistics::milliseconds;
 
 const OUTAGES: [(Outage, &str); 11] = [
     (Outage::KilledPrimary, "the primary's process is killed (SIGKILL)"),
@@ -21,17 +21,32 @@ const OUTAGES: [(Outage, &str); 11] = [
     (Outage::StoppedReplica, "a replica shuts down"),
 ];
 
-pub(crate) fn run(plan: &Plan, report: &mut Report) {
-    let mut rows = Vec::new();
-    for (outage, label) in OUTAGES {
-        if let Some(row) = report.attempt(&format!("failover, {label}"), || measure(plan, outage, label)) {
-            rows.push(row);
-            report.set_section("Failover", render(&rows));
-        }
+#[derive(Clone, Copy)]
+struct Event {
+    outage: Outage,
+    label: &'static str,
+}
+
+impl std::fmt::Display for Event {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(self.label)
     }
 }
 
-fn measure(plan: &Plan, outage: Outage, label: &str) -> [String; 4] {
+pub(crate) fn run(plan: &Plan, report: &mut Report) {
+    // A trial is short, and its pause depends on the phase of the nodes' timers, so this part has more rounds.
+    let rounds = if plan.is_quick { 1 } else { 9 };
+    let events = OUTAGES.map(|(outage, label)| Event { outage, label });
+    report.alternate(
+        rounds,
+        &events,
+        |event, round, notes| measure(plan, event.outage, round, notes),
+        render,
+    );
+}
+
+/// The pause in milliseconds, or `None` if this machine cannot cause the outage.
+fn measure(plan: &Plan, outage: Outage, round: usize, notes: &mut Notes) -> Option<f64> {
     let stage = Stage {
         options: match outage {
             // The faulty disk is smaller than a default segment.
@@ -42,37 +57,28 @@ fn measure(plan: &Plan, outage: Outage, label: &str) -> [String; 4] {
         flood: 0,
         compares_directories: false,
     };
-    let mut pauses_ms = Vec::new();
-    for turn in 0..plan.rounds {
-        match stage.run(outage, turn) {
-            Ok(pause) => {
-                eprintln!("{label}: no write for {pause:.2?}");
-                pauses_ms.push(milliseconds(pause));
-            }
-            Err(reason) => {
-                eprintln!("{label}: {reason}");
-                return [label, "needs root", "", "0"].map(str::to_owned);
-            }
-        }
-    }
-    [
-        label.to_owned(),
-        whole(median(&pauses_ms)),
-        whole(percentile(&pauses_ms, 100)),
-        pauses_ms.len().to_string(),
-    ]
+    let pause = stage.run(outage, round - 1);
+    let pause_ms = milliseconds(pause.inspect_err(|reason| eprintln!("{reason}")).ok()?);
+    notes.rows.push(vec![("pause_ms", format!("{pause_ms:.1}"))]);
+    Some(pause_ms)
 }
 
-fn render(rows: &[[String; 4]]) -> String {
+fn render(results: &[(Event, Vec<Option<f64>>)]) -> String {
+    let rows = results.iter().map(|(event, trials)| {
+        let pauses_ms = Vec::from_iter(trials.iter().flatten().copied());
+        let pause = if trials.contains(&None) {
+            "needs root".to_owned()
+        } else {
+            spread(&pauses_ms, |pause_ms| *pause_ms)
+        };
+        [event.to_string(), pause, pauses_ms.len().to_string()]
+    });
     format!(
         "Each trial starts a new cluster of three with a light load, and checks every reply at the end. The pause is the \
          longest time without an acknowledged write. Each node has its own clients, so the pause does not include a \
          search for the new primary. The clients rest for 15 ms between operations and for 40 ms after an error, which \
          limits the resolution. The kernel closes the sockets of a killed process at once, whereas a lost machine falls \
          silent. The trials with a faulty disk use small files.\n\n{}",
-        table(
-            ["event", "median pause, ms", "worst, ms", "trials"],
-            rows.to_vec()
-        )
+        table(["event", "pause, ms", "trials"], rows)
     )
 }
