@@ -25,6 +25,21 @@ impl FatalError {
     }
 }
 
+/// The storage rejects a call because a sync has failed, maybe on another thread. It travels inside an [`io::Error`].
+#[derive(Debug, thiserror::Error)]
+#[error("an earlier sync failed: {cause}")]
+pub(crate) struct EarlierSyncFailed {
+    pub(crate) cause: String,
+}
+
+impl EarlierSyncFailed {
+    pub(crate) fn is_in(error: &io::Error) -> bool {
+        error
+            .get_ref()
+            .is_some_and(|inner| inner.is::<EarlierSyncFailed>())
+    }
+}
+
 /// Why data did not become durable.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {

@@ -20,6 +20,7 @@ use idem_protocol::{Epoch, HistoryEntry, Lsn};
 
 use crate::batch::{Group, Placement, Position, Spare};
 use crate::control::ControlFile;
+use crate::error::EarlierSyncFailed;
 pub use crate::error::{FatalError, WriteError};
 use crate::history;
 use crate::segment::{ActiveSegment, Cursor, Rotation};
@@ -266,6 +267,13 @@ impl<S: Storage> LogWriter<S> {
     }
 
     fn poison_if_fatal(&mut self, result: Result<(), WriteError>) -> Result<(), WriteError> {
+        let result = result.map_err(|error| match error {
+            // The thread whose sync has failed is about to end the process. A retry would let the server reply meanwhile.
+            WriteError::Retry(error) if EarlierSyncFailed::is_in(&error) => {
+                FatalError::new("writing the log", error).into()
+            }
+            error => error,
+        });
         self.poisoned |= matches!(result, Err(WriteError::Fatal(_)));
         result
     }

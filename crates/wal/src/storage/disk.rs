@@ -15,6 +15,7 @@ use rustix::io::Errno;
 use self::handles::Handles;
 use self::regular::open_regular;
 use super::{Dir, Storage, StorageFile};
+use crate::error::EarlierSyncFailed;
 use crate::platform::{self, InodeId};
 
 pub(crate) use self::regular::open_directory;
@@ -34,7 +35,7 @@ impl SyncFailed {
     fn check(&self) -> io::Result<()> {
         // Another thread may end the process first, so its message must have the cause too.
         if let Some(cause) = self.0.get() {
-            return Err(io::Error::other(format!("an earlier sync failed: {cause}")));
+            return Err(io::Error::other(EarlierSyncFailed { cause: cause.clone() }));
         }
         Ok(())
     }

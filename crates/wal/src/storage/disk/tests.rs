@@ -1,6 +1,7 @@
 use super::*;
+use crate::error::WriteError;
 use crate::storage::durable::{replace_file, write_all_at, zero_fill};
-use crate::testing::read_all;
+use crate::testing::{TestLog, read_all};
 
 #[test]
 fn basic_file_and_directory_operations() {
@@ -52,6 +53,28 @@ fn a_failed_sync_blocks_changes_through_all_handles() {
     assert!(other.remove(Dir::Root, "a").is_err());
     assert!(other.sync_dir(Dir::Root).is_err());
     assert_eq!(read_all(&other.open(Dir::Root, "a").unwrap()).unwrap(), b"x");
+}
+
+#[test]
+fn the_log_does_not_retry_a_write_after_another_thread_has_failed_to_sync() {
+    type Write = fn(&mut TestLog<DiskStorage>) -> Result<(), WriteError>;
+    let writes: [Write; 3] = [
+        |log| log.write(10).map(drop),
+        |log| log.writer.write_proof(),
+        |log| log.writer.shut_down(),
+    ];
+    for write in writes {
+        let directory = tempfile::tempdir().unwrap();
+        let storage = DiskStorage::open(directory.path()).unwrap();
+        let mut log = TestLog::create(&storage);
+        log.write(10).unwrap();
+        log.writer.sync().unwrap();
+        storage
+            .sync_dir(Dir::Diverged)
+            .expect_err("there is no such directory");
+        let result = write(&mut log);
+        assert!(matches!(result, Err(WriteError::Fatal(_))), "{result:?}");
+    }
 }
 
 #[test]
