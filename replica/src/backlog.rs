@@ -1,6 +1,7 @@
-//! The newest records of a cluster's primary, in memory.
+//! The newest records of a primary, in memory.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::FRAME_HEADER_BYTES;
@@ -42,7 +43,7 @@ impl Backlog {
         }
     }
 
-    /// Adds a group before its write. There is a gap before it if the node was a replica in between.
+    /// Adds a group before its write. There is a gap before it if the node was a replica or had no link in between.
     pub fn push(&mut self, group: &Group) {
         assert!(self.end <= group.first, "the backlog gets groups in lsn order");
         self.end = group.end;
@@ -66,11 +67,19 @@ impl Backlog {
         self.end
     }
 
-    /// The start of the group that contains `lsn`, and its bytes from `lsn` on.
-    pub(crate) fn rest_of_group(&self, lsn: Lsn) -> Option<(Lsn, &[u8])> {
-        let index = self.groups.partition_point(|group| group.end <= lsn);
-        let group = self.groups.get(index).filter(|group| group.first <= lsn)?;
-        let offset = usize::try_from(lsn.bytes_since(group.first)).expect("the group is in memory");
-        Some((group.first, &group.records[offset..]))
+    /// The start of the group in which `range` begins, and the bytes of `range` in that group. `None` if there are no such bytes.
+    pub(crate) fn first_part(&self, range: Range<Lsn>) -> Option<(Lsn, &[u8])> {
+        if range.is_empty() {
+            return None;
+        }
+        let index = self.groups.partition_point(|group| group.end <= range.start);
+        let group = self
+            .groups
+            .get(index)
+            .filter(|group| group.first <= range.start)?;
+        let offset =
+            |lsn: Lsn| usize::try_from(lsn.bytes_since(group.first)).expect("the group is in memory");
+        let part = offset(range.start)..offset(range.end.min(group.end));
+        Some((group.first, &group.records[part]))
     }
 }

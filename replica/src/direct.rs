@@ -5,15 +5,16 @@
 use std::io;
 use std::time::Instant;
 
-use idem_link::{LinkError, Progress};
+use idem_link::{LinkError, LinkEvent};
 use idem_protocol::UnixMs;
+use idem_protocol::repl::Message;
 use idem_wal::storage::DiskStorage;
 
 use crate::backlog::Backlog;
 use crate::link::Link;
 use crate::log_stream::{LogStream, WaitsFor};
 
-/// A link from a cluster's primary to a current replica.
+/// A link from a primary to a current replica.
 pub struct DirectSender {
     /// The socket.
     pub link: Link,
@@ -24,22 +25,32 @@ pub struct DirectSender {
 impl DirectSender {
     /// Sends the newest heartbeat and the unsent records, as far as the socket accepts them.
     pub fn send(&mut self, backlog: &Backlog, time: UnixMs) -> io::Result<WaitsFor> {
-        let read_index = self.link.handle.read_index();
+        let (position, now) = (self.link.handle.send_limit(), self.began.elapsed());
         self.stream
-            .send_from_backlog(&mut self.link, backlog, read_index, time)
+            .send_from_backlog(&mut self.link, backlog, position, now, time)
     }
 
-    /// Returns the newest ack that has arrived.
-    pub fn receive(&mut self) -> Result<Option<Progress>, LinkError> {
+    /// The time at which [`DirectSender::send`] must run, even if there is no new record.
+    pub fn heartbeat_at(&self) -> Option<Instant> {
+        self.stream.heartbeat_at().map(|at| self.began + at)
+    }
+
+    /// Reports the replica's messages that have arrived. Of several acks, it reports only the newest.
+    pub fn receive(&mut self, mut report: impl FnMut(LinkEvent)) -> Result<(), LinkError> {
         let now = self.began.elapsed();
         // A process that was suspended first reads what has arrived.
         self.link.is_readable |= self.stream.check_timeout(now).is_err();
         self.link.read_ready()?;
         let mut newest = None;
         while let Some(message) = self.link.next_message()? {
-            newest = Some(self.stream.receive(&message, now)?);
+            match message {
+                Message::LacksSpace(lacks_space) => report(LinkEvent::LacksSpace(lacks_space)),
+                message => newest = Some(self.stream.receive(&message, now)?),
+            }
         }
-        self.stream.check_timeout(now)?;
-        Ok(newest)
+        if let Some(progress) = newest {
+            report(LinkEvent::Acknowledged(progress));
+        }
+        self.stream.check_timeout(now)
     }
 }

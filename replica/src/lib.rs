@@ -8,7 +8,7 @@
 //!
 //! [`feeder`], [`follower`] and [`history`] come from `idem-link`, and hold the rules. [`sender`] and [`receiver`] drive
 //! them on one thread per link, because reading the log and writing a copy block on the disk. The server takes over a link that needs
-//! no disk: a streaming [`receiver`], and a [`direct`] sender of a cluster. [`log_stream`] decides when a sender changes threads.
+//! no disk: a streaming [`receiver`], and the [`direct`] sender of a current replica. [`log_stream`] decides when a sender changes threads.
 //!
 //! # Invariants
 //!

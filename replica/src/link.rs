@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use idem_link::{LinkError, Refusal};
+use idem_link::{LinkError, Progress, Refusal};
 use idem_protocol::repl::{self, Message};
 use idem_protocol::{Address, Lsn};
 use idem_transport::{Dialer, Stream};
@@ -62,8 +62,12 @@ impl LinkHandle {
         }
     }
 
-    pub(crate) fn read_index(&self) -> u64 {
-        self.0.read_index.load(SeqCst)
+    /// The lsn and the read index up to which the owner lets a sender send.
+    pub(crate) fn send_limit(&self) -> Progress {
+        Progress {
+            read_index: self.0.read_index.load(SeqCst),
+            lsn: self.position(),
+        }
     }
 
     /// Makes a replica tell its primary whether its disk is nearly full, before its next ack.

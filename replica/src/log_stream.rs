@@ -12,7 +12,7 @@
 use std::io;
 use std::time::Duration;
 
-use idem_link::feeder::{Feeder, HEARTBEAT_EVERY};
+use idem_link::feeder::Feeder;
 use idem_link::history::{Relation, compare, newest_epoch};
 use idem_link::{LinkError, Progress, SourceRole};
 use idem_protocol::repl::{Hello, LinkKind, Message};
@@ -38,7 +38,7 @@ pub trait Socket {
 /// The reason why [`LogStream::send_from_backlog`] has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitsFor {
-    /// The link has taken the whole backlog.
+    /// The link has sent all that it may send.
     NextGroup,
     /// The socket is full.
     Socket,
@@ -91,15 +91,7 @@ impl<S: Storage> LogStream<S> {
         time: UnixMs,
     ) -> io::Result<()> {
         assert!(!self.is_lent, "the core loop never waits for the disk");
-        let heartbeat = if self.is_within_cluster {
-            // The stream must begin with a heartbeat. Read index 1 began with the epoch.
-            self.feeder.send_read_index(position.read_index.max(1), time)
-        } else {
-            self.feeder.heartbeat(now, time)
-        };
-        if let Some(heartbeat) = heartbeat {
-            socket.queue(&heartbeat);
-        }
+        self.queue_heartbeat(socket, position.read_index, now, time);
         self.chunk.clear();
         let unsent = self.sent()..position.lsn;
         let read = self
@@ -112,20 +104,28 @@ impl<S: Storage> LogStream<S> {
         read
     }
 
-    /// The time for which the thread may sleep if its position stays.
-    pub(crate) fn idle_time(&self, now: Duration) -> Duration {
-        if self.is_within_cluster {
-            HEARTBEAT_EVERY
+    fn queue_heartbeat(&mut self, socket: &mut impl Socket, read_index: u64, now: Duration, time: UnixMs) {
+        let heartbeat = if self.is_within_cluster {
+            // The stream must begin with a heartbeat. Read index 1 began with the epoch.
+            self.feeder.send_read_index(read_index.max(1), time)
         } else {
-            self.feeder.heartbeat_in(now)
+            self.feeder.heartbeat(now, time)
+        };
+        if let Some(heartbeat) = heartbeat {
+            socket.queue(&heartbeat);
         }
+    }
+
+    /// The time of the next heartbeat. A link within a cluster has no such time, because each read index causes a heartbeat.
+    pub(crate) fn heartbeat_at(&self) -> Option<Duration> {
+        (!self.is_within_cluster).then(|| self.feeder.heartbeat_at())
     }
 
     /// Returns true if the thread must now pass the link to the core loop. A record ends at `position`.
     pub fn lend(&mut self, position: Lsn, now: Duration) -> bool {
         // The thread reports with the first ack that the replica has joined.
         let is_current = self.has_acknowledged && self.sent() == position;
-        self.is_lent = self.is_within_cluster && is_current && now >= self.lend_at;
+        self.is_lent = is_current && now >= self.lend_at;
         if self.is_lent {
             // An open segment would keep its space after its removal.
             self.cursor = Cursor::Closed(position);
@@ -133,25 +133,29 @@ impl<S: Storage> LogStream<S> {
         self.is_lent
     }
 
-    /// Sends the heartbeat of `read_index` and the unsent records, as far as the socket accepts them.
+    /// Sends a heartbeat if one is due, and the unsent records, as far as the socket accepts them.
+    ///
+    /// The backlog has records that the primary has not synced yet. A node of the cluster gets them all, so that its disk works
+    /// at the same time as the primary's. Any other replica gets only those below `position`.
     pub fn send_from_backlog(
         &mut self,
         socket: &mut impl Socket,
         backlog: &Backlog,
-        read_index: u64,
+        position: Progress,
+        now: Duration,
         time: UnixMs,
     ) -> io::Result<WaitsFor> {
-        assert!(
-            self.is_lent,
-            "only a current cluster node gets records before their write"
-        );
+        assert!(self.is_lent, "only the core loop has the backlog");
+        let end = if self.is_within_cluster {
+            backlog.end()
+        } else {
+            position.lsn
+        };
         while socket.flush()? {
-            if let Some(heartbeat) = self.feeder.send_read_index(read_index, time) {
-                socket.queue(&heartbeat);
-            }
-            let Some((group_start, unsent)) = backlog.rest_of_group(self.sent()) else {
+            self.queue_heartbeat(socket, position.read_index, now, time);
+            let Some((group_start, unsent)) = backlog.first_part(self.sent()..end) else {
                 socket.flush()?;
-                let is_current = self.sent() >= backlog.end();
+                let is_current = self.sent() >= end;
                 return Ok(if is_current {
                     WaitsFor::NextGroup
                 } else {

@@ -27,6 +27,8 @@ fn simulate(sync_replicas: usize) -> PairCoverage {
         coverage.reverts,
         coverage.mistaken_promotions,
         coverage.refused_logs,
+        coverage.direct_sends,
+        coverage.returns_to_disk,
     ];
     assert!(events.iter().all(|count| *count > 0), "{coverage:?}");
     coverage

@@ -20,7 +20,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 /// The role of the node that accepted a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceRole {
-    /// A primary that does not wait for this replica. The sender times the heartbeats.
+    /// A primary that serves a replica or an observer outside a cluster. The sender times the heartbeats.
     Primary,
     /// A cluster's primary that serves one of its nodes. Each new read index causes a heartbeat.
     ClusterPrimary,
@@ -93,9 +93,9 @@ impl Feeder {
         })
     }
 
-    /// The time until the next heartbeat.
-    pub fn heartbeat_in(&self, now: Duration) -> Duration {
-        self.heartbeat_at.saturating_sub(now)
+    /// The time at which [`Feeder::heartbeat`] returns the next one.
+    pub fn heartbeat_at(&self) -> Duration {
+        self.heartbeat_at
     }
 
     /// Handles an ack and returns the replica's progress.

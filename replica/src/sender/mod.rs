@@ -39,7 +39,7 @@ const BACKUP_REPORT_EVERY: Duration = Duration::from_millis(250);
 
 /// Serves a connection after `IDEMREPL 1` or the peer handshake. `input` holds the bytes after that. Blocks until the link ends.
 ///
-/// A cluster's primary passes a current link to `lend`. That returns it when it needs the disk, or `None` if it has ended.
+/// The sender passes the link of a current replica to `lend`. That returns it when it needs the disk, or `None` if it has ended.
 pub fn serve(
     stream: Stream,
     input: Vec<u8>,
@@ -276,7 +276,7 @@ impl Sender<'_> {
         loop {
             let now = self.began.elapsed();
             let time = (self.source.clock)();
-            let position = self.position();
+            let position = self.link.handle.send_limit();
             let storage = &self.source.storage;
             let read = self
                 .stream
@@ -308,20 +308,13 @@ impl Sender<'_> {
                 lsn: sent,
                 ..position
             };
-            let timeout = if reached.covers(self.position()) {
-                self.stream.idle_time(now)
+            let timeout = if reached.covers(self.link.handle.send_limit()) {
+                let heartbeat_at = self.stream.heartbeat_at();
+                heartbeat_at.map_or(HEARTBEAT_EVERY, |at| at.saturating_sub(now))
             } else {
                 Duration::ZERO
             };
             self.wait(timeout)?;
-        }
-    }
-
-    /// The lsn and the read index up to which the owner lets this link send.
-    fn position(&self) -> Progress {
-        Progress {
-            read_index: self.link.handle.read_index(),
-            lsn: self.link.handle.position(),
         }
     }
 

@@ -150,10 +150,9 @@ impl Core {
 
     /// The time of the next [`Event::Timer`].
     fn next_deadline(&self, now: Instant) -> Instant {
-        let proof_at = self
-            .backend
-            .as_ref()
-            .and_then(|backend| backend.commit.deadline());
+        let backend = self.backend.as_ref();
+        let proof_at = backend.and_then(|backend| backend.commit.deadline());
+        let heartbeat_at = backend.and_then(|backend| backend.links.heartbeat_at());
         if self.state.store.is_busy() {
             return now;
         }
@@ -163,7 +162,7 @@ impl Core {
             .filter(|at| *at > now || self.log.has_group());
         delay
             .into_iter()
-            .fold(self.timers.next(proof_at, now), Instant::min)
+            .fold(self.timers.next([proof_at, heartbeat_at], now), Instant::min)
     }
 
     /// Whether a group is waiting and the wal thread can accept it.

@@ -118,11 +118,6 @@ impl Serving<'_> {
                 self.progress(self.node.written(), synced.max(self.node.synced()));
             }
             WalEvent::WriteFailed { reason } => {
-                // The storage rejects all writes after a failed sync on any thread. That thread is about to end the
-                // process, and no client may get a reply meanwhile.
-                if reason.contains("an earlier sync failed: ") {
-                    crate::os::exit::end_at_once(&reason);
-                }
                 tracing::error!(
                     "the log cannot be written: {reason}; retrying, and writes get MISCONF meanwhile"
                 );
@@ -263,10 +258,12 @@ impl Serving<'_> {
     /// Submits the waiting groups and wakes the clients that wait for the log.
     pub(super) fn submit(&mut self) {
         let links = &mut self.backend.links;
-        let leads = self.state.role.is_cluster_node() && !self.node.is_replica();
-        // The members have the longer way, so they get a group before the local disk does.
+        let role = &self.state.role;
+        let leads = role.is_cluster_node() && !self.node.is_replica();
+        let has_replicas = leads || (role.has_incoming_links() && !self.node.is_replica());
+        // A cluster's members have the longer way, so they get a group before the local disk does.
         let send = |group: &mut _| {
-            if leads {
+            if has_replicas {
                 links.send_group(group, self.node.written(), self.state.clock.now());
             }
         };

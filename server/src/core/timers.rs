@@ -70,10 +70,10 @@ impl Timers {
         self.shutdown_deadline = Some(at);
     }
 
-    /// The earliest deadline, including `other`.
-    pub(super) fn next(&self, other: Option<Instant>, now: Instant) -> Instant {
+    /// The earliest deadline, including the `others`.
+    pub(super) fn next(&self, others: [Option<Instant>; 2], now: Instant) -> Instant {
         // Overdue work waits for another event. Using its deadline would make the loop spin.
-        let later = [other, self.shutdown_deadline].into_iter();
+        let later = others.into_iter().chain([self.shutdown_deadline]);
         let later = later.flatten().filter(|at| *at > now);
         let repeating = self.tick_at.into_iter().chain(self.role_tick_at);
         repeating.chain(later).fold(self.sweep_at, Instant::min)

@@ -3,6 +3,7 @@
 use std::io;
 use std::os::fd::AsFd;
 use std::task::Context;
+use std::time::Instant;
 
 use idem_protocol::UnixMs;
 use idem_replica::follower::FollowerStep;
@@ -59,12 +60,7 @@ impl DirectLink {
     /// Reads a bounded amount of input.
     pub(super) fn receive(&mut self, mut report: impl FnMut(Report)) -> Result<(), LinkError> {
         match &mut self.end {
-            End::Sending(sender, _) => {
-                if let Some(ack) = sender.receive()? {
-                    report(Report::Event(LinkEvent::Acknowledged(ack)));
-                }
-                Ok(())
-            }
+            End::Sending(sender, _) => sender.receive(|event| report(Report::Event(event))),
             End::Receiving(receiver) => receiver.take_steps(|step| match step {
                 FollowerStep::Records(records) => report(Report::Records(records)),
                 FollowerStep::Time(time) => report(Report::Event(LinkEvent::Heartbeat(time))),
@@ -85,6 +81,13 @@ impl DirectLink {
                 receiver.acknowledge();
                 true
             }
+        }
+    }
+
+    pub(super) fn heartbeat_at(&self) -> Option<Instant> {
+        match &self.end {
+            End::Sending(sender, _) => sender.heartbeat_at(),
+            End::Receiving(_) => None,
         }
     }
 

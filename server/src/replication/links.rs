@@ -1,10 +1,10 @@
 //! The open links of a node, and the thread that serves each.
 //!
-//! Reading the log and writing a copy block on the disk, so each link begins on a thread of its own. But a cluster's replies
-//! wait for its members, and each change of threads would delay every reply. A link that needs no disk therefore passes its
+//! Reading the log and writing a copy block on the disk, so each link begins on a thread of its own. But replies wait for
+//! the replicas, and each change of threads would delay every reply. A link that needs no disk therefore passes its
 //! socket to the core loop, and becomes a [`DirectLink`]. A replica does so as soon as it follows the stream, and its thread
-//! ends. A cluster's primary does so once the node is current, and then sends from the [`Backlog`] in memory. Its thread
-//! waits, and takes the link back when the node falls behind the backlog or a send fails.
+//! ends. A primary does so once the replica is current, and then sends from the [`Backlog`] in memory. Its thread
+//! waits, and takes the link back when the replica falls behind the backlog or a send fails.
 //!
 //! [`Links::close`] stops a thread without waiting for it, so a closed link can still report, and can still be writing
 //! `next/`. [`Links::receive`] therefore drops the records, the copy and the socket of a closed link. A thread also holds
@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, mpsc};
 use std::task::Context;
+use std::time::Instant;
 
 use idem_cluster::role::LinkId;
 use idem_protocol::{Epoch, Lsn, UnixMs};
@@ -150,12 +151,18 @@ impl Links {
         }
     }
 
-    /// Sends a group of a cluster's primary before its write.
+    /// Keeps a primary's group before its write. The current nodes of a cluster get it at once, and other replicas once their
+    /// position has passed it.
     pub(crate) fn send_group(&mut self, group: &mut Group, written: Lsn, time: UnixMs) {
         self.backlog.push(group);
         self.send(written, time);
-        let nodes = self.open.len().saturating_sub(self.users.len());
-        group.has_reader = self.direct.len() < nodes;
+        let is_node_on_thread = |link| !self.users.contains_key(link) && !self.direct.contains_key(link);
+        group.has_reader = self.open.keys().any(is_node_on_thread);
+    }
+
+    /// The time at which [`Links::send`] has the next heartbeat to send.
+    pub(crate) fn heartbeat_at(&self) -> Option<Instant> {
+        self.direct.values().filter_map(DirectLink::heartbeat_at).min()
     }
 
     /// The end of the last group that [`Links::send_group`] got.

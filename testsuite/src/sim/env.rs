@@ -38,6 +38,8 @@ pub struct Coverage {
     pub epochs: u64,
     /// Sends from the backlog, of records that the primary had not written yet.
     pub direct_sends: u64,
+    /// Sends from the backlog to a replica outside a cluster.
+    pub direct_sends_to_replicas: u64,
     /// Links that have returned to their thread, because the backlog lacked their next record.
     pub returns_to_disk: u64,
     /// Killed primaries that never wrote a record which a replica has synced.

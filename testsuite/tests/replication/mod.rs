@@ -8,6 +8,7 @@ mod commands;
 mod copies;
 mod cuts;
 mod databases;
+mod direct;
 mod epochs;
 mod fetch;
 pub(crate) mod fixture;

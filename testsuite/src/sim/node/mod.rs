@@ -162,7 +162,7 @@ impl Process {
             loading: Vec::new(),
             waiting: Vec::new(),
             workers,
-            backlog: small_backlog(),
+            backlog: small_backlog(env),
             senders: BTreeMap::new(),
             receiver: None,
             may_discard: false,

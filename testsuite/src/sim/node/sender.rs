@@ -26,8 +26,10 @@ use crate::sim::rule::PairRule;
 const CHUNK_BYTES: usize = 100;
 
 /// A replica that misses a few groups needs the disk, and so does a group with large results.
-pub(super) fn small_backlog() -> Backlog {
-    Backlog::new(300, 2000)
+/// A pair's simulation has no large results, so there a group of a few records is too large.
+pub(super) fn small_backlog(env: &Env<'_>) -> Backlog {
+    let group_bytes_max = if env.pair.is_some() { 120 } else { 2000 };
+    Backlog::new(300, group_bytes_max)
 }
 
 /// The part of the server that has the link.
@@ -134,8 +136,10 @@ impl Sender {
     fn run_in_core_loop(&mut self, env: &mut Env<'_>, log: &Sources<'_>, time: UnixMs) -> DiskResult {
         let stream = self.stream.as_mut().expect("only a stream is lent");
         let before = stream.sent();
-        let waits_for =
-            stream.send_from_backlog(&mut self.socket, log.backlog, self.position.read_index, time)?;
+        let now = env.boot_time();
+        let waits_for = stream.send_from_backlog(&mut self.socket, log.backlog, self.position, now, time)?;
+        env.coverage.direct_sends_to_replicas +=
+            u64::from(self.role == SourceRole::Primary && stream.sent() > before);
         env.coverage.direct_sends += u64::from(stream.sent() > before.max(log.written));
         if waits_for == WaitsFor::Disk {
             let (machine, lsn) = (self.socket.to, stream.sent());
@@ -143,7 +147,7 @@ impl Sender {
                 "the link to machine {machine} returns to the disk at lsn {lsn}"
             ));
             env.coverage.returns_to_disk += 1;
-            stream.take_back(env.boot_time());
+            stream.take_back(now);
             self.owner = Owner::Thread;
         }
         Ok(())

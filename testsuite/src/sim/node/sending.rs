@@ -89,6 +89,12 @@ impl Process {
                 }
                 result => result?,
             }
+            if let (SourceRole::Primary, Some(stream)) = (&sender.role, &sender.stream) {
+                assert!(
+                    stream.sent() <= self.engine.synced(),
+                    "a replica outside a cluster has got a record before its sync"
+                );
+            }
             for id in sender.missing.drain(..) {
                 self.workers.report_damage(id, "a copy lacks it".to_owned());
             }

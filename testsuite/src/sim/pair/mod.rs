@@ -58,6 +58,10 @@ pub struct PairCoverage {
     pub mistaken_promotions: u64,
     /// Damaged logs that a start refuses.
     pub refused_logs: u64,
+    /// Sends from the primary's backlog.
+    pub direct_sends: u64,
+    /// Links that have returned to their thread, because the backlog lacked their next record.
+    pub returns_to_disk: u64,
 }
 
 /// Runs one seed, and adds its events to `coverage`. An error describes a violation.
@@ -81,6 +85,8 @@ pub fn simulate_pair(
         }
         pair.step()?;
     }
+    pair.coverage.direct_sends += pair.env.coverage.direct_sends_to_replicas;
+    pair.coverage.returns_to_disk += pair.env.coverage.returns_to_disk;
     Ok(())
 }
 
