@@ -14,6 +14,13 @@ use super::{Dir, Storage, StorageFile};
 use crate::error::{FatalError, WriteError};
 
 /// How much [`zero_fill`] writes at a time.
+///
+/// Linux keeps the bytes of one large write together in its cache, as one *folio*. Each later write into a clean folio then counts
+/// as the whole folio in `write_bytes` of `/proc/PID/io`, although the device gets only the changed blocks. Small writes keep that
+/// number near the truth, which matters because monitoring tools show it.
+const FILL_BYTES: usize = 16 << 10;
+
+/// How much is compared with zeros at a time.
 const ZERO_CHUNK_BYTES: usize = 1 << 18;
 static ZEROS: [u8; ZERO_CHUNK_BYTES] = [0; ZERO_CHUNK_BYTES];
 
@@ -58,7 +65,7 @@ pub fn write_all_at(file: &impl StorageFile, offset: u64, buf: &[u8]) -> io::Res
 pub fn zero_fill(file: &impl StorageFile, from: u64, to: u64) -> io::Result<()> {
     let mut at = from;
     while at < to {
-        let chunk = usize::try_from(to - at).map_or(ZERO_CHUNK_BYTES, |left| left.min(ZERO_CHUNK_BYTES));
+        let chunk = usize::try_from(to - at).map_or(FILL_BYTES, |left| left.min(FILL_BYTES));
         write_all_at(file, at, &ZEROS[..chunk])?;
         at += widen(chunk);
     }
