@@ -13,7 +13,8 @@ use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 use rustix::io::retry_on_intr;
 use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime,
+    ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, clock_gettime, timerfd_create,
+    timerfd_settime,
 };
 
 use crate::operation::{Operation, Step};
@@ -56,7 +57,7 @@ pub(crate) struct Timings {
 
 pub(crate) struct Generator<'a> {
     protocol: &'a dyn Protocol,
-    load: Load,
+    pub(crate) load: Load,
     connections: Vec<Connection>,
     /// The index of a connection for each operation that it can still take. As in a connection pool, the last one to
     /// become free is used first.
@@ -115,8 +116,8 @@ impl<'a> Generator<'a> {
     /// Runs the operations with these `numbers`, until the numbers or the load's duration end. Times count from `start`.
     ///
     /// A connection skips the numbers whose keys belong to another shard.
-    pub(crate) fn run(mut self, mut numbers: impl Iterator<Item = u64>, start: Instant) -> Timings {
-        let timer = self.start_timer();
+    pub(crate) fn run(&mut self, mut numbers: impl Iterator<Item = u64>, start: Instant) -> Timings {
+        let timer = self.start_timer(start);
         let (mut timings, mut begun, mut is_ending) = (Timings::default(), 0, false);
         let (mut now, mut last_reply) = (Duration::ZERO, Duration::ZERO);
         let (mut events, mut buffer) = (Vec::with_capacity(self.connections.len() + 1), vec![0; 64 << 10]);
@@ -177,17 +178,20 @@ impl<'a> Generator<'a> {
     }
 
     /// An open loop needs a wake-up at each arrival. The timeout of epoll would round it up to a millisecond.
-    fn start_timer(&self) -> Option<OwnedFd> {
+    fn start_timer(&self, start: Instant) -> Option<OwnedFd> {
         let Pace::Open { interval } = self.load.pace else {
             return None;
         };
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)
             .expect("a descriptor is available");
+        // A timer that counted from now would be late by the start of this thread, and add that to every latency.
+        let elapsed = timespec(start.elapsed());
+        let start = clock_gettime(ClockId::Monotonic) - elapsed;
         let schedule = Itimerspec {
             it_interval: timespec(interval),
-            it_value: timespec(interval),
+            it_value: start + timespec(interval),
         };
-        timerfd_settime(&timer, TimerfdTimerFlags::empty(), &schedule).expect("the schedule is valid");
+        timerfd_settime(&timer, TimerfdTimerFlags::ABSTIME, &schedule).expect("the schedule is valid");
         register(&self.epoll, &timer, self.connections.len());
         Some(timer)
     }

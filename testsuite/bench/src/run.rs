@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::disk::{self, SyncProbe};
-use crate::load::{Generator, Load, Timings};
+use crate::load::{Generator, Timings};
 use crate::markdown::{rounded, table, whole};
 use crate::plan::Plan;
 use crate::report::Row;
@@ -100,15 +100,16 @@ impl Sample {
 impl Run {
     /// Runs the operations with these `numbers`. The generator and the probe of the disk get their own threads, so that
     /// neither a slow sample nor a slow sync pauses the load.
+    ///
+    /// The generator's connections outlive the run, because closing them would add to PostgreSQL's CPU time.
     pub(crate) fn measure(
         plan: &Plan,
         deployment: &dyn Deployment,
-        load: Load,
+        generator: &mut Generator<'_>,
         numbers: impl Iterator<Item = u64> + Send,
         windows: Windows,
     ) -> Run {
-        let generator = Generator::connect(deployment, load);
-        let probe = SyncProbe::new(&plan.root);
+        let (load, probe) = (generator.load, SyncProbe::new(&plan.root));
         let mut samples = vec![Sample::take(deployment, Duration::ZERO)];
         let ((to_sampler, sampler_end), (to_probe, probe_end)) = (channel::<()>(), channel::<()>());
         let start = Instant::now();

@@ -22,7 +22,7 @@ pub(crate) struct Totals {
 impl Totals {
     /// The CPU time in microseconds and the written bytes since `earlier`, each divided by `operations`.
     pub(crate) fn per_operation(self, earlier: Totals, operations: u64) -> (f64, f64) {
-        // Each process's time is rounded down, so the sum can fall by a tick.
+        // The time of a child is rounded down when it exits, so the sum can fall.
         let cpu_us = self.cpu.saturating_sub(earlier.cpu).as_secs_f64() * 1e6;
         let written_bytes = (self.written_bytes - earlier.written_bytes) as f64;
         (cpu_us / operations as f64, written_bytes / operations as f64)
@@ -75,8 +75,12 @@ fn totals_of_process(pid: u32) -> Option<Totals> {
     // The program's name may contain spaces. The fields are utime, stime, cutime and cstime.
     let times = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
     let ticks: u32 = times.map(|ticks| ticks.parse::<u32>().ok()).sum::<Option<_>>()?;
+    // The rounding of 50 processes of PostgreSQL would lose half a second. The scheduler has the exact time of a main
+    // thread, which is all the time of those processes, and less than the rounded total for a process with other threads.
+    let main_thread =
+        number_in(&format!("/proc/{pid}/schedstat"), "").map_or(Duration::ZERO, Duration::from_nanos);
     Some(Totals {
-        cpu: TICK * ticks,
+        cpu: main_thread.max(TICK * ticks),
         written_bytes: number_in(&format!("/proc/{pid}/io"), "write_bytes:")?,
     })
 }
@@ -144,7 +148,7 @@ mod tests {
     use idem_harness::process::Daemon;
     use idem_harness::wait::wait_until;
 
-    use super::{totals, totals_of_process};
+    use super::{TICK, totals, totals_of_process};
 
     /// An idle shell has a busy child, and then kills and reaps it.
     #[test]
@@ -163,6 +167,7 @@ mod tests {
 
         writeln!(input).unwrap();
         assert_eq!(shell.ready_line(), "reaped");
-        assert!(total() >= busy, "{:?}", total());
+        // The kernel rounds down the child's user time and its system time.
+        assert!(total() >= busy - 2 * TICK, "{:?}", total());
     }
 }

@@ -12,8 +12,9 @@ fn check(part: &str, subjects: usize, rows: usize) {
     let (data, out) = (TestDir::in_memory("bench", 1, 4 << 30), TestDir::new("report", 1));
     // `.ci/run` installs a Redis there if that of the system is too old for the benchmark.
     let new_redis = binaries::target_directory().join("new-redis/bin");
-    let path = env::var_os("PATH").unwrap();
-    let path = env::join_paths(std::iter::once(new_redis).chain(env::split_paths(&path))).unwrap();
+    let path = env::var_os("PATH").expect("PATH is set");
+    let path = env::join_paths(std::iter::once(new_redis).chain(env::split_paths(&path)))
+        .expect("no folder has a colon");
     let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));
     bench
         .env("PATH", path)
@@ -27,14 +28,21 @@ fn check(part: &str, subjects: usize, rows: usize) {
     let output = program::run_for(&mut bench, b"", Duration::from_secs(20 * 60));
     assert_eq!(output.code, Some(0), "{}", output.stderr);
 
-    let read = |extension| fs::read_to_string(out.path().join(part).with_extension(extension)).unwrap();
+    let read = |extension| {
+        fs::read_to_string(out.path().join(part).with_extension(extension))
+            .expect("the part has written this file")
+    };
     let (report, csv) = (read("md"), read("csv"));
     assert_eq!(report.trim_end(), output.stdout.trim_end());
     let has_figures =
         |line: &&str| line.starts_with('|') && (line.contains('–') || line.contains("needs root"));
     assert_eq!(report.lines().filter(has_figures).count(), rows, "{report}");
     // The round follows the subject.
-    let mut names = Vec::from_iter(csv.lines().skip(1).map(|line| line.split_once(",1,").unwrap().0));
+    let mut names = Vec::from_iter(
+        csv.lines()
+            .skip(1)
+            .map(|line| line.split_once(",1,").expect("the only round is 1").0),
+    );
     names.dedup();
     assert_eq!(
         names.len() + report.matches("needs root").count(),
@@ -42,7 +50,7 @@ fn check(part: &str, subjects: usize, rows: usize) {
         "{csv}"
     );
     assert_eq!(
-        fs::read_dir(data.path()).unwrap().count(),
+        fs::read_dir(data.path()).expect("the directory exists").count(),
         0,
         "the benchmark left files"
     );

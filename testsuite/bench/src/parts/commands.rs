@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-use crate::load::{Load, Pace};
+use crate::load::{Generator, Load, Pace};
 use crate::markdown::{spread, table};
 use crate::operation::{DAY, Step};
 use crate::plan::Plan;
@@ -92,8 +92,9 @@ fn measure(plan: &Plan, subject: Subject, cores: &[usize], notes: &mut Notes) ->
         let is_write = matches!(steps, [Step::Begin | Step::Complete]);
         let passes = if is_write { 1 } else { usize::MAX };
         let numbers = std::iter::repeat_n(0..prepared, passes).flatten();
+        let mut generator = Generator::connect(&*deployment, load);
         let before = usage::totals(&pids);
-        let mut cell = Run::measure(plan, &*deployment, load, numbers, Windows::ONE).total;
+        let mut cell = Run::measure(plan, &*deployment, &mut generator, numbers, Windows::ONE).total;
         if is_write {
             prepared = cell.operations;
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::load::{Load, Pace};
+use crate::load::{Generator, Load, Pace};
 use crate::markdown::{spread, table};
 use crate::operation::WRITE;
 use crate::plan::Plan;
@@ -42,10 +42,11 @@ fn measure(plan: &Plan, setup: Setup, notes: &mut Notes) -> Run {
         pace: Pace::Open { interval: INTERVAL },
         duration: plan.seconds(RUN_SECONDS),
     };
+    let mut generator = Generator::connect(&*deployment, load);
     let run = Run::measure(
         plan,
         &*deployment,
-        load,
+        &mut generator,
         0..,
         plan.windows(RUN_SECONDS, RETENTION_SECONDS),
     );

@@ -2,14 +2,14 @@
 
 use idem_harness::wait::wait_until;
 
-use crate::load::{Load, Pace};
+use crate::load::{Generator, Load, Pace};
 use crate::markdown::{spread, table, whole};
 use crate::operation::{Operation, WRITE};
 use crate::plan::{FULL_SECONDS, Plan};
 use crate::report::{Notes, Report};
 use crate::run::{Run, Window, worst_windows};
 use crate::statistics::median;
-use crate::systems::{Deployment, Setup};
+use crate::systems::{Deployment, Setup, System};
 
 const CONNECTIONS: usize = 50;
 const RETENTION_SECONDS: u32 = 20;
@@ -35,21 +35,26 @@ fn measure(plan: &Plan, setup: Setup, notes: &mut Notes) -> Run {
         pace: Pace::Closed { depth: 1 },
         duration: plan.seconds(FULL_SECONDS),
     };
+    let mut generator = Generator::connect(&*deployment, load);
     let run = Run::measure(
         plan,
         &*deployment,
-        load,
+        &mut generator,
         0..,
         plan.windows(FULL_SECONDS, RETENTION_SECONDS),
     );
     notes.rows = run.rows();
     notes.remarks.extend(deployment.check_replicas());
-    check_expiry(plan, &*deployment, &run, notes);
+    check_expiry(plan, &*deployment);
+    // idemd counts an expired result until its whole file has expired, so its count does not show a backlog.
+    if !matches!(setup.system, System::Idemd) {
+        notes.remarks.extend(deletion_backlog(plan, &run));
+    }
     run
 }
 
-/// A system that postpones the deletion of its records would look faster than it is.
-fn check_expiry(plan: &Plan, deployment: &dyn Deployment, run: &Run, notes: &mut Notes) {
+/// Asserts that the first record has expired. In a quick run no record expires, which checks the lookup itself.
+fn check_expiry(plan: &Plan, deployment: &dyn Deployment) {
     // The first connection belongs to the first shard, and begins the first operation.
     let mut operations = (0..).map(|number| Operation::new(number, 0));
     let first = operations.find(|operation| deployment.shard_of(operation) == 0);
@@ -59,15 +64,19 @@ fn check_expiry(plan: &Plan, deployment: &dyn Deployment, run: &Run, notes: &mut
         return;
     }
     wait_until("the first record has expired", || !deployment.has(&first));
+}
+
+/// A system that postpones the deletion of its records looks faster than it is, so the report must say it.
+fn deletion_backlog(plan: &Plan, run: &Run) -> Option<String> {
     let due = run.total.rate() * plan.retention(RETENTION_SECONDS).as_secs_f64();
     let records = typical(run, |window| window.records as f64);
-    if records > due * RECORDS_EXCESS_MAX {
-        notes.remarks.push(format!(
+    (records > due * RECORDS_EXCESS_MAX).then(|| {
+        format!(
             "**The deletion did not keep up.** The primary had {} records, although only {} arrived per retention.",
             whole(records),
             whole(due)
-        ));
-    }
+        )
+    })
 }
 
 /// The median of a figure over the windows after the warm-up.
@@ -102,7 +111,8 @@ fn render(plan: &Plan, results: &[(Setup, Vec<Run>)]) -> String {
          {CONNECTIONS} connections to each primary ran operations for {:?} in a closed loop. The retention was {:?}, and the \
          first retention does not count. All nodes and the generator shared the machine's cores and its disk. \
          CPU is the primary's time per operation. With shards, each figure covers all primaries.\n\n{}\n{}\n\
-         Records, memory and disk are medians over the windows. The written bytes are `write_bytes` in `/proc/PID/io`. \
+         Records, memory and disk are medians over the windows. idemd counts an expired record until its whole \
+         result file has expired. The written bytes are `write_bytes` in `/proc/PID/io`. \
          The worst window is the one with the lowest rate.\n\n{}",
         plan.seconds(FULL_SECONDS),
         plan.retention(RETENTION_SECONDS),

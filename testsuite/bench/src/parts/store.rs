@@ -5,7 +5,7 @@ use std::time::Duration;
 use idem_harness::rng::Rng;
 use idem_harness::wait::wait_up_to;
 
-use crate::load::{Load, Pace};
+use crate::load::{Generator, Load, Pace};
 use crate::markdown::{spread, table, whole};
 use crate::operation::{DAY, Step, WRITE};
 use crate::plan::Plan;
@@ -42,12 +42,15 @@ fn measure(plan: &Plan, setup: Setup, notes: &mut Notes) -> Outcome {
         pace: Pace::Closed { depth: 8 },
         duration: DAY,
     };
-    let writes = Run::measure(plan, &*deployment, fill, 0..count, Windows::ONE).total;
+    let mut generator = Generator::connect(&*deployment, fill);
+    let writes = Run::measure(plan, &*deployment, &mut generator, 0..count, Windows::ONE).total;
     // An unfinished snapshot would add its memory and its temporary files, and would slow down the replays.
     wait_up_to(Duration::from_secs(300), "the last snapshot has ended", || {
         !deployment.status().is_snapshot_running
     });
+    // PSS counts a page of PostgreSQL's shared buffers only while a process that has used it is alive.
     let memory_bytes = deployment.pids().into_iter().map(usage::proportional_bytes).sum();
+    drop(generator);
 
     deployment.directories().iter().for_each(|dir| disk::evict(dir));
     let replay = Load {
@@ -56,7 +59,8 @@ fn measure(plan: &Plan, setup: Setup, notes: &mut Notes) -> Outcome {
         ..fill
     };
     let oldest = shuffled(count / 10).into_iter();
-    let replays = Run::measure(plan, &*deployment, replay, oldest, Windows::ONE).total;
+    let mut generator = Generator::connect(&*deployment, replay);
+    let replays = Run::measure(plan, &*deployment, &mut generator, oldest, Windows::ONE).total;
     for mut row in [writes.row("operations"), replays.row("replays")] {
         row.push(("pss_bytes_before_replays", u64::to_string(&memory_bytes)));
         notes.rows.push(row);

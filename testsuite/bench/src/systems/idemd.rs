@@ -162,7 +162,7 @@ fn start_shards(plan: &Plan, options: &IdemdOptions) -> Nodes {
     });
     let entries = primaries.each_ref().map(|node| {
         let entry = ShardNode {
-            // The reply pads the id to the 40 digits that Redis has.
+            // The reply pads the id with zeros to the 40 digits of an id in Redis.
             id: node.ask("CLUSTER MYID")[..32]
                 .parse()
                 .expect("the reply is an id"),

@@ -26,7 +26,9 @@ use super::variant::Variant;
 use crate::operation::{Operation, Step};
 use crate::plan::Plan;
 
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
+    // The processes of one load may still be exiting when the next load connects.
+    "max_connections=150",
     // The cache has the size of idemd's default `result-memory-bytes`.
     "shared_buffers=256MB",
     // With the default of 1 GB, checkpoints would follow each other closely, and each makes the server log whole pages again.

@@ -12,7 +12,7 @@ use idem_transport::{Stream, Tls};
 use super::connection::{PASSWORD, USER, open_socket, start_stream};
 
 const VERSION: [u8; 4] = [0, 3, 0, 0];
-/// This code takes the place of the version in a request for TLS.
+/// A request for TLS has this code instead of the version.
 const TLS_REQUEST: [u8; 4] = [4, 210, 22, 47];
 const PASSWORD_REQUEST: [u8; 4] = [0, 0, 0, 3];
 /// A list with one format code, which then applies to all values.
