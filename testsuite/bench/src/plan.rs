@@ -7,10 +7,21 @@ use idem_harness::process::IdemdOptions;
 use idem_harness::testdir::TestDir;
 
 use crate::operation::DAY;
-use crate::run::Windows;
 
 /// The default of `--seconds`, at which every part has its published size.
 pub(crate) const FULL_SECONDS: u32 = 120;
+
+/// How a run is divided.
+#[derive(Clone, Copy)]
+pub(crate) struct Windows {
+    pub(crate) count: u32,
+    /// The first windows, which do not count for the figures of the whole run.
+    pub(crate) warm_up: u32,
+}
+
+impl Windows {
+    pub(crate) const ONE: Windows = Windows { count: 1, warm_up: 0 };
+}
 
 pub(crate) struct Plan {
     pub(crate) is_quick: bool,

@@ -9,25 +9,13 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::disk::{self, SyncProbe};
 use crate::load::{Generator, Timings};
 use crate::markdown::{rounded, table, whole};
-use crate::plan::Plan;
+use crate::plan::{Plan, Windows};
 use crate::report::Row;
 use crate::statistics::{median, percentile};
 use crate::systems::{Deployment, Setup, Status};
 use crate::usage::{self, Totals};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How a run is divided.
-#[derive(Clone, Copy)]
-pub(crate) struct Windows {
-    pub(crate) count: u32,
-    /// The first windows, which do not count for [`Run::total`].
-    pub(crate) warm_up: u32,
-}
-
-impl Windows {
-    pub(crate) const ONE: Windows = Windows { count: 1, warm_up: 0 };
-}
 
 pub(crate) struct Run {
     pub(crate) windows: Vec<Window>,

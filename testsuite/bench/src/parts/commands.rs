@@ -7,9 +7,9 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use crate::load::{Generator, Load, Pace};
 use crate::markdown::{spread, table};
 use crate::operation::{DAY, Step};
-use crate::plan::Plan;
+use crate::plan::{Plan, Windows};
 use crate::report::{Notes, Report};
-use crate::run::{Run, Window, Windows};
+use crate::run::{Run, Window};
 use crate::systems::{Setup, System, Variant};
 use crate::usage;
 

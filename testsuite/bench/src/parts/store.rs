@@ -8,9 +8,9 @@ use idem_harness::wait::wait_up_to;
 use crate::load::{Generator, Load, Pace};
 use crate::markdown::{spread, table, whole};
 use crate::operation::{DAY, Step, WRITE};
-use crate::plan::Plan;
+use crate::plan::{Plan, Windows};
 use crate::report::{Notes, Report};
-use crate::run::{Run, Window, Windows};
+use crate::run::{Run, Window};
 use crate::systems::Setup;
 use crate::{disk, usage};
 
