@@ -3,8 +3,9 @@
 //! A link's thread lends its socket once the replica is current. It takes the socket back when the replica needs the disk.
 
 use std::io;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use idem_link::feeder::HEARTBEAT_EVERY;
 use idem_link::{LinkError, LinkEvent};
 use idem_protocol::UnixMs;
 use idem_protocol::repl::Message;
@@ -20,10 +21,12 @@ pub struct DirectSender {
     pub link: Link,
     pub(crate) stream: LogStream<DiskStorage>,
     pub(crate) began: Instant,
+    /// The time since `began` of the last read from the socket.
+    pub(crate) read_at: Duration,
 }
 
 impl DirectSender {
-    /// Sends the newest heartbeat and the unsent records, as far as the socket accepts them.
+    /// Sends a heartbeat if one is due, and the unsent records, as far as the socket accepts them.
     pub fn send(&mut self, backlog: &Backlog, time: UnixMs) -> io::Result<WaitsFor> {
         let (position, now) = (self.link.handle.send_limit(), self.began.elapsed());
         self.stream
@@ -38,8 +41,11 @@ impl DirectSender {
     /// Reports the replica's messages that have arrived. Of several acks, it reports only the newest.
     pub fn receive(&mut self, mut report: impl FnMut(LinkEvent)) -> Result<(), LinkError> {
         let now = self.began.elapsed();
-        // A process that was suspended first reads what has arrived.
-        self.link.is_readable |= self.stream.check_timeout(now).is_err();
+        // After a stall of this process, the owner's timers are due before it has polled the socket. Without the acks that
+        // wait there, the owner would conclude that the replica has fallen silent.
+        if self.link.is_readable || now >= self.read_at + HEARTBEAT_EVERY {
+            (self.link.is_readable, self.read_at) = (true, now);
+        }
         self.link.read_ready()?;
         let mut newest = None;
         while let Some(message) = self.link.next_message()? {

@@ -296,6 +296,7 @@ impl Sender<'_> {
                     link: self.link,
                     stream: self.stream,
                     began: self.began,
+                    read_at: now,
                 };
                 let returned = lend(direct).ok_or(LinkError::Stopped)?;
                 self.link = returned.link;

@@ -1,10 +1,10 @@
 //! A primary sends its synced records from memory, and from the disk to a replica that has fallen behind.
 
-use idem_testsuite::process::Strace;
+use idem_testsuite::process::{Strace, Timeouts};
 use idem_testsuite::wait::wait_until;
 
-use super::sync_replicas::synchronous;
-use crate::replication::fixture::{Node, assert_waits, pair_with, receive, send, stop_and_compare};
+use super::sync_replicas::{SHORT_TIMEOUTS, synchronous};
+use crate::replication::fixture::{Node, assert_waits, pair_with, receive, send, stop_and_compare, text};
 
 fn serving_pair() -> (Node, Node) {
     let (primary, replica) = pair_with(synchronous().option("wal-keep-bytes", "1gb"));
@@ -36,6 +36,26 @@ fn a_current_replica_gets_records_without_a_read_of_the_log_and_only_after_their
     assert!(replica.number("wal_lsn") <= primary.number("wal_synced_lsn"));
     stall.detach();
     assert_eq!(receive(&mut client, 1), "OK");
+    stop_and_compare(&primary, &replica);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_primary_that_has_stalled_reads_its_acks_before_it_judges_the_replica() {
+    let (primary, replica) = serving_pair();
+    primary.set_timeouts(SHORT_TIMEOUTS);
+    // On a busy machine, the replica can really be late, so one success is enough.
+    wait_until("a command that arrives during a stall is executed", || {
+        primary.wait_for("sync_replicas_missing", "0");
+        let (mut sleeper, mut client) = (primary.client(), primary.client());
+        assert_eq!(text(&client.ask("PING")), "PONG");
+        send(&mut sleeper, "DEBUG SLEEP 0.6");
+        assert_waits(&mut sleeper);
+        send(&mut client, "GET k");
+        assert_eq!(receive(&mut sleeper, 1), "OK");
+        client.receive().is_ok_and(|reply| text(&reply) == "nil")
+    });
+    primary.set_timeouts(Timeouts::PATIENT);
     stop_and_compare(&primary, &replica);
 }
 

@@ -13,7 +13,7 @@ use crate::replication::fixture::{
 
 const REQUIRE_REPLICA: &str = "CONFIG SET sync-replicas 1";
 /// A reply waits for its replica for `failover_ms`.
-const SHORT_TIMEOUTS: Timeouts = Timeouts {
+pub(super) const SHORT_TIMEOUTS: Timeouts = Timeouts {
     member_ms: 200,
     failover_ms: 300,
     ..Timeouts::PATIENT
