@@ -47,7 +47,7 @@ use crate::systems::Setup;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask bench --out results                 all parts, in about two hours
+  cargo xtask bench --out results                 all parts, in about three hours
   cargo xtask bench --only single --seconds 12    a first impression, in three minutes
   cargo xtask bench --only commands,failover";
 
@@ -77,14 +77,16 @@ struct Flags {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Each command by itself on one core, beside Redis (4 minutes).
+    /// Each command by itself on one core, beside Redis (10 minutes).
     Commands,
     /// The highest steady rate of single nodes and of two shards (25 minutes).
     Single,
     /// The highest steady rate with one and with two replicas (40 minutes).
     Replicated,
-    /// The latency at 1,000 operations per second, also with slow syncs and with TLS (25 minutes).
+    /// The latency of single nodes at 2,000 operations per second, also with slow syncs and with TLS (50 minutes).
     Latency,
+    /// The latency at that rate with one and with two replicas (35 minutes).
+    ReplicatedLatency,
     /// The memory and disk for a million results, and their replay from disk (15 minutes).
     Store,
     /// The pause of writes when a cluster loses a node (10 minutes).
@@ -93,7 +95,8 @@ enum Part {
 
 impl Part {
     fn name(self) -> String {
-        format!("{self:?}").to_lowercase()
+        let value = self.to_possible_value().expect("no part is hidden");
+        value.get_name().to_owned()
     }
 
     fn run(self, plan: &Plan, report: &mut Report) {
@@ -105,7 +108,8 @@ impl Part {
                 &[Setup::SINGLE.as_slice(), &[Setup::TWO_SHARDS]].concat(),
             ),
             Part::Replicated => steady::run(plan, report, &Setup::REPLICATED),
-            Part::Latency => latency::run(plan, report),
+            Part::Latency => latency::run(plan, report, &latency::single_nodes()),
+            Part::ReplicatedLatency => latency::run(plan, report, &Setup::REPLICATED),
             Part::Store => store::run(plan, report),
             Part::Failover => failover::run(plan, report),
         }

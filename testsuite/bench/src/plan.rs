@@ -31,6 +31,8 @@ pub(crate) struct Plan {
     /// The parent of all data directories.
     pub(crate) root: PathBuf,
     pub(crate) rounds: usize,
+    /// The rounds of a part whose measurements take only seconds, and therefore vary more.
+    pub(crate) short_rounds: usize,
     /// The size of this run, as a fraction of the published one.
     scale: f64,
 }
@@ -44,6 +46,7 @@ impl Plan {
             idemd,
             root: root.to_owned(),
             rounds: 3,
+            short_rounds: 9,
             scale: f64::from(seconds) / f64::from(FULL_SECONDS),
         }
     }
@@ -55,6 +58,7 @@ impl Plan {
             // Each start would otherwise zero-fill 192 MiB, and no replay would read a file.
             idemd: full.small_idemd.clone(),
             rounds: 1,
+            short_rounds: 1,
             scale: 0.001,
             ..full
         }

@@ -38,7 +38,7 @@ impl Report {
         }
     }
 
-    /// Measures each subject once per round, so that a drift of the machine affects all of them alike.
+    /// Measures each subject once per round, so that the spread shows a drift of the machine.
     ///
     /// `render` gets the results so far, in the order of the rounds. If a measurement panics, the report lists the failure,
     /// and the other measurements still run.

@@ -146,6 +146,11 @@ impl Run {
         }
     }
 
+    /// A remark for a run that has not met the server's periodic work, and therefore looks smoother than a long one.
+    pub(crate) fn lack_of_snapshots(&self) -> Option<String> {
+        (self.total.snapshots == 0).then(|| "**No snapshot began after the warm-up.**".to_owned())
+    }
+
     /// One line of the CSV file for each window.
     pub(crate) fn rows(&self) -> Vec<Row> {
         self.windows

@@ -1,4 +1,6 @@
-//! Runs every part of the benchmark with `--quick`. No test here asserts a speed.
+//! Runs the parts of the benchmark with `--quick`. No test here asserts a speed.
+//!
+//! The part `replicated-latency` is left out, because it only combines the set-ups of one part with the load of another.
 
 use std::process::Command;
 use std::time::Duration;

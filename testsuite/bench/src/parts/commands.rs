@@ -1,7 +1,5 @@
 //! The part `commands`: each command by itself, on idemd and on Redis, with one core for the server and one for the load.
 
-use std::time::Duration;
-
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::load::{Generator, Load, Pace};
@@ -15,12 +13,39 @@ use crate::usage;
 
 const RESULT_BYTES: usize = 200;
 
-/// A name, the connections, and the commands in flight on each.
-const SHAPES: [(&str, usize, usize); 3] = [
-    ("50 connections", 50, 1),
-    ("50 connections, 16 commands in flight", 50, 16),
-    ("one connection", 1, 1),
+#[derive(Clone, Copy)]
+struct Shape {
+    name: &'static str,
+    connections: usize,
+    /// The commands in flight on each connection.
+    depth: usize,
+    /// Both systems get this many keys, because a larger table has more cache misses.
+    keys: u32,
+}
+
+const SHAPES: [Shape; 3] = [
+    Shape {
+        name: "50 connections",
+        connections: 50,
+        depth: 1,
+        keys: 150_000,
+    },
+    Shape {
+        name: "50 connections, 16 commands in flight",
+        connections: 50,
+        depth: 16,
+        keys: 600_000,
+    },
+    Shape {
+        name: "one connection",
+        connections: 1,
+        depth: 1,
+        keys: 6_000,
+    },
 ];
+
+/// A duplicate changes nothing, so its load repeats the keys for this long.
+const READ_SECONDS: u32 = 2;
 
 /// Each command finds the records that the earlier ones have left.
 const COMMANDS: [(&str, &[Step]); 4] = [
@@ -33,13 +58,13 @@ const COMMANDS: [(&str, &[Step]); 4] = [
 /// A shape on one system. Both systems run one shape before the next begins, so that a ratio compares neighbours in time.
 #[derive(Clone, Copy)]
 struct Subject {
-    shape: (&'static str, usize, usize),
+    shape: Shape,
     setup: Setup,
 }
 
 impl std::fmt::Display for Subject {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{}, {}", self.setup.system, self.shape.0)
+        write!(formatter, "{}, {}", self.setup.system, self.shape.name)
     }
 }
 
@@ -57,7 +82,7 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) {
     let allowed = sched_getaffinity(None).expect("a thread has an affinity");
     let cores = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|core| allowed.is_set(*core)));
     report.alternate(
-        plan.rounds,
+        plan.short_rounds,
         subjects.as_flattened(),
         |subject, number, notes| Round {
             number,
@@ -68,36 +93,30 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) {
     sched_setaffinity(None, &allowed).expect("the cores are still allowed");
 }
 
-/// All four commands must finish within the hold of 60 seconds.
-fn cell_duration(plan: &Plan) -> Duration {
-    plan.seconds(3).min(Duration::from_secs(10))
-}
-
 fn measure(plan: &Plan, subject: Subject, cores: &[usize], notes: &mut Notes) -> [Window; 4] {
     // Processes and threads inherit the affinity of the thread that starts them.
     pin(cores[cores.len() - 1]);
     let deployment = subject.setup.start(plan, DAY);
     pin(cores[0]);
-    let (pids, (_, connections, depth)) = (deployment.pids(), subject.shape);
-    // The operations with lower numbers have the state that the next command needs.
-    let mut prepared = u64::MAX;
+    let (pids, shape) = (deployment.pids(), subject.shape);
     COMMANDS.map(|(name, steps)| {
+        let is_write = matches!(steps, [Step::Begin | Step::Complete]);
+        let (passes, duration) = if is_write {
+            (1, DAY)
+        } else {
+            (usize::MAX, plan.seconds(READ_SECONDS))
+        };
         let load = Load {
             steps,
             result_bytes: RESULT_BYTES,
-            connections,
-            pace: Pace::Closed { depth },
-            duration: cell_duration(plan),
+            connections: shape.connections,
+            pace: Pace::Closed { depth: shape.depth },
+            duration,
         };
-        let is_write = matches!(steps, [Step::Begin | Step::Complete]);
-        let passes = if is_write { 1 } else { usize::MAX };
-        let numbers = std::iter::repeat_n(0..prepared, passes).flatten();
+        let numbers = std::iter::repeat_n(0..plan.count(shape.keys), passes).flatten();
         let mut generator = Generator::connect(&*deployment, load);
         let before = usage::totals(&pids);
         let mut cell = Run::measure(plan, &*deployment, &mut generator, numbers, Windows::ONE).total;
-        if is_write {
-            prepared = cell.operations;
-        }
         if is_write && !plan.is_quick {
             // idemd replaces its used log segments in the background. That cost belongs to this command, not to the next.
             usage::wait_for_background_writes(&pids);
@@ -128,7 +147,7 @@ fn render(plan: &Plan, results: &[(Subject, Vec<Round>)]) -> String {
                 })
             };
             ratios.push([
-                format!("{}: {command}", subject.shape.0),
+                format!("{}: {command}", subject.shape.name),
                 ratio(Window::rate),
                 ratio(|cell| cell.p99_ms),
                 ratio(|cell| cell.cpu_us),
@@ -147,12 +166,13 @@ fn render(plan: &Plan, results: &[(Subject, Vec<Round>)]) -> String {
         }
     }
     format!(
-        "Each command ran for at most {:?} in a closed loop, with results of {RESULT_BYTES} bytes. The server had one core, \
+        "Each command ran in a closed loop, with results of {RESULT_BYTES} bytes. BEGIN and COMPLETE ran once for each key, and \
+         each kind of duplicate for {:?}. The server had one core, \
          and the generator another. Both servers synced every write, kept all results in memory, and took no snapshot. \
          A ratio compares the two systems within one round.\n\n{}\n{}\n\
          The written bytes are `write_bytes` in `/proc/PID/io`, which can far exceed what the device receives. \
          Where the generator needs nearly its whole core, it limits the rate, and the CPU time compares the servers better.\n",
-        cell_duration(plan),
+        plan.seconds(READ_SECONDS),
         table(["idemd ÷ Redis", "rate", "p99", "CPU per command"], ratios),
         table(
             [

@@ -34,11 +34,9 @@ impl std::fmt::Display for Event {
 }
 
 pub(crate) fn run(plan: &Plan, report: &mut Report) {
-    // A trial is short, and its pause depends on the phase of the nodes' timers, so this part has more rounds.
-    let rounds = if plan.is_quick { 1 } else { 9 };
     let events = OUTAGES.map(|(outage, label)| Event { outage, label });
     report.alternate(
-        rounds,
+        plan.short_rounds,
         &events,
         |event, round, notes| measure(plan, event.outage, round, notes),
         render,

@@ -1,4 +1,4 @@
-//! The part `latency`: operations arrive at a fixed rate, so that a stall counts for every operation that it delays.
+//! The parts `latency` and `replicated-latency`: operations arrive at a fixed rate, so that a stall counts for every operation that it delays.
 
 use std::time::Duration;
 
@@ -11,23 +11,23 @@ use crate::run::{Run, worst_windows};
 use crate::statistics::milliseconds;
 use crate::systems::{SYNC_DELAY, Setup, Variant};
 
-const INTERVAL: Duration = Duration::from_millis(1);
+const INTERVAL: Duration = Duration::from_micros(500);
 const CONNECTIONS: usize = 50;
-const RUN_SECONDS: u32 = 30;
+/// A run must contain the work that can stall a server. idemd takes its first snapshot after 256 MiB of log.
+const RUN_SECONDS: u32 = 110;
 const RETENTION_SECONDS: u32 = 10;
 
-pub(crate) fn run(plan: &Plan, report: &mut Report) {
-    let mut setups = Vec::from(Setup::SINGLE);
-    // Starting these set-ups takes most of a quick run's time, and the part `replicated` already checks them.
-    if !plan.is_quick {
-        setups.extend(Setup::REPLICATED);
-    }
-    for variant in [Variant::SlowSyncs, Variant::Tls] {
-        setups.extend(Setup::SINGLE.map(|setup| setup.with(variant)));
-    }
+/// The single nodes: as they are, with slow syncs, and with TLS.
+pub(crate) fn single_nodes() -> Vec<Setup> {
+    let variants = [Variant::Plain, Variant::SlowSyncs, Variant::Tls];
+    let setups = variants.map(|variant| Setup::SINGLE.map(|setup| setup.with(variant)));
+    setups.concat()
+}
+
+pub(crate) fn run(plan: &Plan, report: &mut Report, setups: &[Setup]) {
     report.alternate(
         plan.rounds,
-        &setups,
+        setups,
         |setup, _, notes| measure(plan, setup, notes),
         |results| render(plan, results),
     );
@@ -52,6 +52,7 @@ fn measure(plan: &Plan, setup: Setup, notes: &mut Notes) -> Run {
     );
     notes.rows = run.rows();
     notes.remarks.extend(deployment.check_replicas());
+    notes.remarks.extend(run.lack_of_snapshots());
     if setup.variant == Variant::SlowSyncs {
         let fastest_ms = run.total.fastest_ms;
         assert!(

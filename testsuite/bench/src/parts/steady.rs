@@ -13,6 +13,8 @@ use crate::systems::{Deployment, Setup, System};
 
 const CONNECTIONS: usize = 50;
 const RETENTION_SECONDS: u32 = 20;
+/// idemd removes its first result file about two retentions after the start.
+const WARM_UP_SECONDS: u32 = 2 * RETENTION_SECONDS;
 
 /// A system keeps up with the expiry while it has at most this many records for each one that is due to live.
 const RECORDS_EXCESS_MAX: f64 = 1.25;
@@ -41,10 +43,11 @@ fn measure(plan: &Plan, setup: Setup, notes: &mut Notes) -> Run {
         &*deployment,
         &mut generator,
         0..,
-        plan.windows(FULL_SECONDS, RETENTION_SECONDS),
+        plan.windows(FULL_SECONDS, WARM_UP_SECONDS),
     );
     notes.rows = run.rows();
     notes.remarks.extend(deployment.check_replicas());
+    notes.remarks.extend(run.lack_of_snapshots());
     check_expiry(plan, &*deployment);
     // idemd counts an expired result until its whole file has expired, so its count does not show a backlog.
     if !matches!(setup.system, System::Idemd) {
@@ -103,16 +106,15 @@ fn render(plan: &Plan, results: &[(Setup, Vec<Run>)]) -> String {
                 typical(run, |window| window.resident_bytes as f64 / 1e6)
             }),
             spread(runs, |run| typical(run, |window| window.disk_bytes as f64 / 1e6)),
-            spread(runs, |run| run.total.written_bytes),
         ]
     });
     format!(
         "An operation is a BEGIN and its COMPLETE, with a random key and 1 KiB of random bytes as its result. \
          {CONNECTIONS} connections to each primary ran operations for {:?} in a closed loop. The retention was {:?}, and the \
-         first retention does not count. All nodes and the generator shared the machine's cores and its disk. \
+         first two retentions do not count. All nodes and the generator shared the machine's cores and its disk. \
          CPU is the primary's time per operation. With shards, each figure covers all primaries.\n\n{}\n{}\n\
          Records, memory and disk are medians over the windows. idemd counts an expired record until its whole \
-         result file has expired. The written bytes are `write_bytes` in `/proc/PID/io`. \
+         result file has expired. \
          The worst window is the one with the lowest rate.\n\n{}",
         plan.seconds(FULL_SECONDS),
         plan.retention(RETENTION_SECONDS),
@@ -120,16 +122,7 @@ fn render(plan: &Plan, results: &[(Setup, Vec<Run>)]) -> String {
             ["set-up", "per second", "p99, ms", "slowest, ms", "CPU, µs"],
             rates
         ),
-        table(
-            [
-                "on the primary",
-                "records",
-                "memory, MB",
-                "disk, MB",
-                "written per operation, bytes"
-            ],
-            sizes
-        ),
+        table(["on the primary", "records", "memory, MB", "disk, MB"], sizes),
         worst_windows(results, |window| -window.rate()),
     )
 }

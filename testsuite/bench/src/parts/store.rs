@@ -19,7 +19,7 @@ const CONNECTIONS: usize = 50;
 
 struct Outcome {
     memory_bytes: u64,
-    /// Its disk size is that of the store at rest.
+    /// This window also has the size of the directory.
     replays: Window,
 }
 

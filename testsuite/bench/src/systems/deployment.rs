@@ -39,8 +39,8 @@ pub(crate) trait Deployment: Protocol {
     /// Whether the primary still has the record of an operation.
     fn has(&self, operation: &Operation) -> bool;
 
-    /// Runs after a measurement, and panics unless the primary is the same and its replicas are synchronous. A cluster may
-    /// have removed a replica by its own rules, and returns a sentence about that.
+    /// Runs after a measurement, and panics unless the primary is the same and its replicas are synchronous. If a system has
+    /// done without a replica by its own rules, the result is a sentence about that.
     fn check_replicas(&self) -> Option<String>;
 }
 

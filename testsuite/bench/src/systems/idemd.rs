@@ -35,7 +35,7 @@ const ALLOWED_FLAGS: [&str; 7] = [
     "--sync-replicas",
 ];
 
-pub(super) struct Idemd {
+pub(super) struct IdemdDeployment {
     nodes: Nodes,
     tls: Option<Tls>,
     retention_ms: String,
@@ -60,8 +60,13 @@ struct Membership {
     first_version: u64,
 }
 
-impl Idemd {
-    pub(super) fn start(plan: &Plan, replicas: usize, variant: Variant, retention: Duration) -> Idemd {
+impl IdemdDeployment {
+    pub(super) fn start(
+        plan: &Plan,
+        replicas: usize,
+        variant: Variant,
+        retention: Duration,
+    ) -> IdemdDeployment {
         let (files, mut options) = (plan.directory("files"), plan.idemd.clone());
         if plan.is_quick {
             // A quick run must pass on a busy machine.
@@ -108,7 +113,7 @@ impl Idemd {
             let all = nodes.primaries.iter().chain(&nodes.replicas);
             usage::wait_for_background_writes(&Vec::from_iter(all.map(|node| node.server().pid())));
         }
-        Idemd {
+        IdemdDeployment {
             nodes,
             tls: identity.map(|identity| identity.tls()),
             retention_ms: retention.as_millis().to_string(),
@@ -191,7 +196,7 @@ fn start_shards(plan: &Plan, options: &IdemdOptions) -> Nodes {
     }
 }
 
-impl Protocol for Idemd {
+impl Protocol for IdemdDeployment {
     fn connect(&self, shard: usize) -> Stream {
         resp::connect(self.nodes.primaries[shard].address, self.tls.as_ref())
     }
@@ -258,7 +263,7 @@ impl Protocol for Idemd {
     }
 }
 
-impl Deployment for Idemd {
+impl Deployment for IdemdDeployment {
     fn pids(&self) -> Vec<u32> {
         self.nodes
             .primaries

@@ -1,6 +1,6 @@
 //! A PostgreSQL table that does idemd's job: a primary key, an index on the deadline, and synchronous commits.
 //!
-//! The table stores no hold, its UPDATE changes no indexed column, and its replay is a plain SELECT. All of that
+//! The table stores no hold, it keeps the deadline of the BEGIN, and its replay is a plain SELECT. All of that
 //! favours PostgreSQL. One more connection deletes the expired rows.
 
 use std::fs;
@@ -26,13 +26,15 @@ use super::variant::Variant;
 use crate::operation::{Operation, Step};
 use crate::plan::Plan;
 
-const SETTINGS: [&str; 6] = [
+const SETTINGS: [&str; 7] = [
     // The processes of one load may still be exiting when the next load connects.
     "max_connections=150",
     // The cache has the size of idemd's default `result-memory-bytes`.
     "shared_buffers=256MB",
     // With the default of 1 GB, checkpoints would follow each other closely, and each makes the server log whole pages again.
     "max_wal_size=4GB",
+    // With the default of five minutes, no run would contain a checkpoint, and the server would never reuse a log segment.
+    "checkpoint_timeout=30s",
     // The defaults vacuum at most once a minute, and slowly. The table replaces all its rows several times in a minute.
     "autovacuum_naptime=5s",
     "autovacuum_vacuum_cost_delay=0",
@@ -55,7 +57,7 @@ const REPLAY: &str = "SELECT result FROM operations WHERE key = $1 AND fingerpri
 const DELETE_BATCH_ROWS: usize = 1000;
 const DELETE_PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) struct Table {
+pub(super) struct PostgresDeployment {
     _deleter: Deleter,
     /// It stays open, because a new connection would cost the server a process.
     session: Mutex<Session>,
@@ -67,8 +69,13 @@ pub(super) struct Table {
     _files: TestDir,
 }
 
-impl Table {
-    pub(super) fn start(plan: &Plan, standbys: usize, variant: Variant, retention: Duration) -> Table {
+impl PostgresDeployment {
+    pub(super) fn start(
+        plan: &Plan,
+        standbys: usize,
+        variant: Variant,
+        retention: Duration,
+    ) -> PostgresDeployment {
         let (dir, files) = (plan.directory("postgres"), plan.directory("files"));
         let (environment, identity) = (variant.environment(files.path()), variant.identity(files.path()));
         let environment = Vec::from_iter(environment.iter().map(|(name, value)| (*name, value.as_str())));
@@ -96,7 +103,7 @@ impl Table {
              SELECT current_setting('fsync'), current_setting('synchronous_commit')"
         ));
         assert_eq!(durability, "on|on", "PostgreSQL does not sync its commits");
-        Table {
+        PostgresDeployment {
             _deleter: Deleter::start(primary.session()),
             session: Mutex::new(session),
             standbys,
@@ -144,7 +151,7 @@ fn synchronous_standbys(session: &mut Session) -> usize {
     count.parse().expect("a count is a number")
 }
 
-impl Protocol for Table {
+impl Protocol for PostgresDeployment {
     fn connect(&self, _shard: usize) -> Stream {
         let begin = format!(
             "INSERT INTO operations VALUES ($1, $2, $3, now() + '{} ms') ON CONFLICT DO NOTHING",
@@ -187,7 +194,7 @@ impl Protocol for Table {
     }
 }
 
-impl Deployment for Table {
+impl Deployment for PostgresDeployment {
     fn pids(&self) -> Vec<u32> {
         vec![self.primary.pid()]
     }

@@ -41,7 +41,7 @@ const SETTINGS: [[&str; 2]; 4] = [
 const PENDING: &[u8] = b"P";
 const COMPLETED: &[u8] = b"C";
 
-pub(super) struct Strings {
+pub(super) struct RedisDeployment {
     replicas: Vec<Server>,
     primary: Server,
     /// The TLS port, and the generator's certificates.
@@ -56,8 +56,13 @@ struct Server {
     dir: TestDir,
 }
 
-impl Strings {
-    pub(super) fn start(plan: &Plan, replicas: usize, variant: Variant, retention: Duration) -> Strings {
+impl RedisDeployment {
+    pub(super) fn start(
+        plan: &Plan,
+        replicas: usize,
+        variant: Variant,
+        retention: Duration,
+    ) -> RedisDeployment {
         let files = plan.directory("files");
         let (environment, identity) = (variant.environment(files.path()), variant.identity(files.path()));
         let (_reservation, tls_address) = reserve_port();
@@ -84,7 +89,7 @@ impl Strings {
             primary.needs_login = true;
         }
         let replicas = Vec::from_iter((0..replicas).map(|_| primary.start_replica(plan)));
-        Strings {
+        RedisDeployment {
             replicas,
             primary,
             tls: identity.map(|identity| (tls_address, identity.tls())),
@@ -103,7 +108,7 @@ impl Strings {
     }
 }
 
-impl Protocol for Strings {
+impl Protocol for RedisDeployment {
     fn connect(&self, _shard: usize) -> Stream {
         match &self.tls {
             Some((address, tls)) => resp::connect(*address, Some(tls)),
@@ -161,7 +166,7 @@ impl Protocol for Strings {
     }
 }
 
-impl Deployment for Strings {
+impl Deployment for RedisDeployment {
     fn pids(&self) -> Vec<u32> {
         vec![self.primary.redis.process.pid()]
     }

@@ -4,9 +4,9 @@ use std::fmt;
 use std::time::Duration;
 
 use super::deployment::Deployment;
-use super::idemd::Idemd;
-use super::postgres::Table;
-use super::redis::Strings;
+use super::idemd::IdemdDeployment;
+use super::postgres::PostgresDeployment;
+use super::redis::RedisDeployment;
 use super::variant::Variant;
 use crate::disk;
 use crate::plan::Plan;
@@ -63,9 +63,9 @@ impl Setup {
             replicas, variant, ..
         } = self;
         let deployment: Box<dyn Deployment> = match self.system {
-            System::Idemd => Box::new(Idemd::start(plan, replicas, variant, retention)),
-            System::Redis => Box::new(Strings::start(plan, replicas, variant, retention)),
-            System::Postgres => Box::new(Table::start(plan, replicas, variant, retention)),
+            System::Idemd => Box::new(IdemdDeployment::start(plan, replicas, variant, retention)),
+            System::Redis => Box::new(RedisDeployment::start(plan, replicas, variant, retention)),
+            System::Postgres => Box::new(PostgresDeployment::start(plan, replicas, variant, retention)),
         };
         disk::flush(&plan.root);
         deployment
