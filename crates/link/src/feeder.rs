@@ -20,7 +20,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 /// The role of the node that accepted a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceRole {
-    /// A primary that serves a replica or an observer outside a cluster. The sender times the heartbeats.
+    /// A primary that serves an observer, or a replica that is no node of its cluster. The sender times the heartbeats.
     Primary,
     /// A cluster's primary that serves one of its nodes. Each new read index causes a heartbeat.
     ClusterPrimary,

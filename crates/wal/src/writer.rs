@@ -268,7 +268,7 @@ impl<S: Storage> LogWriter<S> {
 
     fn poison_if_fatal(&mut self, result: Result<(), WriteError>) -> Result<(), WriteError> {
         let result = result.map_err(|error| match error {
-            // The thread whose sync has failed is about to end the process. A retry would let the server reply meanwhile.
+            // The thread whose sync has failed is about to end the process. A retry would let the server reply MISCONF meanwhile.
             WriteError::Retry(error) if EarlierSyncFailed::is_in(&error) => {
                 FatalError::new("writing the log", error).into()
             }

@@ -260,10 +260,10 @@ impl Serving<'_> {
         let links = &mut self.backend.links;
         let role = &self.state.role;
         let leads = role.is_cluster_node() && !self.node.is_replica();
-        let has_replicas = leads || (role.has_incoming_links() && !self.node.is_replica());
+        let has_links = leads || (role.has_incoming_links() && !self.node.is_replica());
         // A cluster's members have the longer way, so they get a group before the local disk does.
         let send = |group: &mut _| {
-            if has_replicas {
+            if has_links {
                 links.send_group(group, self.node.written(), self.state.clock.now());
             }
         };
