@@ -1,6 +1,6 @@
 # From the repository's root: docker build -f packaging/Dockerfile -t idemd .
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends musl-tools
 RUN rustup target add "$(uname -m)-unknown-linux-musl"
 WORKDIR /src

@@ -21,7 +21,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests keep data in /dev/shm.
       options: --init --shm-size 4g ${{ matrix.privileges }}
     env:

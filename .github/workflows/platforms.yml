@@ -9,7 +9,7 @@ permissions:
   contents: read
 env:
   # rust-toolchain.toml would select the newest Rust.
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 jobs:
   test:
     strategy:

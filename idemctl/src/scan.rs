@@ -203,5 +203,5 @@ fn pattern(prefix: &[u8]) -> Vec<u8> {
         .iter()
         .take(PATTERN_PREFIX_BYTES_MAX)
         .flat_map(|byte| [b'\\', *byte]);
-    escaped.chain([b'*']).collect()
+    escaped.chain(*b"*").collect()
 }

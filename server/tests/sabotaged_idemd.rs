@@ -50,7 +50,7 @@ fn leak(_: Option<SocketAddr>) {
     let dir = std::env::args().skip_while(|word| word != "--dir").nth(1);
     let dir = dir.expect("the harness passes --dir");
     thread::spawn(move || {
-        for number in 0_u64.. {
+        for number in 0..=u64::MAX {
             let path = Path::new(&dir).join(format!("leak-{number}"));
             thread::spawn(move || {
                 let buffer = vec![1_u8; 256 << 10];

@@ -139,7 +139,7 @@ fn a_log_without_one_readable_record_is_not_repaired_into_an_empty_one() {
 
 #[test]
 fn files_from_a_diverged_copy_are_detected() {
-    let [log, diverged] = [b'a', b'b'].map(|byte| {
+    let [log, diverged] = b"ab".map(|byte| {
         let mut log = TestLog::new(0);
         for _ in 0..3 {
             log.group(&[(1, 0, string(b"key", &[byte; 40_000]))]);

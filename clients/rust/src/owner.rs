@@ -43,7 +43,7 @@ impl OwnerToken {
             )
         })?;
         let mut token = [0; 2 * RANDOM_BYTES];
-        for (digits, byte) in token.chunks_exact_mut(2).zip(random) {
+        for (digits, byte) in token.as_chunks_mut::<2>().0.iter_mut().zip(random) {
             digits[0] = HEX_DIGITS[usize::from(byte >> 4)];
             digits[1] = HEX_DIGITS[usize::from(byte & 0xf)];
         }

@@ -57,13 +57,13 @@ impl Info {
 
     /// The primary of a replica outside a cluster.
     pub(crate) fn upstream(&self) -> Option<String> {
-        Some(self.primary()?.to_string()).filter(|_| !self.is_cluster_node())
+        (!self.is_cluster_node()).then_some(self.primary()?.to_string())
     }
 
     /// The primary that this node hears now. A primary sends several heartbeats a second, but a witness has no link.
     pub(crate) fn live_primary(&self, is_witness: bool) -> Option<String> {
         let is_heard = self.is_linked() && matches!(self.master_last_io_seconds_ago, Some(Some(0..2)));
-        Some(self.primary()?.to_string()).filter(|_| is_heard || (is_witness && self.is_working()))
+        (is_heard || (is_witness && self.is_working())).then_some(self.primary()?.to_string())
     }
 
     /// The `cluster-nodes` of a node that is forming.

@@ -18,7 +18,7 @@ pub struct SlotSet {
 impl SlotSet {
     /// All 16,384 slots.
     pub fn all() -> SlotSet {
-        SlotSet::from_iter([0..=SLOT_COUNT - 1])
+        std::iter::once(0..=SLOT_COUNT - 1).collect()
     }
 
     /// Whether the set has `slot`.

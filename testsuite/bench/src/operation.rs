@@ -66,8 +66,13 @@ impl Operation {
 
 fn random_hex<const DIGITS: usize>(rng: &mut Rng) -> [u8; DIGITS] {
     let mut digits = [0; DIGITS];
-    for chunk in digits.chunks_exact_mut(16) {
-        for (pair, byte) in chunk.chunks_exact_mut(2).zip(rng.next().to_le_bytes()) {
+    for chunk in digits.as_chunks_mut::<16>().0 {
+        for (pair, byte) in chunk
+            .as_chunks_mut::<2>()
+            .0
+            .iter_mut()
+            .zip(rng.next().to_le_bytes())
+        {
             pair.copy_from_slice(
                 &[byte >> 4, byte & 15].map(|nibble| b"0123456789abcdef"[usize::from(nibble)]),
             );

@@ -70,13 +70,12 @@ impl Value {
                 .iter()
                 .find(|(name, _)| name.as_bytes() == Some(key))
                 .map(|(_, v)| v),
-            Value::Array(items) => items.chunks_exact(2).find_map(|pair| {
-                if pair[0].as_bytes() == Some(key) {
-                    Some(&pair[1])
-                } else {
-                    None
-                }
-            }),
+            Value::Array(items) => {
+                let (pairs, _) = items.as_chunks();
+                pairs
+                    .iter()
+                    .find_map(|[name, value]| (name.as_bytes() == Some(key)).then_some(value))
+            }
             _ => None,
         }
     }

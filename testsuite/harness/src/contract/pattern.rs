@@ -168,9 +168,8 @@ impl Pattern {
                         .all(|((k, v), (fk, fv))| k.matches(fk) && v.matches(fv))
             }
             (Pattern::MapAnyOrder(pairs), Value::Array(values)) if values.len().is_multiple_of(2) => {
-                let found: Vec<&[Value]> = values.chunks_exact(2).collect();
-                match_unordered(pairs, &found, |(k, v), pair| {
-                    k.matches(&pair[0]) && v.matches(&pair[1])
+                match_unordered(pairs, values.as_chunks().0, |(k, v), [key, value]| {
+                    k.matches(key) && v.matches(value)
                 })
             }
             (Pattern::MapAnyOrder(pairs), Value::Map(found)) => {

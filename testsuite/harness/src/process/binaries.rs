@@ -163,17 +163,16 @@ fn cargo() -> Option<OsString> {
     std::env::var_os("CARGO").filter(|path| !path.is_empty())
 }
 
-/// `target/<profile>`: the directory of a binary, or the parent of a test's `deps` directory.
+/// `target/<profile>`: the directory of a binary, or the one above a test's `build/<package>/<hash>/out`.
 fn profile_directory() -> PathBuf {
     let executable = std::env::current_exe().expect("the test has a path");
     let directory = executable.parent().expect("an executable is in a directory");
-    if directory.file_name().is_some_and(|name| name == "deps") {
-        directory
+    match directory.ancestors().nth(3) {
+        Some(build) if directory.ends_with("out") && build.ends_with("build") => build
             .parent()
-            .expect("`deps` is in the profile's directory")
-            .to_owned()
-    } else {
-        directory.to_owned()
+            .expect("`build` is in the profile's directory")
+            .to_owned(),
+        _ => directory.to_owned(),
     }
 }
 

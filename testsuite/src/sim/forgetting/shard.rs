@@ -289,10 +289,7 @@ impl Shards {
     pub(super) fn lose_since_backup(&mut self, shard: usize, cause: HorizonCause) {
         self.note(&format!("FAULT {cause:?} on shard {shard}"));
         self.last_loss_at = self.now;
-        self.restart(
-            shard,
-            Some(cause).filter(|_| !self.lacks(Safeguard::HorizonAfterLoss)),
-        );
+        self.restart(shard, (!self.lacks(Safeguard::HorizonAfterLoss)).then_some(cause));
     }
 
     fn restart(&mut self, index: usize, horizon_due: Option<HorizonCause>) {

@@ -46,7 +46,7 @@ fn unknown_name(query: &str, series: &BTreeSet<String>) -> Option<String> {
     if let Some(name) = names.iter().find(|name| !is_built_in(name) && !exists(name)) {
         return Some((*name).to_owned());
     }
-    parts.chunks_exact(2).find_map(|pair| {
+    parts.as_chunks::<2>().0.iter().find_map(|pair| {
         let label = words(pair[0]).last().filter(|label| !is_built_in(label))?;
         let matcher = format!("{label}=\"{}\"", pair[1]);
         (!selected.iter().any(|one| one.contains(&matcher))).then_some(matcher)

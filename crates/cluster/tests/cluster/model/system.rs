@@ -58,8 +58,8 @@ impl Model {
             budget,
             ..State::default()
         };
-        for node in 0..NODES {
-            state.nodes[node].rules = self.product.empty_node(node);
+        for (index, node) in state.nodes.iter_mut().enumerate() {
+            node.rules = self.product.empty_node(index);
         }
         self.learn(&mut state, 0, register);
         self.sync(&mut state, 0);
