@@ -43,14 +43,20 @@ fn keys_that_exist_throughout_appear_exactly_once() {
         let mut fresh = 1000;
         let mut calls = 0;
         loop {
-            let mut now = 0;
+            let mut positions = Vec::new();
             // JavaScript clients would round a 64-bit cursor.
             assert!(cursor < 1 << 32);
             cursor = keyspace.scan(0, cursor, count, &mut |entry| {
                 *seen.entry(number(entry.key())).or_default() += 1;
-                now += 1;
+                positions.push(keyspace.position_of_key(entry.key()));
             });
-            assert!(now <= count, "{now} for COUNT {count}");
+            // A cursor cannot separate keys with equal hashes, so only they may exceed the count.
+            if let Some([last, excess @ ..]) = positions.get(count - 1..) {
+                assert!(
+                    excess.iter().all(|position| position == last),
+                    "{positions:?} for COUNT {count}"
+                );
+            }
             calls += 1;
             if cursor == 0 {
                 break;
