@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use hyper_rustls::ConfigBuilderExt;
-use idem_transport::{ClientAuth, Tls, TlsFiles, read_roots};
+use idem_transport::{ClientAuth, Tls, TlsFiles, crypto_provider, read_roots};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio_rustls::TlsAcceptor;
 
@@ -87,7 +87,10 @@ impl Checked {
 
     /// Offers HTTP/2 and HTTP/1. `None` without a certificate.
     fn acceptor(&self) -> Option<TlsAcceptor> {
-        let config = ServerConfig::builder().with_no_client_auth();
+        let config = ServerConfig::builder_with_provider(crypto_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default versions")
+            .with_no_client_auth();
         let mut config = config.with_cert_resolver(self.tls.certificate()?);
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         Some(Arc::new(config).into())
@@ -133,13 +136,15 @@ fn client(options: &Options) -> Result<Arc<ClientConfig>, String> {
     };
     let urls = [Some(&options.upstream), auth_url, options.resolve_url.as_ref()];
     let has_https = urls.iter().flatten().any(|url| url.scheme_str() == Some("https"));
+    let builder = ClientConfig::builder_with_provider(crypto_provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions");
     let config = match &options.upstream_ca_cert_file {
-        None if has_https => ClientConfig::builder()
+        None if has_https => builder
             .with_native_roots()
             .map_err(|error| format!("cannot load the system's CAs: {error}; set --upstream-ca-cert-file"))?,
-        None => ClientConfig::builder().with_root_certificates(RootCertStore::empty()),
-        Some(path) => ClientConfig::builder()
-            .with_root_certificates(read_roots(path).map_err(|error| error.to_string())?),
+        None => builder.with_root_certificates(RootCertStore::empty()),
+        Some(path) => builder.with_root_certificates(read_roots(path).map_err(|error| error.to_string())?),
     };
     Ok(Arc::new(config.with_no_client_auth()))
 }

@@ -88,7 +88,7 @@ async fn run(cli: Cli) -> Result<Exit> {
         return Ok(Exit::Fine);
     }
     // The redis crate builds its TLS settings from the default provider.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = idem_transport::crypto_provider().install_default();
     match cli
         .command
         .ok_or_else(|| Error::wrong_flag("no command given; see idemctl --help"))?

@@ -122,7 +122,7 @@ impl<'c, 'k> Decision<'c, 'k> {
 #[derive(Debug, Default)]
 pub(crate) struct Scratch<'a> {
     /// The digits of any 64-bit integer fit inline.
-    digits: OnceCell<SmallVec<[u8; 24]>>,
+    digits: OnceCell<SmallVec<u8, 24>>,
     records: OnceCell<Vec<(u8, Record<'a>)>>,
     with_tombstones: OnceCell<Vec<(u8, Record<'a>)>>,
     copy: OnceCell<Vec<u8>>,
@@ -145,7 +145,7 @@ impl<'a> Scratch<'a> {
 
     pub(crate) fn digits(&self, number: i64) -> &[u8] {
         self.digits
-            .get_or_init(|| SmallVec::from_slice(itoa::Buffer::new().format(number).as_bytes()))
+            .get_or_init(|| SmallVec::from(itoa::Buffer::new().format(number).as_bytes()))
     }
 
     /// Stores the sub-records of a Transaction record.

@@ -7,13 +7,14 @@ use std::{fmt, fs, io};
 
 use idem_tls_errors::certificate_problem;
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, ClientConnection, Error, RootCertStore, ServerConfig};
 
+use crate::provider::crypto_provider;
 use crate::session::Session;
 use crate::uses::Uses;
 
@@ -170,7 +171,7 @@ impl Tls {
 
 impl Loaded {
     fn read(files: &TlsFiles, auth: ClientAuth) -> io::Result<Loaded> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let roots = Arc::new(
             files
                 .ca

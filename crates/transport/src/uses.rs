@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use idem_tls_errors::certificate_problem;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError as E, Error, RootCertStore};
+
+use crate::provider::crypto_provider;
 
 /// The uses that this side's certificate must allow. The default requires only valid dates.
 #[derive(Clone, Debug, Default)]
@@ -25,7 +26,7 @@ impl Uses {
     pub(crate) fn problem(&self, chain: &[CertificateDer<'_>], roots: &Arc<RootCertStore>) -> Option<String> {
         let (own, issuers) = chain.split_first()?;
         let parsed = ParsedCertificate::try_from(own).ok()?;
-        let (provider, now) = (Arc::new(ring::default_provider()), UnixTime::now());
+        let (provider, now) = (Arc::new(crypto_provider()), UnixTime::now());
         let algorithms = provider.signature_verification_algorithms.all;
         let as_server = verify_server_cert_signed_by_trust_anchor(&parsed, roots, issuers, now, algorithms)
             .and_then(|()| match self.host.as_deref().map(ServerName::try_from) {

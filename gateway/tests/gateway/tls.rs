@@ -22,7 +22,9 @@ fn post_http2(url: String, site: &Site) -> std::thread::JoinHandle<Bytes> {
     roots
         .add(CertificateDer::from_pem_file(&site.identity.ca).unwrap())
         .unwrap();
-    let config = rustls::ClientConfig::builder()
+    let config = rustls::ClientConfig::builder_with_provider(idem_transport::crypto_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_root_certificates(Arc::new(roots))
         .with_no_client_auth();
     let connector = hyper_rustls::HttpsConnectorBuilder::new()

@@ -55,7 +55,7 @@ pub enum Reply<'a> {
     /// A null array.
     NullArray,
     /// An array of binary strings; up to three are stored inline.
-    Bulks(SmallVec<[&'a [u8]; 3]>),
+    Bulks(SmallVec<&'a [u8], 3>),
     /// An array of anything.
     Array(Vec<Reply<'a>>),
     /// Keys and values; in RESP2 a flat array of both.
@@ -81,7 +81,7 @@ impl<'a> Reply<'a> {
     /// An array of binary strings.
     #[inline]
     pub fn bulks(strings: &[&'a [u8]]) -> Reply<'a> {
-        Reply::Bulks(SmallVec::from_slice(strings))
+        Reply::Bulks(SmallVec::from(strings))
     }
 
     /// A map with fixed names.

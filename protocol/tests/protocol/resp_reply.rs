@@ -8,7 +8,7 @@ use idem_protocol::resp::encode::{Reply, encode};
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 fn bytes_of(reply: &Reply<'_>, protocol: Protocol) -> Vec<u8> {
     let mut out = Vec::new();
@@ -40,8 +40,8 @@ fn every_reply_in_both_versions() {
     check(Reply::Owned(b"ab".to_vec()), "$2\r\nab\r\n", "$2\r\nab\r\n");
     check(Reply::Null, "$-1\r\n", "_\r\n");
     check(Reply::NullArray, "*-1\r\n", "_\r\n");
-    check(Reply::Bulks(smallvec![]), "*0\r\n", "*0\r\n");
-    let completed = Reply::Bulks(smallvec![b"completed".as_slice(), b"".as_slice()]);
+    check(Reply::Bulks(SmallVec::new()), "*0\r\n", "*0\r\n");
+    let completed = Reply::Bulks(SmallVec::from([b"completed".as_slice(), b"".as_slice()]));
     check(
         completed,
         "*2\r\n$9\r\ncompleted\r\n$0\r\n\r\n",

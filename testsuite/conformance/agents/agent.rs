@@ -27,6 +27,7 @@ tokio::task_local! {
 
 pub(crate) fn main() {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
     drop(rustls::crypto::ring::default_provider().install_default());
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (mut executors, mut calls) = (HashMap::new(), HashMap::new());

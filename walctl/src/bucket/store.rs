@@ -72,7 +72,7 @@ impl Store {
         use object_store::gcp::GoogleConfigKey as Google;
 
         // The HTTP client takes the provider of the process. This fails only if there is one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = idem_transport::crypto_provider().install_default();
         let url = url.trim_end_matches('/');
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
         let prefix = Path::parse(rest.split_once('/').map_or("", |(_, path)| path)).context(url)?;

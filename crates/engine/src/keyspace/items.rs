@@ -54,7 +54,7 @@ impl Keyspace {
             let Some(database) = &mut self.databases[usize::from(db)] else {
                 return false;
             };
-            let mut hashes = smallvec::SmallVec::<[u64; PREFETCH_KEYS]>::new();
+            let mut hashes = smallvec::SmallVec::<u64, PREFETCH_KEYS>::new();
             for entry in database.entries().oldest_items().take(PREFETCH_KEYS) {
                 if excess == 0 || position(entry).is_none() {
                     break;

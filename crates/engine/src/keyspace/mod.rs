@@ -149,7 +149,7 @@ impl Keyspace {
     ///
     /// In a large table, each lookup waits for the memory. Back to back, the processor overlaps those waits.
     pub fn prefetch<'k>(&self, keys: impl IntoIterator<Item = (u8, &'k [u8])>) {
-        let hashes: SmallVec<[_; PREFETCH_KEYS]> = keys
+        let hashes: SmallVec<_, PREFETCH_KEYS> = keys
             .into_iter()
             .map(|(db, key)| (db, self.key_hash(key)))
             .collect();
