@@ -87,7 +87,7 @@ enum Part {
     Latency,
     /// The latency at that rate with one and with two replicas (35 minutes).
     ReplicatedLatency,
-    /// The memory and disk for a million results, and their replay from disk (15 minutes).
+    /// The memory and disk for a million results, and their replay from disk (10 minutes).
     Store,
     /// The pause of writes when a cluster loses a node (10 minutes).
     Failover,

@@ -16,16 +16,16 @@ use workload::{OPERATIONS, RECORDS, Result};
 
 /// For each phase of [`workload::run`]: its size, the instructions of one command or record, and the allocations of a thousand.
 ///
-/// They are those of Rust 1.95 on x86-64 with AVX2. Lower them after an improvement, and say why if you raise one.
+/// They are those of Rust 1.100 on x86-64 with AVX2. Lower them after an improvement, and say why if you raise one.
 const RECORDED: [(&str, u64, u64, u64); 8] = [
-    ("plain BEGIN", OPERATIONS, 4674, 54),
-    ("plain COMPLETE", OPERATIONS, 7723, 172),
-    ("plain replay", OPERATIONS, 2604, 1),
-    ("plain log record", RECORDS, 3139, 44),
-    ("library BEGIN", OPERATIONS, 6548, 54),
-    ("library COMPLETE", OPERATIONS, 8433, 180),
-    ("library replay", OPERATIONS, 3473, 1),
-    ("library log record", RECORDS, 3600, 49),
+    ("plain BEGIN", OPERATIONS, 4681, 53),
+    ("plain COMPLETE", OPERATIONS, 7774, 172),
+    ("plain replay", OPERATIONS, 2628, 1),
+    ("plain log record", RECORDS, 3109, 44),
+    ("library BEGIN", OPERATIONS, 6600, 54),
+    ("library COMPLETE", OPERATIONS, 8503, 180),
+    ("library replay", OPERATIONS, 3526, 1),
+    ("library log record", RECORDS, 3575, 49),
 ];
 const TOLERANCE_PERCENT: u64 = 5;
 
