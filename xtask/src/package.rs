@@ -31,7 +31,7 @@ enum Part {
     Crates,
     /// The Python client as a wheel and an sdist. Needs python3 with venv.
     Python,
-    /// An unsigned bundle for Maven Central. Needs JDK 17, Maven and zip.
+    /// An unsigned bundle for Maven Central. Needs JDK 25, Maven and zip.
     Java,
     /// The Debian package, linked with this machine's glibc. Needs cargo-deb and dpkg-dev.
     Deb,

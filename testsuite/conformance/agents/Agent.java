@@ -168,14 +168,13 @@ public final class Agent {
         }
         Outcome<Object> outcome =
                 isOperation ? once.executeOperation(call, this::operate) : once.execute(call, this::work);
-        if (outcome instanceof Outcome.Executed<Object> executed) {
-            print("executed", "value", executed.value(), "stored", executed.stored());
-        } else if (outcome instanceof Outcome.Replayed<Object> replayed) {
-            print("replayed", "value", replayed.value());
-        } else if (outcome instanceof Outcome.Abandoned<Object> abandoned) {
-            print("abandoned", "owner", abandoned.owner(), "forgotten", abandoned.forgotten());
-        } else {
-            print(outcome instanceof Outcome.Pending ? "pending" : "conflict");
+        switch (outcome) {
+            case Outcome.Executed(var value, var stored) -> print("executed", "value", value, "stored", stored);
+            case Outcome.Replayed(var value) -> print("replayed", "value", value);
+            case Outcome.Pending<Object> _ -> print("pending");
+            case Outcome.Abandoned<Object> abandoned ->
+                print("abandoned", "owner", abandoned.owner(), "forgotten", abandoned.forgotten());
+            case Outcome.Conflict<Object> _ -> print("conflict");
         }
     }
 

@@ -7,8 +7,8 @@
   <dependencies>
     <dependency>
       <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-starter-web</artifactId>
-      <version>3.5.16</version>
+      <artifactId>spring-boot-starter-webmvc</artifactId>
+      <version>4.2.1</version>
     </dependency>
   </dependencies>
 
@@ -16,7 +16,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>

@@ -13,8 +13,11 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.regex.Pattern;
 import javax.crypto.Cipher;
+import javax.crypto.KDF;
 import javax.crypto.Mac;
+import javax.crypto.SecretKey;
 import javax.crypto.spec.GCMParameterSpec;
+import javax.crypto.spec.HKDFParameterSpec;
 import javax.crypto.spec.SecretKeySpec;
 
 /** Encrypts results and hides fingerprints, as docs/internals/libraries.md says. The ring can be null. */
@@ -28,6 +31,7 @@ final class Encryption {
     private static final int ID_OFFSET = 6;
     private static final int SECRET_BYTES = 32;
     private static final int SALT_BYTES = 32;
+    private static final int AES_KEY_BYTES = 32;
     private static final int TAG_BYTES = 16;
 
     record Key(String id, byte[] secret) {}
@@ -148,11 +152,14 @@ final class Encryption {
 
     private static Cipher cipher(int mode, byte[] secret, byte[] header, Claim claim) throws GeneralSecurityException {
         byte[] salt = Arrays.copyOfRange(header, header.length - SALT_BYTES, header.length);
-        // This is HKDF with one block of output. The JDK has no API for it before version 25.
-        byte[] aesKey = hmac(hmac(salt, secret), "idemd result 1\1".getBytes(UTF_8));
+        var derivation = HKDFParameterSpec.ofExtract()
+                .addSalt(salt)
+                .addIKM(secret)
+                .thenExpand("idemd result 1".getBytes(UTF_8), AES_KEY_BYTES);
+        SecretKey aesKey = KDF.getInstance("HKDF-SHA256").deriveKey("AES", derivation);
         Cipher cipher = Cipher.getInstance("AES/GCM/NoPadding");
         // Each AES key encrypts one result, so the nonce is constant.
-        cipher.init(mode, new SecretKeySpec(aesKey, "AES"), new GCMParameterSpec(8 * TAG_BYTES, new byte[12]));
+        cipher.init(mode, aesKey, new GCMParameterSpec(8 * TAG_BYTES, new byte[12]));
         for (byte[] field :
                 List.of(header, claim.key().getBytes(UTF_8), claim.fingerprint().getBytes(UTF_8))) {
             cipher.updateAAD(
@@ -163,14 +170,10 @@ final class Encryption {
     }
 
     private String hide(String fingerprint) {
-        return HexFormat.of().formatHex(hmac(fingerprintSecret, fingerprint.getBytes(UTF_8)));
-    }
-
-    private static byte[] hmac(byte[] key, byte[] data) {
         try {
             Mac mac = Mac.getInstance("HmacSHA256");
-            mac.init(new SecretKeySpec(key, "HmacSHA256"));
-            return mac.doFinal(data);
+            mac.init(new SecretKeySpec(fingerprintSecret, "HmacSHA256"));
+            return HexFormat.of().formatHex(mac.doFinal(fingerprint.getBytes(UTF_8)));
         } catch (GeneralSecurityException e) {
             throw new IllegalStateException("this JVM lacks HMAC-SHA-256", e);
         }

@@ -17,19 +17,13 @@ public sealed interface Outcome<T> {
      *     outcome does not know its key, so only {@link IdemExecutor#run} can name it in these errors.
      */
     default T orElseThrow() {
-        if (this instanceof Executed<T> executed) {
-            return executed.value();
-        }
-        if (this instanceof Replayed<T> replayed) {
-            return replayed.value();
-        }
-        if (this instanceof Pending<T> pending) {
-            throw IdemException.pending(pending.retryAfter());
-        }
-        if (this instanceof Abandoned<T> abandoned) {
-            throw IdemException.abandoned(abandoned.forgotten(), null);
-        }
-        throw new IdemException(Kind.CONFLICT, null);
+        return switch (this) {
+            case Executed<T> executed -> executed.value();
+            case Replayed<T> replayed -> replayed.value();
+            case Pending<T> pending -> throw IdemException.pending(pending.retryAfter());
+            case Abandoned<T> abandoned -> throw IdemException.abandoned(abandoned.forgotten(), null);
+            case Conflict<T> _ -> throw new IdemException(Kind.CONFLICT, null);
+        };
     }
 
     /**

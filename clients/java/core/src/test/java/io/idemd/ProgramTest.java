@@ -1,10 +1,8 @@
 package io.idemd;
 
 import static org.assertj.core.api.Assertions.assertThat;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import io.idemd.testing.Idemd;
-import java.io.File;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -14,7 +12,6 @@ import java.util.List;
 import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CyclicBarrier;
-import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.regex.Pattern;
@@ -68,7 +65,8 @@ class ProgramTest {
         }
     }
 
-    private String java(String home, String... arguments) throws Exception {
+    private String java(String... arguments) throws Exception {
+        String home = System.getProperty("java.home");
         String path =
                 directory + ":target/classes:target/test-classes:" + Files.readString(Path.of("target/classpath"));
         var start = Stream.of(home + "/bin/java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", path);
@@ -98,30 +96,15 @@ class ProgramTest {
             assertThat(ToolProvider.getSystemJavaCompiler()
                             .run(null, null, null, "-proc:none", "" + program, "" + worker, "" + sms, "" + rest))
                     .isZero();
-            assertThat(java(System.getProperty("java.home"), "Charge"))
-                    .isEqualTo(blocks("text").get(0));
+            assertThat(java("Charge")).isEqualTo(blocks("text").get(0));
         }
     }
 
     @Test
     void virtualThreadsShareOneCarrier() throws Exception {
-        String home = System.getenv("IDEM_NEW_JAVA_HOME");
-        assumeTrue(home != null, "IDEM_NEW_JAVA_HOME must name a JDK 21 or later");
         try (Idemd server = Idemd.server()) {
             String oneCarrier = "-Djdk.virtualThreadScheduler.maxPoolSize=1";
-            java(
-                    home,
-                    oneCarrier,
-                    OnVirtualThreads.class.getName(),
-                    server.urls().get(0));
-        }
-    }
-
-    /** A monitor pins only before JDK 24, so the test above can miss one. */
-    @Test
-    void theLibraryUsesNoMonitor() throws IOException {
-        for (File source : new File("src/main/java/io/idemd").listFiles()) {
-            assertThat(Files.readString(source.toPath())).doesNotContain("synchronized");
+            java(oneCarrier, OnVirtualThreads.class.getName(), server.urls().get(0));
         }
     }
 
@@ -134,8 +117,7 @@ class ProgramTest {
                     .hold(limit)
                     .confirmFor(limit)
                     .build();
-            var threads = (ExecutorService)
-                    Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+            var threads = Executors.newVirtualThreadPerTaskExecutor();
             var allInWork = new CyclicBarrier(100);
             OperationWork<String, Exception> work = op -> {
                 allInWork.await();

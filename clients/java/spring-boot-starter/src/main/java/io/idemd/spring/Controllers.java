@@ -119,16 +119,14 @@ final class Controllers {
             // After the error of a nested operation, "the handler did not run" would be false.
             throw e != exchange.thrown() && e instanceof IdemException own ? translate(own, exchange) : e;
         }
-        if (outcome instanceof Outcome.Executed<Object> executed) {
-            return executed.value();
-        }
-        if (outcome instanceof Outcome.Replayed<Object> replayed) {
-            throw exchange.replay((StoredResponse) replayed.value());
-        }
-        if (outcome instanceof Outcome.Abandoned<Object> abandoned) {
-            throw exchange.answer(abandoned.forgotten() ? Problem.FORGOTTEN : Problem.ABANDONED);
-        }
-        throw exchange.answer(outcome instanceof Outcome.Pending ? Problem.PENDING : Problem.CONFLICT);
+        return switch (outcome) {
+            case Outcome.Executed<Object> executed -> executed.value();
+            case Outcome.Replayed<Object> replayed -> throw exchange.replay((StoredResponse) replayed.value());
+            case Outcome.Pending<Object> _ -> throw exchange.answer(Problem.PENDING);
+            case Outcome.Abandoned<Object> abandoned ->
+                throw exchange.answer(abandoned.forgotten() ? Problem.FORGOTTEN : Problem.ABANDONED);
+            case Outcome.Conflict<Object> _ -> throw exchange.answer(Problem.CONFLICT);
+        };
     }
 
     /** Returns the key without the prefix. idemctl computes both forms, and a change would let retries run again. */

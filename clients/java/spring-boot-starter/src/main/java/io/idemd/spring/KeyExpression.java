@@ -212,24 +212,21 @@ final class KeyExpression {
     }
 
     private Object normalize(Object value) {
-        if (value instanceof Enum<?> constant) {
-            return constant.name();
-        }
-        if (value == null || value instanceof String) {
-            return value;
-        }
-        if (value instanceof Long || value instanceof Integer || value instanceof Short || value instanceof Byte) {
-            return ((Number) value).longValue();
-        }
-        if (value instanceof BigDecimal decimal) {
-            // 1.5 and 1.50 are the same amount. The plain form of 1e999999999 would fill the heap.
-            BigDecimal shortest = decimal.stripTrailingZeros();
-            return Math.abs((long) shortest.scale()) > MAX_PLAIN_SCALE ? shortest.toString() : shortest.toPlainString();
-        }
-        if (value instanceof BigInteger || value instanceof Double || value instanceof Float || value instanceof UUID) {
-            return value.toString();
-        }
-        throw wrongType(value.getClass());
+        return switch (value) {
+            case null -> null;
+            case String text -> text;
+            case Enum<?> constant -> constant.name();
+            case Long _, Integer _, Short _, Byte _ -> ((Number) value).longValue();
+            case BigDecimal decimal -> {
+                // 1.5 and 1.50 are the same amount. The plain form of 1e999999999 would fill the heap.
+                BigDecimal shortest = decimal.stripTrailingZeros();
+                yield Math.abs((long) shortest.scale()) > MAX_PLAIN_SCALE
+                        ? shortest.toString()
+                        : shortest.toPlainString();
+            }
+            case BigInteger _, Double _, Float _, UUID _ -> value.toString();
+            default -> throw wrongType(value.getClass());
+        };
     }
 
     private IdemException wrongType(Class<?> type) {

@@ -29,23 +29,16 @@ final class TimeExpression {
     /** Returns null if the value is null. */
     Instant evaluate(Object[] arguments) {
         Object value = expression.evaluateUnconverted(arguments);
-        if (value == null || value instanceof Instant) {
-            return (Instant) value;
-        }
-        if (value instanceof OffsetDateTime time) {
-            return time.toInstant();
-        }
-        if (value instanceof ZonedDateTime time) {
-            return time.toInstant();
-        }
-        if (value instanceof Date date) {
+        return switch (value) {
+            case null -> null;
+            case Instant instant -> instant;
+            case OffsetDateTime time -> time.toInstant();
+            case ZonedDateTime time -> time.toInstant();
             // java.sql.Date does not support toInstant.
-            return Instant.ofEpochMilli(date.getTime());
-        }
-        if (value instanceof Long unixMs) {
-            return Instant.ofEpochMilli(unixMs);
-        }
-        throw wrongType(value.getClass());
+            case Date date -> Instant.ofEpochMilli(date.getTime());
+            case Long unixMs -> Instant.ofEpochMilli(unixMs);
+            default -> throw wrongType(value.getClass());
+        };
     }
 
     /** A LocalDateTime depends on the JVM's time zone, and an int can hold only seconds. */
