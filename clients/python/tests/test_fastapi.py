@@ -157,7 +157,7 @@ class Order(BaseModel):
 
 
 def test_quoted_annotations_are_evaluated_in_the_module_of_the_endpoint(server):
-    def pay(order: "Order") -> "Order":
+    def pay(order: "Order") -> "Order":  # noqa: UP037
         return order
 
     body = {"headers": [("content-type", "application/json")], "chunks": [b'{"cents":5}']}

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Generic, Literal, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Literal, TypedDict
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -74,9 +74,6 @@ def test_the_first_value_and_the_replay_have_the_type(executor, result_type, val
         assert (found, type(found)) == (value, type(value))
 
 
-T = TypeVar("T")
-
-
 @dataclass
 class Approved:
     id: str
@@ -126,7 +123,7 @@ class Tokens:
     new: Token
 
 
-class Page(pydantic.BaseModel, Generic[T], extra="allow"):
+class Page[T](pydantic.BaseModel, extra="allow"):
     items: list[T] = []
     _request: object = pydantic.PrivateAttr(default_factory=object)
 
@@ -212,10 +209,30 @@ def test_a_task_uses_its_return_annotation_through_other_decorators():
 
     @Executor(MemoryStore(), prefix="t:").task("{order}")
     @traced
-    def charge(order: "Order") -> "list[Receipt]":
+    def charge(order: "Order") -> "list[Receipt]":  # noqa: UP037
         return [RECEIPT]
 
     assert ([charge(1), charge(1)], runs) == ([[RECEIPT]] * 2, [1])
+
+
+def test_unquoted_annotations_may_name_a_later_class_or_one_for_the_type_checker():
+    once = Executor(MemoryStore(), prefix="t:")
+
+    @once.task("charge:{order}")
+    def charge(order: Order) -> list[Later]:
+        return [Later(order)]
+
+    @once.task("fetch:{order}")
+    def fetch(order) -> Order:
+        never()
+
+    @dataclass
+    class Later:
+        order: int
+
+    assert charge(1) == charge(1) == [Later(1)]
+    with pytest.raises(InvalidError, match="cannot be evaluated"):
+        fetch(1)
 
 
 @pytest.mark.parametrize(

@@ -3,13 +3,12 @@
 from collections.abc import Callable
 from datetime import datetime
 from time import time
-from typing import TypeAlias
 
 from ._errors import InvalidError
 
-Instant: TypeAlias = datetime | float
+type Instant = datetime | float
 """An aware `datetime`, or Unix seconds."""
-Age: TypeAlias = Callable[[], int]
+type Age = Callable[[], int]
 """Returns the present age in milliseconds. It rounds down, because an overstated age can precede the horizon."""
 
 # The clock of the message's producer may be ahead.

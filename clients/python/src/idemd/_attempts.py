@@ -17,7 +17,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from time import monotonic
-from typing import TypeAlias, TypeVar
 
 from . import _owner
 from . import _validate as validate
@@ -40,8 +39,6 @@ RETRY_FOR_CLUSTER = 15
 # finds the operation forgotten, and the second ABORT lifts that doubt.
 RESOLUTIONS_MAX = 2
 
-T = TypeVar("T")
-
 
 class Overtaken:
     """Replaces a resolution if another caller has already resolved or repeated the abandoned attempt."""
@@ -51,8 +48,8 @@ class ResolutionRefusedError(StoreError):
     """The server has refused the COMPLETE with a resolver's result, and would refuse a repeat too."""
 
 
-StoreLike: TypeAlias = Store | MemoryStore | str | Sequence[str] | ClusterClient
-Resolver: TypeAlias = Callable[[Abandoned], Awaitable[Resolution[bytes] | Overtaken]]
+type StoreLike = Store | MemoryStore | str | Sequence[str] | ClusterClient
+type Resolver = Callable[[Abandoned], Awaitable[Resolution[bytes] | Overtaken]]
 
 
 @dataclass
@@ -292,7 +289,7 @@ class Attempts:
                 sent.add_done_callback(partial(self._give_up, attempt, self._open_abort(attempt)))
                 raise
 
-    async def _reply(self, action: str, sent: Future[T]) -> T:
+    async def _reply[T](self, action: str, sent: Future[T]) -> T:
         if sent.done():
             return sent.result()
         # A frozen server fills the thread pool. The queue behind it must not grow without a bound.

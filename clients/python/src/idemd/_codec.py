@@ -4,12 +4,13 @@ import hashlib
 import json
 import math
 from collections.abc import Mapping, Sequence
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from ._errors import InvalidError
 from ._validate import utf8
 
-Json: TypeAlias = bool | int | float | str | Sequence["Json"] | Mapping[str, "Json"] | None
+# `_result_type` takes a plain union for JSON. The alias of a `type` statement would need Pydantic.
+Json = bool | int | float | str | Sequence["Json"] | Mapping[str, "Json"] | None
 
 
 # `json.dumps` would build this encoder for every value.

@@ -3,7 +3,7 @@
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cache, partial, wraps
-from typing import Any, Concatenate, Literal, ParamSpec, TypedDict, TypeVar, Unpack, overload
+from typing import Any, Concatenate, Literal, TypedDict, Unpack, overload
 
 from . import _validate as validate
 from ._age import Instant
@@ -16,10 +16,6 @@ from ._result_type import return_type
 from ._runtime import Asyncio, Blocking
 from ._task_key import KeyFormatter
 from ._validate import Duration
-
-P = ParamSpec("P")
-T = TypeVar("T")
-J = TypeVar("J", bound=Json)
 
 
 class TaskOptions(TypedDict, total=False):
@@ -44,7 +40,7 @@ class Executor(BaseExecutor):
     _runtime_class = Blocking
 
     @overload
-    def run_once(
+    def run_once[J: Json](
         self,
         key: str,
         work: Callable[[], J],
@@ -55,7 +51,7 @@ class Executor(BaseExecutor):
     ) -> J: ...
 
     @overload
-    def run_once(
+    def run_once[T](
         self,
         key: str,
         work: Callable[[], T],
@@ -67,7 +63,7 @@ class Executor(BaseExecutor):
         **options: Unpack[Options],
     ) -> T: ...
 
-    def run_once(
+    def run_once[T](
         self,
         key: str,
         work: Callable[[], T],
@@ -105,7 +101,7 @@ class Executor(BaseExecutor):
         return value
 
     @overload
-    def execute_once(
+    def execute_once[J: Json](
         self,
         key: str,
         work: Callable[[], J],
@@ -116,7 +112,7 @@ class Executor(BaseExecutor):
     ) -> Outcome[J]: ...
 
     @overload
-    def execute_once(
+    def execute_once[T](
         self,
         key: str,
         work: Callable[[], T],
@@ -128,7 +124,7 @@ class Executor(BaseExecutor):
         **options: Unpack[Options],
     ) -> Outcome[T]: ...
 
-    def execute_once(
+    def execute_once[T](
         self,
         key: str,
         work: Callable[[], T],
@@ -148,7 +144,7 @@ class Executor(BaseExecutor):
         return outcome
 
     @overload
-    def run_operation(
+    def run_operation[J: Json](
         self,
         key: str,
         work: Callable[[Operation], J],
@@ -159,7 +155,7 @@ class Executor(BaseExecutor):
     ) -> J: ...
 
     @overload
-    def run_operation(
+    def run_operation[T](
         self,
         key: str,
         work: Callable[[Operation], T],
@@ -171,7 +167,7 @@ class Executor(BaseExecutor):
         **options: Unpack[Options],
     ) -> T: ...
 
-    def run_operation(
+    def run_operation[T](
         self,
         key: str,
         work: Callable[[Operation], T],
@@ -188,7 +184,7 @@ class Executor(BaseExecutor):
         return value
 
     @overload
-    def execute_operation(
+    def execute_operation[J: Json](
         self,
         key: str,
         work: Callable[[Operation], J],
@@ -199,7 +195,7 @@ class Executor(BaseExecutor):
     ) -> Outcome[J]: ...
 
     @overload
-    def execute_operation(
+    def execute_operation[T](
         self,
         key: str,
         work: Callable[[Operation], T],
@@ -211,7 +207,7 @@ class Executor(BaseExecutor):
         **options: Unpack[Options],
     ) -> Outcome[T]: ...
 
-    def execute_operation(
+    def execute_operation[T](
         self,
         key: str,
         work: Callable[[Operation], T],
@@ -228,16 +224,16 @@ class Executor(BaseExecutor):
         return outcome
 
     @overload
-    def task(
+    def task[**P, T](
         self, key: str | Callable[..., str], *, operation: Literal[False] = False, **options: Unpack[TaskOptions]
     ) -> Callable[[Callable[P, T]], Callable[P, T]]: ...
 
     @overload
-    def task(
+    def task[**P, T](
         self, key: str | Callable[..., str], *, operation: Literal[True], **options: Unpack[TaskOptions]
     ) -> Callable[[Callable[Concatenate[Operation, P], T]], Callable[P, T]]: ...
 
-    def task(
+    def task[T](
         self,
         key: str | Callable[..., str],
         *,
@@ -356,7 +352,7 @@ class AsyncExecutor(BaseExecutor):
     _runtime_class = Asyncio
 
     @overload
-    async def run_once(
+    async def run_once[J: Json](
         self,
         key: str,
         work: Callable[[], Awaitable[J]],
@@ -367,7 +363,7 @@ class AsyncExecutor(BaseExecutor):
     ) -> J: ...
 
     @overload
-    async def run_once(
+    async def run_once[T](
         self,
         key: str,
         work: Callable[[], Awaitable[T]],
@@ -379,7 +375,7 @@ class AsyncExecutor(BaseExecutor):
         **options: Unpack[Options],
     ) -> T: ...
 
-    async def run_once(
+    async def run_once[T](
         self,
         key: str,
         work: Callable[[], Awaitable[T]],
@@ -396,7 +392,7 @@ class AsyncExecutor(BaseExecutor):
         return value
 
     @overload
-    async def execute_once(
+    async def execute_once[J: Json](
         self,
         key: str,
         work: Callable[[], Awaitable[J]],
@@ -407,7 +403,7 @@ class AsyncExecutor(BaseExecutor):
     ) -> Outcome[J]: ...
 
     @overload
-    async def execute_once(
+    async def execute_once[T](
         self,
         key: str,
         work: Callable[[], Awaitable[T]],
@@ -419,7 +415,7 @@ class AsyncExecutor(BaseExecutor):
         **options: Unpack[Options],
     ) -> Outcome[T]: ...
 
-    async def execute_once(
+    async def execute_once[T](
         self,
         key: str,
         work: Callable[[], Awaitable[T]],
@@ -439,7 +435,7 @@ class AsyncExecutor(BaseExecutor):
         return outcome
 
     @overload
-    async def run_operation(
+    async def run_operation[J: Json](
         self,
         key: str,
         work: Callable[[Operation], Awaitable[J]],
@@ -450,7 +446,7 @@ class AsyncExecutor(BaseExecutor):
     ) -> J: ...
 
     @overload
-    async def run_operation(
+    async def run_operation[T](
         self,
         key: str,
         work: Callable[[Operation], Awaitable[T]],
@@ -462,7 +458,7 @@ class AsyncExecutor(BaseExecutor):
         **options: Unpack[Options],
     ) -> T: ...
 
-    async def run_operation(
+    async def run_operation[T](
         self,
         key: str,
         work: Callable[[Operation], Awaitable[T]],
@@ -479,7 +475,7 @@ class AsyncExecutor(BaseExecutor):
         return value
 
     @overload
-    async def execute_operation(
+    async def execute_operation[J: Json](
         self,
         key: str,
         work: Callable[[Operation], Awaitable[J]],
@@ -490,7 +486,7 @@ class AsyncExecutor(BaseExecutor):
     ) -> Outcome[J]: ...
 
     @overload
-    async def execute_operation(
+    async def execute_operation[T](
         self,
         key: str,
         work: Callable[[Operation], Awaitable[T]],
@@ -502,7 +498,7 @@ class AsyncExecutor(BaseExecutor):
         **options: Unpack[Options],
     ) -> Outcome[T]: ...
 
-    async def execute_operation(
+    async def execute_operation[T](
         self,
         key: str,
         work: Callable[[Operation], Awaitable[T]],
@@ -548,12 +544,12 @@ def _check_resolver(resolver: Callable[..., Any], task: inspect.Signature) -> No
         raise InvalidError(f"resolve_abandoned takes {signature}, expected ({expected})") from None
 
 
-def _ask(function: Callable[..., T], call: inspect.BoundArguments, *first: object) -> T:
+def _ask[T](function: Callable[..., T], call: inspect.BoundArguments, *first: object) -> T:
     """Passes the task's arguments in one form, however the task was called."""
     return function(*first, *call.args, **call.kwargs)
 
 
-def _require(name: str, function: Callable[..., T] | None, call: inspect.BoundArguments, expected: str) -> T | None:
+def _require[T](name: str, function: Callable[..., T] | None, call: inspect.BoundArguments, expected: str) -> T | None:
     """A function that returns `None` by mistake must not turn its option off."""
     if function is None:
         return None

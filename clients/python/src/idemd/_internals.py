@@ -6,14 +6,14 @@
 """
 
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 import redis
 from redis.cluster import ClusterNode, NodesManager
 from redis.crc import key_slot
 
-Address: TypeAlias = tuple[str, int]
-Remap: TypeAlias = Callable[[Address], Address] | None
+type Address = tuple[str, int]
+type Remap = Callable[[Address], Address] | None
 
 
 class _TcpConnection(redis.Connection):

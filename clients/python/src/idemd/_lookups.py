@@ -40,7 +40,7 @@ class Lookups:
             return running
         try:
             thread.start()
-        except RuntimeError:  # Python starts no thread at its exit, when the confirmer may still need the primary.
+        except RuntimeError:  # The process can start no more threads, but the confirmer may still need the primary.
             thread.run()
         return future
 

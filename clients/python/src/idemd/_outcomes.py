@@ -2,15 +2,12 @@
 
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Generic, TypeAlias, TypeVar
 
 from ._owner import is_forgotten
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
-class Executed(Generic[T]):
+class Executed[T]:
     """The work ran now. `stored` is false if the record had expired, or was removed or resolved before COMPLETE."""
 
     value: T
@@ -18,7 +15,7 @@ class Executed(Generic[T]):
 
 
 @dataclass(frozen=True)
-class Replayed(Generic[T]):
+class Replayed[T]:
     """The operation was already completed, by an earlier attempt or a resolver."""
 
     value: T
@@ -58,7 +55,7 @@ class Acquired:
 
 
 @dataclass(frozen=True)
-class Completed(Generic[T]):
+class Completed[T]:
     """The work took effect and gave `value`."""
 
     value: T
@@ -78,7 +75,7 @@ class Record:
     created_at: datetime | None
 
 
-Begin: TypeAlias = Acquired | Completed[bytes] | Pending | Abandoned | Conflict
-Outcome: TypeAlias = Executed[T] | Replayed[T] | Pending | Abandoned | Conflict
-Resolution: TypeAlias = Completed[T] | RunAgain | None
+type Begin = Acquired | Completed[bytes] | Pending | Abandoned | Conflict
+type Outcome[T] = Executed[T] | Replayed[T] | Pending | Abandoned | Conflict
+type Resolution[T] = Completed[T] | RunAgain | None
 """The result of a `resolve_abandoned` callback. `None` means unknown."""

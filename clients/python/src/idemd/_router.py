@@ -11,7 +11,7 @@ from enum import IntEnum
 from functools import partial
 from random import random
 from time import monotonic
-from typing import Any, TypeAlias
+from typing import Any
 
 import redis
 import redis.asyncio
@@ -25,7 +25,8 @@ from ._lookups import Lookup, Lookups
 # While a shard is down, its calls cause at most one lookup in this time.
 LOOKUP_PAUSE = 0.1
 
-ClusterClient: TypeAlias = redis.RedisCluster | redis.asyncio.RedisCluster
+# `isinstance` does not accept the alias of a `type` statement.
+ClusterClient = redis.RedisCluster | redis.asyncio.RedisCluster
 
 
 class _Rank(IntEnum):

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from time import monotonic
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import Any, cast
 
 from ._attempts import Attempt, Attempts, Overtaken, ResolutionRefusedError
 from ._codec import Codec
@@ -35,8 +35,7 @@ from ._runtime import NotAwaitedError
 from ._unchanged import check_unchanged
 from ._validate import RESULT_BYTES_MAX
 
-T = TypeVar("T")
-ResolveAbandoned: TypeAlias = Callable[[AbandonedOperation], Resolution[Any] | Awaitable[Resolution[Any]]]
+type ResolveAbandoned = Callable[[AbandonedOperation], Resolution[Any] | Awaitable[Resolution[Any]]]
 
 WORK_UNSTORABLE = "the work ran, but its value cannot be stored"
 RESOLUTION_UNSTORABLE = "the resolver's value cannot be stored"
@@ -182,7 +181,7 @@ class Runner:
             raise UndecodableError("the stored result cannot be decoded; check the codec and the prefix") from error
 
 
-def value_of(outcome: Outcome[T]) -> T:
+def value_of[T](outcome: Outcome[T]) -> T:
     match outcome:
         case Executed() | Replayed():
             return outcome.value

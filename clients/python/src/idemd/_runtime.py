@@ -9,15 +9,14 @@ from collections.abc import Awaitable, Callable, Coroutine
 from concurrent import futures
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any, Protocol, TypeAlias, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from ._errors import InvalidError
 from ._hold import Hold
 from ._timer import shared_timer
 
-T = TypeVar("T")
-Sleep: TypeAlias = Callable[[float], Awaitable[None]]
-Job: TypeAlias = Callable[[Sleep], Coroutine[Any, Any, None]]
+type Sleep = Callable[[float], Awaitable[None]]
+type Job = Callable[[Sleep], Coroutine[Any, Any, None]]
 
 THREADS_MAX = 64
 
@@ -27,7 +26,7 @@ class NotAwaitedError(InvalidError):
 
 
 class Runtime(Protocol):
-    def start(self, command: Callable[[], T]) -> Future[T]:
+    def start[T](self, command: Callable[[], T]) -> Future[T]:
         """Starts a blocking command."""
 
     async def wait(self, future: Future[Any], timeout: float | None = None) -> None:
@@ -49,14 +48,14 @@ class Blocking:
     """Does everything in the calling thread. Its coroutines never suspend, so `run` needs no event loop."""
 
     @staticmethod
-    def run(coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
         try:
             coroutine.send(None)
         except StopIteration as stop:
             return cast(T, stop.value)
         raise AssertionError("a blocking coroutine was suspended")
 
-    def start(self, command: Callable[[], T]) -> Future[T]:
+    def start[T](self, command: Callable[[], T]) -> Future[T]:
         future: Future[T] = Future()
         try:
             future.set_result(command())
@@ -96,7 +95,7 @@ class Asyncio:
     def __init__(self) -> None:
         self._pools: dict[int, ThreadPoolExecutor] = {}
 
-    def start(self, command: Callable[[], T]) -> Future[T]:
+    def start[T](self, command: Callable[[], T]) -> Future[T]:
         # A forked child inherits the pool without its threads.
         pid = os.getpid()
         if pid not in self._pools:

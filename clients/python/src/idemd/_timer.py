@@ -11,9 +11,8 @@ import os
 import threading
 from collections.abc import Callable
 from time import monotonic
-from typing import TypeAlias
 
-Job: TypeAlias = Callable[[], object]
+type Job = Callable[[], object]
 
 log = logging.getLogger("idemd")
 
@@ -79,7 +78,7 @@ def _start_thread(job: Job, name: str) -> bool:
     try:
         threading.Thread(target=job, name=name, daemon=True).start()
     except RuntimeError as error:
-        # Python 3.12 starts no thread for an `atexit` function. The work can still run within its first hold.
+        # The process is at its limit of threads, or has almost exited. The work can still run within its first hold.
         log.warning("A hold will not be renewed, because no thread can be started: %s", error)
         return False
     return True

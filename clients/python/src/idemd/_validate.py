@@ -3,14 +3,14 @@
 import inspect
 import math
 import re
-import sys
+from annotationlib import Format
 from collections.abc import Sequence
 from datetime import timedelta
-from typing import Any, TypeAlias
+from typing import Any
 
 from ._errors import InvalidError
 
-Duration: TypeAlias = float | timedelta
+type Duration = float | timedelta
 """A number means seconds."""
 
 DAY = timedelta(days=1)
@@ -165,12 +165,7 @@ def work(function: object, *, may_be_async: bool) -> None:
 
 def signature(function: Any, *, follow_wrapped: bool = True) -> inspect.Signature:
     """Accepts annotations with names that exist only for the type checker."""
-    options: dict[str, Any] = {"follow_wrapped": follow_wrapped}
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        options["annotation_format"] = Format.FORWARDREF
-    return inspect.signature(function, **options)
+    return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=Format.FORWARDREF)
 
 
 def accepts(function: object, count: int) -> bool:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial, wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from asgiref.sync import async_to_sync, iscoroutinefunction, markcoroutinefunction, sync_to_async
 from django.core.exceptions import ImproperlyConfigured
@@ -48,15 +48,13 @@ __all__ = [
     "storage_key",
 ]
 
-View = TypeVar("View", bound=Callable[..., Any])
-
 
 def operation_key(request: HttpRequest) -> OperationKey:
     """Returns the request's operation. Raises `LookupError` if the request is not covered."""
     return operation_in(request.META)
 
 
-def idempotent(policy: Policy) -> Callable[[View], View]:
+def idempotent[View: Callable[..., Any]](policy: Policy) -> Callable[[View], View]:
     """Decorates a view function, below authorization, or a view class. It needs `IdempotencyMiddleware`."""
     if not isinstance(policy, Policy):
         raise InvalidError("idempotent needs an idemd.django.Policy")
@@ -81,7 +79,7 @@ class _Link:
     request: HttpRequest
     open_transaction: str | None = None
     """The database on which an outer middleware has opened a transaction."""
-    call: "_Call | None" = None
+    call: _Call | None = None
     is_cancelled: bool = False
 
 

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 from uuid import uuid4
 
 from . import _owner
@@ -14,7 +14,7 @@ from ._runtime import Asyncio, Blocking, Runtime
 
 __all__ = ["assert_idempotent", "assert_idempotent_async"]
 
-Send: TypeAlias = Callable[[dict[str, str]], Any]
+type Send = Callable[[dict[str, str]], Any]
 
 _OUTER_FILTER = "a middleware or decorator outside the adapter may need a value that only the handler sets"
 _SECOND_RUN = "the route is repeatable, but a second run of its handler"

@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeAlias, cast
+from typing import Any, NamedTuple, cast
 from uuid import UUID
 
 from .._derive import derive
@@ -23,7 +23,7 @@ class Principal(NamedTuple):
     subject: str
 
 
-Caller: TypeAlias = Principal | str | int | UUID
+type Caller = Principal | str | int | UUID
 """A plain id is the subject of a `Principal` with an empty type and issuer."""
 
 

@@ -4,7 +4,7 @@ import os
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
-from typing import Any, ClassVar, Literal, Self, TypeAlias, TypeVar
+from typing import Any, ClassVar, Literal, Self
 
 from .. import _validate as validate
 from .._age import Instant
@@ -19,8 +19,7 @@ from ._log import FailureLog
 from ._problems import KEY_HEADER, METHODS, Problem
 from ._response import BODY_BYTES_MAX, RESERVED, TOKEN, Response, is_replayable
 
-T = TypeVar("T")
-MaybeAwaitable: TypeAlias = T | Awaitable[T]
+type MaybeAwaitable[T] = T | Awaitable[T]
 
 REPLAY_HEADER = "Idempotent-Replayed"
 HOLD_MS_DEFAULT = 120_000

@@ -70,7 +70,7 @@ class Response:
     is_too_large: bool = False
     """The body has exceeded the limit, and was dropped."""
 
-    def status_only(self) -> "Response":
+    def status_only(self) -> Response:
         body = b"" if self.status in NO_BODY else status_only_document(self.status)
         return Response(self.status, [(b"content-type", b"application/problem+json")], body)
 
@@ -87,7 +87,7 @@ class Response:
             if name == b"content-encoding" and token not in _ENCODINGS:
                 raise ProblemError(Problem.ENCODED)
 
-    def decompressed(self, limit: int) -> "Response":
+    def decompressed(self, limit: int) -> Response:
         """A handler may ignore `Accept-Encoding`, and the envelope has no `Content-Encoding`."""
         body = self.body
         for name, value in self.headers:
@@ -116,7 +116,7 @@ class Response:
         return b"".join([*parts, struct.pack(">I", len(self.body)), self.body])
 
     @staticmethod
-    def decode(envelope: bytes) -> "Response":
+    def decode(envelope: bytes) -> Response:
         """Accepts only the exact output of `encode` for a valid response."""
         if envelope and envelope[0] != VERSION:
             raise ProblemError(Problem.ENVELOPE_VERSION)
