@@ -114,20 +114,31 @@ func perType[V any](compute func(reflect.Type) V) func(reflect.Type) V {
 type shape struct {
 	marshals, pointerMarshals bool
 	fields                    []int // the encoded fields of a struct
-	err                       error // A struct loses a field.
+	err                       error // A struct loses a field, or a map loses a key.
 }
 
 var shapeOf = perType(func(t reflect.Type) shape {
 	marshals := func(t reflect.Type) bool {
-		return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+		// An import of encoding/json/v2 would break a build with GOEXPERIMENT=nojsonv2.
+		_, streams := t.MethodByName("MarshalJSONTo")
+		return streams || t.Implements(reflect.TypeFor[json.Marshaler]()) ||
+			t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) || t.Implements(reflect.TypeFor[encoding.TextAppender]())
 	}
 	s := shape{marshals: marshals(t), pointerMarshals: marshals(reflect.PointerTo(t))}
+	if t.Kind() == reflect.Map {
+		// In a map[any]T, the keys 1 and "1" would get the same name.
+		if key := t.Key(); key.Kind() != reflect.String && (key.Kind() < reflect.Int || key.Kind() > reflect.Uintptr) && !marshals(key) {
+			s.err = jsonError(fmt.Sprintf("JSON can lose the keys of %v; use strings or integers as keys", t))
+		}
+	}
 	if t.Kind() != reflect.Struct {
 		return s
 	}
 	for field := range t.Fields() {
 		switch {
 		case field.Tag.Get("json") == "-" || field.Name == "_":
+		case hasEmbedOption(field) && indirect(field.Type).Kind() != reflect.Struct:
+			s.err = jsonError(fmt.Sprintf("JSON can confuse the entries of %s with the fields of %v; remove the option embed", field.Name, t))
 		case field.IsExported() || field.Anonymous && field.Type.Kind() == reflect.Struct:
 			s.fields = append(s.fields, field.Index[0])
 		default:
@@ -149,13 +160,10 @@ var shapeOf = perType(func(t reflect.Type) shape {
 // duplicateName searches a struct and its embedded structs. seen has the names and the embedded types.
 func duplicateName(t reflect.Type, seen map[any]bool) (duplicate string) {
 	for field := range t.Fields() {
-		tag, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-		name, inner := cmp.Or(tag, field.Name), field.Type
-		if inner.Kind() == reflect.Pointer {
-			inner = inner.Elem()
-		}
-		switch isEmbedded := field.Anonymous && tag == "" && inner.Kind() == reflect.Struct; {
-		case tag == "-" || field.Name == "_":
+		tag := tagName(field)
+		name, inner := cmp.Or(tag, field.Name), indirect(field.Type)
+		switch isEmbedded := (field.Anonymous || hasEmbedOption(field)) && tag == "" && inner.Kind() == reflect.Struct; {
+		case field.Tag.Get("json") == "-" || field.Name == "_":
 		case isEmbedded && !seen[inner]:
 			seen[inner] = true
 			duplicate = cmp.Or(duplicate, duplicateName(inner, seen))

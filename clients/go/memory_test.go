@@ -21,7 +21,7 @@ var (
 
 func TestMemoryStorePassesTheContract(t *testing.T) {
 	count := 0
-	for _, file := range strings.Fields("abort age begin complete errors extend fence hold inspect keep repeat restart results retryable") {
+	for file := range strings.FieldsSeq("abort age begin complete errors extend fence hold inspect keep repeat restart results retryable") {
 		for _, text := range strings.Split("\n"+h.Read("protocol/testdata/contract/"+file+".case"), "\n== ")[1:] {
 			if slices.ContainsFunc(commandPattern.FindAllStringSubmatch(text, -1), func(match []string) bool {
 				return !slices.Contains([]string{"IDEM", "EXISTS", "PTTL", "PING"}, strings.ToUpper(match[1]))

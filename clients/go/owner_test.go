@@ -18,7 +18,7 @@ type ownerVector struct {
 func TestOwnersAreMadeLikeTheVectors(t *testing.T) {
 	token := h.Vector[string]("owners", "token")
 	for _, v := range h.Vector[[]ownerVector]("owners", "made") {
-		r := &record{settings: settings{isHTTP: v.Kind == "http", repeatable: v.Repeatable}}
+		r := &record{isHTTP: v.Kind == "http", repeatable: v.Repeatable}
 		if v.Ring != "" {
 			r.encryption = &encryptionKey{mark: "enc-" + v.Ring + "-"}
 		}

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 )
 
 // checkRenamed looks for a stored object that has a field which its struct lacks, and lacks one that the struct always writes.
@@ -70,7 +70,8 @@ func checkRenamedInStruct(t reflect.Type, object map[string]any) error {
 // hasOwnFormat reports whether a method decides which fields the type writes or reads.
 var hasOwnFormat = perType(func(t reflect.Type) bool {
 	pointer := reflect.PointerTo(t)
-	return shapeOf(t).pointerMarshals ||
+	_, streams := pointer.MethodByName("UnmarshalJSONFrom")
+	return shapeOf(t).pointerMarshals || streams ||
 		pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 })
 
@@ -92,11 +93,8 @@ func listFields(t reflect.Type, isOptional bool, seen map[reflect.Type]bool) (fi
 	for field := range t.Fields() {
 		tag := field.Tag.Get("json")
 		options := strings.Split(tag, ",")
-		name, inner := validName(options[0]), field.Type
-		if inner.Kind() == reflect.Pointer {
-			inner = inner.Elem()
-		}
-		switch embedsStruct := field.Anonymous && inner.Kind() == reflect.Struct; {
+		name, inner := tagName(field), indirect(field.Type)
+		switch embedsStruct := (field.Anonymous || hasEmbedOption(field)) && inner.Kind() == reflect.Struct; {
 		case tag == "-" || !field.IsExported() && !embedsStruct:
 		case embedsStruct && name == "":
 			// A nil pointer omits all of its fields.
@@ -108,14 +106,28 @@ func listFields(t reflect.Type, isOptional bool, seen map[reflect.Type]bool) (fi
 	return fields
 }
 
-// validName returns an empty string for a name that encoding/json ignores.
-func validName(name string) string {
-	for _, c := range name {
-		if !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune("!#$%&()*+-./:;<=>?@[]^_{|}~ ", c) {
-			return ""
-		}
+// tagName returns the name that encoding/json takes from the field's tag, or "".
+func tagName(field reflect.StructField) string {
+	name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+	// A quote or a backslash makes the name malformed. encoding/json then takes the identifier at its start.
+	if strings.ContainsAny(name, "\\'\"`") {
+		return leadingIdentifier.FindString(name)
 	}
 	return name
+}
+
+var leadingIdentifier = regexp.MustCompile(`^[_\pL][_\pL\pN]*`)
+
+// hasEmbedOption reports whether the tag moves the content of the field into the object of its struct.
+func hasEmbedOption(field reflect.StructField) bool {
+	return field.IsExported() && tagName(field) == "" && slices.Contains(strings.Split(field.Tag.Get("json"), ",")[1:], "embed")
+}
+
+func indirect(t reflect.Type) reflect.Type {
+	if t.Kind() == reflect.Pointer {
+		return t.Elem()
+	}
+	return t
 }
 
 func mayOmit(t reflect.Type, options []string) bool {

@@ -85,6 +85,12 @@ func TestOtherChangesOfATypeAreHarmless(t *testing.T) {
 	checkReplay[struct{ Any, Raw json.RawMessage }](t, `{"Any":`+decline+`,"Raw":1e999}`)
 	checkReplay[[]migrating](t, `[`+decline+`]`)
 	checkReplay[versioned](t, `{"ID":"1","Version":2}`)
+	checkReplay[struct {
+		Cents int `json:"€"`
+	}](t, `{"€":1}`)
+	checkReplay[struct {
+		Inner Refusal `json:",embed"`
+	}](t, `{"ID":"1","Refused":true}`)
 	checkReplay[struct{ *Refusal }](t, `{"Note":""}`)
 	checkReplay[struct {
 		Refused bool `json:"Declined"`

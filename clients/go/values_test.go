@@ -3,6 +3,7 @@ package idemd
 import (
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
 	"maps"
 	"math"
@@ -38,11 +39,20 @@ func TestLossyValuesAreRejected(t *testing.T) {
 		try(e, "k", returning(func() {})),
 		try(e, "k", returning(stamped{})),
 		try(e, "k", returning(ambiguous{})),
+		try(e, "k", returning(struct {
+			ID    int
+			Order order `json:",embed"`
+		}{})),
+		try(e, "k", returning(struct {
+			ID   int
+			Rest map[string]int `json:",embed"`
+		}{})),
 	} {
 		is(t, err, ErrInvalid)
 	}
 	h.Equal(t, state(e, "k"), "missing")
-	for i, value := range []any{[]any{private{"4242"}}, errProvider, []string{"\xff"}, map[string]big.Int{"a": {}}, math.Inf(1), stamped{}, ambiguous{order{1}, charge{2}}} {
+	for i, value := range []any{[]any{private{"4242"}}, errProvider, []string{"\xff"}, map[string]big.Int{"a": {}}, math.Inf(1), stamped{}, ambiguous{order{1}, charge{2}},
+		map[any]int{1: 1, "1": 2}} {
 		err := try(e, fmt.Sprint(i), returning(value), WithAbortOnError())
 		is(t, err, ErrUnstorable)
 		h.Equal(t, state(e, fmt.Sprint(i)), "pending")
@@ -83,9 +93,18 @@ type masked string
 
 func (masked) MarshalText() ([]byte, error) { return []byte("***"), nil }
 
+type (
+	appended string
+	streamed string
+)
+
+func (appended) AppendText(b []byte) ([]byte, error) { return append(b, "***"...), nil }
+
+func (streamed) MarshalJSONTo(e *jsontext.Encoder) error { return e.WriteToken(jsontext.String("***")) }
+
 // Two cards would get one fingerprint.
 func TestDigestRejectsTypesThatCanHideData(t *testing.T) {
-	for _, value := range []any{[]any{masked("4242")}, map[masked]int{"4242": 1}, &order{1}} {
+	for _, value := range []any{[]any{masked("4242")}, map[masked]int{"4242": 1}, &order{1}, []appended{"4242"}, []streamed{"4242"}} {
 		_, err := Digest(value)
 		is(t, err, ErrInvalid)
 	}
