@@ -4,7 +4,6 @@
 // without its result, or even without its effect, and two different requests would have one fingerprint.
 "use strict";
 
-const { isNativeError } = require("node:util").types;
 const { InvalidError } = require("./errors.js");
 
 /** The methods of thenables, subscribables and iterators. The fields of such an object are not its content. */
@@ -18,7 +17,7 @@ function isPlainObject(value) {
 
 /** Whether the own enumerable fields of any object can stand for it, as those of a receipt do. */
 function isRecord(object) {
-  if (object instanceof Error || isNativeError(object)) return false;
+  if (object instanceof Error || Error.isError(object)) return false;
   return Object.keys(object).length > 0 && !PRODUCING_METHODS.some((name) => typeof object[name] === "function");
 }
 

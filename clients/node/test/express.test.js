@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { brotliCompressSync, gunzipSync, gzipSync } from "node:zlib";
+import { brotliCompressSync, gunzipSync, gzipSync, zstdCompressSync } from "node:zlib";
 import { buffer } from "node:stream/consumers";
 import { keepBody } from "idemd/express";
 import { both, check, echo, runCases, shared } from "./apps.js";
@@ -163,6 +163,7 @@ const RESPONSES = {
   sendFile: [(res) => res.sendFile(FILE, { dotfiles: "allow" }), 200, readFileSync(FILE, "latin1")],
   redirect: [(res) => res.redirect(303, "/next"), 303, /next/],
   compressed: [(res) => res.set("content-encoding", "gzip, br").send(brotliCompressSync(gzipSync("plain"))), 200, "plain"],
+  zstd: [(res) => res.set("content-encoding", "zstd").send(zstdCompressSync("plain")), 200, "plain"],
   empty: [(res) => res.status(204).end("dropped"), 204, ""],
   error: [(res) => res.sendStatus(503), 503, "Service Unavailable"],
 };
@@ -196,6 +197,7 @@ const FAILURES = [
   [(res) => res.status(101).end(), /switched protocols/],
   [(res) => (res.addTrailers({ a: "b" }), res.end()), /trailers/],
   [(res) => res.set("content-encoding", "gzip").end("plain"), /Content-Encoding/],
+  [(res) => res.set("content-encoding", "zstd").end(zstdCompressSync("x".repeat(65_537))), /over the limit/],
   [(res) => res.set("content-encoding", "gzip").end(gzipSync("x".repeat(65_537))), /over the limit/],
   [(res) => res.status(206).end(), /Partial Content/],
   [(res) => res.set("etag", "e".repeat(8193)).end(), /exceed 8192/],

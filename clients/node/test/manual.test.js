@@ -6,7 +6,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import ts from "typescript";
+import { API, ModuleKind, ScriptTarget, formatDiagnostics } from "typescript/sync";
 import { Server, readTree, require, until } from "./support.js";
 
 const server = await new Server().start();
@@ -16,7 +16,7 @@ assert.equal(examples.length, 11, "each example needs a test");
 const [firstCall, worker, sms, policies, express, routeResolver, nestjs, bullmq, severalEffects, routeTest, stores] = examples;
 
 const MODULES = ["idemd", "idemd/express", "idemd/nestjs", "idemd/testing"];
-const DECORATORS = { experimentalDecorators: true, emitDecoratorMetadata: true, target: ts.ScriptTarget.ES2022 };
+const DECORATORS = { experimentalDecorators: true, emitDecoratorMetadata: true, target: ScriptTarget.ES2025 };
 
 /** The bank records the reference of each charge in a file, which survives the process. */
 writeFileSync("shop.mjs", `
@@ -97,7 +97,8 @@ chargesOnce("the resolver of the Express example finds the charge of a timeout",
 });
 
 chargesOnce("the NestJS example passes its test, and has the header in OpenAPI", async () => {
-  const { outputText } = ts.transpileModule(nestjs, { compilerOptions: { ...DECORATORS, module: ts.ModuleKind.ES2022 } });
+  using ts = new API();
+  const { outputText } = ts.transpileModule(nestjs, { compilerOptions: { ...DECORATORS, module: ModuleKind.ESNext } });
   const output = await runRoute(`${outputText}
     import { NestFactory } from "@nestjs/core";
     import { SwaggerModule } from "@nestjs/swagger";
@@ -189,9 +190,10 @@ function writeTypedWorkers() {
 
 test("the types and the printed workers pass tsc --strict", () => {
   const own = ["types.ts", ...writeTypedWorkers(), ...MODULES.map((module) => require.resolve(module).replace(/js$/, "d.ts"))];
-  const options = { ...DECORATORS, strict: true, module: ts.ModuleKind.Node16, lib: ["lib.es2022.d.ts"], types: ["node"] };
+  const options = { ...DECORATORS, strict: true, module: ModuleKind.NodeNext, lib: ["lib.es2025.d.ts"], types: ["node"] };
+  using ts = new API();
   const program = ts.createProgram(own, options);
   // Checking the libraries too would take long, and --skipLibCheck would also skip the package.
-  const errors = own.flatMap((file) => ts.getPreEmitDiagnostics(program, program.getSourceFile(file)));
-  assert.equal(ts.formatDiagnostics(errors, ts.createCompilerHost(options)), "");
+  const errors = own.flatMap((file) => [...program.getSyntacticDiagnostics(file), ...program.getSemanticDiagnostics(file)]);
+  assert.equal(formatDiagnostics([...program.getProgramDiagnostics(), ...program.getGlobalDiagnostics(), ...errors], program), "");
 });

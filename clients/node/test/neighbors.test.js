@@ -218,6 +218,8 @@ both("a body that arrives in parts, or only at the first read, is hashed whole",
     const read = () => setImmediate(() => req.push(parts.shift() ?? null));
     const req = Object.assign(new IncomingMessage({ readable: true }), { method: "POST", url: "/", complete: true, _read: read });
     req.headers = { ...outer.headers, "content-type": "text/plain", "content-length": "3" };
+    // Express assigns `res.req`, but the server needs its own request there when the response finishes.
+    res.prependListener("finish", () => (res.req = outer));
     express().use(covered)(req, res);
   };
   await checkBoth({ post: await serve(t, createServer(serverless)) }, 200, '["abc",3]');

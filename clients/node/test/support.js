@@ -141,8 +141,8 @@ export async function until(condition) {
 }
 
 export function gate() {
-  let open;
-  return Object.assign(new Promise((resolve) => (open = resolve)), { open });
+  const { promise, resolve } = Promise.withResolvers();
+  return Object.assign(promise, { open: resolve });
 }
 
 /** Returns a function that returns the process warnings of test `t`, one per line. */

@@ -4,7 +4,7 @@
 
 const { setImmediate: nextTurn } = require("node:timers/promises");
 const { InvalidError } = require("../errors.js");
-const { surviveDisconnect } = require("./capture.js");
+const { ensureHighWaterMark, surviveDisconnect } = require("./capture.js");
 const { Problem } = require("./problem.js");
 
 // Without draining, a client that is still writing an oversized body would see a reset instead of the 413.
@@ -71,6 +71,7 @@ function peekPadded(req, limit) {
       surviveDisconnect(req);
       resolve(padded);
     };
+    ensureHighWaterMark(req);
     req.unshift(PADDING);
     req.on("readable", take).on("close", fail);
   });

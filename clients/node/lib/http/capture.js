@@ -13,6 +13,7 @@
 
 const { AsyncLocalStorage } = require("node:async_hooks");
 const { ServerResponse } = require("node:http");
+const { getDefaultHighWaterMark } = require("node:stream");
 const { warnFailure } = require("../callback.js");
 const { decompress } = require("./codings.js");
 const { hasNoBody } = require("./envelope.js");
@@ -196,4 +197,12 @@ function surviveDisconnect(req) {
   });
 }
 
-module.exports = { capture, discardOutput, divert, surviveDisconnect, withRealResponse };
+/**
+ * Node copies a request's high-water mark from its socket, and the stand-in socket of a serverless adapter has none.
+ * Such a request fetches more of its body only while its buffer is empty, so a read that leaves the body there would wait forever.
+ */
+function ensureHighWaterMark(req) {
+  if (req._readableState) req._readableState.highWaterMark ??= getDefaultHighWaterMark(false);
+}
+
+module.exports = { capture, discardOutput, divert, ensureHighWaterMark, surviveDisconnect, withRealResponse };

@@ -4,7 +4,6 @@
 const zlib = require("node:zlib");
 const { Problem } = require("./problem.js");
 
-/** Node has zstd from version 22.15. */
 const DECODERS = new Map([
   ["identity", (body) => body], ["gzip", zlib.gunzipSync], ["x-gzip", zlib.gunzipSync], ["deflate", zlib.inflateSync],
   ["br", zlib.brotliDecompressSync], ["zstd", zlib.zstdDecompressSync],
