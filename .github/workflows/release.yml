@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # The Debian package needs this image's glibc, or a later one.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
       - name: Compare the tag with the version
@@ -25,7 +25,7 @@ jobs:
       - uses: ./.github/actions/tools
       - name: Install the packaging tools
         run: |
-          apt-get install -y --no-install-recommends default-jdk-headless maven musl-tools redis-tools zip
+          apt-get install -y --no-install-recommends musl-tools redis-tools zip
           rustup target add "$(uname -m)-unknown-linux-musl"
           cargo install --locked cargo-deb
           micromamba create --yes --prefix "$RUNNER_TEMP/helm" --channel conda-forge kubernetes-helm=4.2.0

@@ -15,12 +15,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --shm-size 4g
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/tools
-      - run: apt-get install -y --no-install-recommends default-jdk-headless maven postgresql redis-server
+      - run: apt-get install -y --no-install-recommends postgresql redis-server
       - run: cargo build --locked --workspace
       - run: clients/${{ matrix.language }}/check oldest
       - run: clients/${{ matrix.language }}/check newest
@@ -28,11 +28,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --shm-size 4g
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/tools
-      - run: apt-get install -y --no-install-recommends default-jdk-headless maven
       - run: IDEM_TELEMETRY=1 testsuite/conformance/apps/build
       - run: cargo xtask conformance http --telemetry
