@@ -118,6 +118,10 @@ type shape struct {
 }
 
 var shapeOf = perType(func(t reflect.Type) shape {
+	// json.Number has a marshaler, but that one writes the whole value.
+	if t == reflect.TypeFor[json.Number]() {
+		return shape{}
+	}
 	marshals := func(t reflect.Type) bool {
 		// An import of encoding/json/v2 would break a build with GOEXPERIMENT=nojsonv2.
 		_, streams := t.MethodByName("MarshalJSONTo")

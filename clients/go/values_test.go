@@ -110,6 +110,10 @@ func TestDigestRejectsTypesThatCanHideData(t *testing.T) {
 	}
 }
 
+func TestDigestAcceptsDecodedNumbers(t *testing.T) {
+	h.Equal(t, h.Must(Digest([]any{json.Number("42")})), h.Must(Digest([]int{42})))
+}
+
 func TestFormattedOutputHasNoSecret(t *testing.T) {
 	ring := h.Must(ReadKeyFile(h.KeyFile(t)))
 	store := h.Must(Open("redis://app:card-4242@localhost"))
