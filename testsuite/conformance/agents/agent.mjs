@@ -1,6 +1,5 @@
 // The agent of the Node package: ../README.md describes the protocol.
 import { readFileSync } from "node:fs";
-import { createInterface } from "node:readline";
 
 // The package finds ioredis through NODE_PATH.
 import { Executor, IdemError, NoEffect, RedisStore, digest, isRetryable } from "../../../clients/node/index.js";
@@ -105,7 +104,17 @@ async function serve(request) {
   else calls.get(request.id)?.push(request);
 }
 
-for await (const line of createInterface({ input: process.stdin })) {
+/** Unlike `node:readline`, this does not end a line at U+2028 or U+2029, which JSON leaves unescaped. */
+async function* readLines(stream) {
+  let rest = "";
+  for await (const chunk of stream.setEncoding("utf8")) {
+    const lines = (rest + chunk).split("\n");
+    rest = lines.pop();
+    yield* lines;
+  }
+}
+
+for await (const line of readLines(process.stdin)) {
   const request = JSON.parse(line);
   serve(request).catch((error) => print(request.id, "error", describe(error)));
 }
