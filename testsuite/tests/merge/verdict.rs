@@ -112,8 +112,11 @@ fn restored(source: &Path) -> Node {
 #[test]
 fn after_a_promotion_only_the_lost_primary_gives_an_all_clear() {
     let mut copies = Copies::new(20..40);
+    // The replica must not catch up between its start and its promotion.
+    copies.primary.pause();
     copies.first_replica.start();
     copies.first_replica.promote();
+    copies.primary.resume();
     copies.recover(&copies.first_replica, 0..40);
 }
 
