@@ -31,7 +31,7 @@ jobs:
       - run: cargo test --locked --package idem-server --test server -- ${{ matrix.filters }}
       - run: cargo test --locked --package idem-replica --test copies
 
-  wheel:
+  packages:
     if: github.event_name != 'pull_request'
     strategy:
       fail-fast: false
@@ -42,21 +42,25 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - if: runner.os == 'Linux'
         run: |
           sudo apt-get update
           sudo apt-get install -y --no-install-recommends musl-tools python3-venv
           rustup target add aarch64-unknown-linux-musl
-          cargo xtask package --only static,wheel
+          cargo xtask package --only static,wheel,npm
       # `cargo xtask package` needs Linux.
       - if: runner.os == 'macOS'
         run: |
           cargo build --locked --release --package=idem-server
           cargo build --locked --release --package={walctl,idem-gateway,idemctl}
           packaging/build-wheel target/release target/package
+          packaging/build-npm target/release target/package
           cd target/package
-          shasum --algorithm 256 idemd_server-*.whl >SHA256SUMS
-      - run: packaging/check/wheel target/package
+          shasum --algorithm 256 idemd_server-*.whl idemd-server-*.tgz >SHA256SUMS
+      - run: packaging/check/no-compiler target/package uvx npx npm
       - uses: actions/upload-artifact@v6
         with:
           name: idemd-${{ runner.os }}-${{ runner.arch }}

@@ -32,7 +32,7 @@ jobs:
           echo "$RUNNER_TEMP/helm/bin" >>"$GITHUB_PATH"
       - run: cargo xtask package
       - run: packaging/check/reproducible target/package
-      - run: packaging/check/wheel target/package
+      - run: packaging/check/no-compiler target/package
       - name: Call the static server from each client package
         run: |
           tar -xf target/package/*-musl.tar.gz -C "$RUNNER_TEMP"

@@ -25,7 +25,7 @@ enum Part {
     Helm,
     /// The Go module, as a module proxy serves it. Needs zip.
     Go,
-    /// The npm package. Needs npm.
+    /// The Node client as an npm package. Needs npm.
     Node,
     /// The Rust clients and the crates that they depend on.
     Crates,
@@ -39,6 +39,8 @@ enum Part {
     Static,
     /// The wheel idemd-server, with the same binaries. Also needs python3 with venv.
     Wheel,
+    /// The npm package with the same binaries, and its launcher idemd-server. Also needs npm.
+    Npm,
 }
 
 #[derive(Debug, Default, Args)]
@@ -75,7 +77,8 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             _ if !options.only.is_empty() && !options.only.contains(part) => {}
             Part::Deb => debian_package(profile, scratch.path(), &out)?,
             Part::Static => static_archive(profile, scratch.path(), &out)?,
-            Part::Wheel => server_wheel(profile, scratch.path(), &out)?,
+            Part::Wheel => pack_programs("build-wheel", profile, scratch.path(), &out)?,
+            Part::Npm => pack_programs("build-npm", profile, scratch.path(), &out)?,
             _ => {
                 let name = format!("{part:?}").to_lowercase();
                 let mut script = Command::new(workspace().join("packaging/build-part"));
@@ -150,10 +153,11 @@ fn static_archive(profile: &str, scratch: &Path, out: &Path) -> Result<(), Failu
     .map(drop)
 }
 
-fn server_wheel(profile: &str, scratch: &Path, out: &Path) -> Result<(), Failure> {
-    let dir = scratch.join("wheel");
+/// Lets the script `packaging/SCRIPT` pack the static programs.
+fn pack_programs(script: &str, profile: &str, scratch: &Path, out: &Path) -> Result<(), Failure> {
+    let dir = scratch.join(script);
     stage_static(profile, &dir)?;
-    let mut script = Command::new(workspace().join("packaging/build-wheel"));
+    let mut script = Command::new(workspace().join("packaging").join(script));
     stdout_of(script.arg(dir).arg(out)).map(drop)
 }
 

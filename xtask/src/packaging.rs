@@ -26,8 +26,8 @@ pub(crate) enum Step {
     /// Run `cargo xtask package`.
     #[default]
     Build,
-    /// Run the programs of the wheel.
-    Wheel,
+    /// Install the programs with pip, uvx and npx, without a compiler.
+    Programs,
     /// Run the command and the health check of compose.yaml.
     Compose,
     /// Install each client package, and make a call with it.
@@ -60,7 +60,7 @@ pub(crate) fn run(first: Step) -> Result<(), Failure> {
 fn run_step(step: Step) -> Result<(), Failure> {
     match step {
         Step::Build => package::run(&package::Options::default()),
-        Step::Wheel => run_script("packaging/check/wheel", |command| command.arg(package::OUT)),
+        Step::Programs => run_script("packaging/check/no-compiler", |command| command.arg(package::OUT)),
         Step::Compose => {
             let programs = unpack_programs()?;
             run_script("packaging/check/compose", |command| command.arg(programs.path()))

@@ -55,6 +55,7 @@ impl Originals {
         let rewrite = |index: usize, line: &str| {
             let (before, value, after) = match file {
                 "clients/python/pyproject.toml" if line.starts_with("version") => ("\"", &self.version, '"'),
+                "clients/python/pyproject.toml" => ("idemd-server==", &self.version, '"'),
                 "clients/node/package.json" => ("\"version\": \"", &self.version, '"'),
                 "packaging/helm/Chart.yaml" if line.starts_with("version") => (" ", &self.version, '\n'),
                 _ if line.contains("${") => return None,
