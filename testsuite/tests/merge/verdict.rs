@@ -255,7 +255,7 @@ fn a_deletion_that_has_left_the_log_gives_no_all_clear_while_the_server_remember
     );
 }
 
-/// The guide lists the provider's charges from the verdict's time on.
+/// The guide lists the provider's charges from the time up to which walctl has seen the lost log.
 #[test]
 fn a_backup_that_has_followed_the_new_primary_does_not_hide_the_time_of_the_loss() {
     let old = Node::primary(options());
@@ -446,4 +446,29 @@ fn corrections_and_erasures_are_listed_apart_from_the_duplicates() {
         servers.ask("DEL twice");
         complete(&servers, "twice", "b");
     }
+}
+
+#[test]
+fn a_merge_that_cannot_compare_the_results_does_not_say_that_none_was_corrected() {
+    let old = Node::primary(options());
+    old.ask("IDEM order BEGIN f a 600000; IDEM order COMPLETE f a receipt");
+    let servers = restored(&old.data);
+    old.stop();
+    let verdict_of = |flags| {
+        let report = merge(&old.data, &servers, flags);
+        assert_eq!(report.code, 0, "{report:?}");
+        (
+            report.last()["corrections"].as_u64(),
+            report.last()["next"].to_string(),
+        )
+    };
+    assert_eq!(verdict_of(""), (Some(0), "\"Resume the workers.\"".to_owned()));
+
+    assert_eq!(servers.ask("ACL SETUSER default -get"), "OK");
+    let (corrections, next) = verdict_of("");
+    assert_eq!(corrections, None);
+    assert!(
+        next.starts_with("\"Repeat the merge as a user with +get"),
+        "{next}"
+    );
 }

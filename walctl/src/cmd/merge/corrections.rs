@@ -22,9 +22,11 @@ use super::target::Target;
 use crate::terminal::exit::{Context, Result};
 use crate::terminal::output::{Output, note, object};
 
+#[derive(Default)]
 pub(super) struct Corrections {
-    /// `None` if walctl could not read the servers' results.
-    keys: Option<BTreeSet<(u8, Box<[u8]>)>>,
+    keys: BTreeSet<(u8, Box<[u8]>)>,
+    /// A read has failed, so further keys may have a correction.
+    is_incomplete: bool,
 }
 
 pub(super) fn is_correction(found: IdemRecord<'_>, offered: IdemRecord<'_>) -> bool {
@@ -34,15 +36,11 @@ pub(super) fn is_correction(found: IdemRecord<'_>, offered: IdemRecord<'_>) -> b
 }
 
 impl Corrections {
-    pub(super) fn new() -> Corrections {
-        Corrections {
-            keys: Some(BTreeSet::new()),
-        }
-    }
-
     /// Compares results that the servers have answered with `unchanged`. A user who may not read them can still merge.
     pub(super) fn compare(&mut self, offers: &[Offer], target: &mut Target) {
-        let Some(keys) = &mut self.keys else { return };
+        if self.is_incomplete {
+            return;
+        }
         let compared = target.read_each(offers, Offer::place, &["GET"], |offer, replies, _| {
             let found = replies[0]
                 .as_bytes()
@@ -52,23 +50,23 @@ impl Corrections {
                 .then(|| (offer.db, offer.key.clone()))
         });
         match compared {
-            Ok(found) => keys.extend(found.into_iter().flatten()),
+            Ok(found) => self.keys.extend(found.into_iter().flatten()),
             Err(error) => {
-                note!("cannot compare the results, so corrections and erasures are unknown: {error}");
-                self.keys = None;
+                note!("cannot compare the results, so further corrections and erasures are unknown: {error}");
+                self.is_incomplete = true;
             }
         }
     }
 
     /// `None` if the number is unknown.
     pub(super) fn count(&self) -> Option<usize> {
-        self.keys.as_ref().map(BTreeSet::len)
+        (!self.is_incomplete).then_some(self.keys.len())
     }
 
     /// Prints the keys, and writes them to a new file in `dir`. Returns its path, or `None` without keys.
     pub(super) fn finish(&self, dir: &Path, out: &mut Output) -> Result<Option<PathBuf>> {
         let mut lines = String::new();
-        for (db, key) in self.keys.iter().flatten() {
+        for (db, key) in &self.keys {
             let key = Escaped(key);
             let entry = object! { finding: "correction", db: db, key: key };
             out.json_or_text(&entry, format_args!("corrected or erased: {key} (database {db})"))?;

@@ -120,7 +120,8 @@ The exit code of a finished merge says whether records can still be missing:
   12  yes; the last line names the next step
 
 After a promotion or a restore, only the lost primary's stopped directory gives 0 or 11. An older copy of it looks the same, and so \
-does an earlier primary, so check that the verdict's time is when your callers were last served. A source that the servers do not know gives 6, and nothing is merged.
+does an earlier primary. The line Verdict gives the time of the source's last operation. Check that this is when your callers were \
+last served. A source that the servers do not know gives 6, and nothing is merged.
 
 Examples:
   walctl merge /var/lib/idemd --to 10.0.0.1:6379 --undelete-since 2026-01-31T14:05:00Z

@@ -125,15 +125,19 @@ impl Report {
                 path.display()
             );
         }
+        if self.corrections.is_none() {
+            verdict += " walctl could not read all results of the servers, and may have missed corrections or erasures.";
+        }
         verdict
     }
 
     fn next_step(&self) -> String {
-        let resume = match self.corrections_list {
+        let resume = match self.corrections {
+            Some(0) => "Resume the workers",
             Some(_) => {
                 "Follow \"After a restore or a merge\" in correct-results.md, and then resume the workers"
             }
-            None => "Resume the workers",
+            None => "Repeat the merge as a user with +get, to find the corrections. Then resume the workers",
         };
         match (self.omissions.first(), &self.list) {
             (Some(first), _) => format!(

@@ -46,7 +46,7 @@ impl<'a> Sender<'a> {
             out,
             known_results: Vec::new(),
             totals: Totals::default(),
-            corrections: Corrections::new(),
+            corrections: Corrections::default(),
         }
     }
 
