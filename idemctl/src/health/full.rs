@@ -48,7 +48,7 @@ pub(super) fn explain(survey: &Survey, problems: &mut Vec<Problem>) {
             full.contains(&node.address) && !info.is_linked() && info.upstream().is_some()
         });
     let cause = if full.contains(&primary.address) {
-        "The primary's disk is full or rejects writes, so BEGIN gets MISCONF. Running operations can still complete."
+        "The primary's disk is full or rejects writes, so BEGIN gets MISCONF. If it is only full, running operations can complete."
     } else if has_lost_a_full_replica {
         problems.retain(|problem| problem.kind != Kind::Noreplicas);
         "The primary needs a replica whose disk is full, so it answers NOREPLICAS."
