@@ -195,6 +195,9 @@ def test_no_order_is_charged_twice(pair):
         pair.backup.wait_until_current(primary)
         operator.steps, operator.followed, operator.merges = [], [], []
         scenario(pair, primary, replica)
+        # Only a primary that was reverted no longer has the log that its replica has left.
+        is_reverted = scenario in (old_snapshot_at_the_own_address, old_snapshot_at_a_temporary_address)
+        assert is_reverted or not any(operator.merges)
         print(f"{scenario.__name__}: {len(operator.steps)} steps {operator.steps}")
         shop.sell(ORDERS_PER_WORKER)
         assert charged_twice(shop) == []

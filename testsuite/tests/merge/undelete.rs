@@ -394,7 +394,11 @@ fn a_stopped_backup_gives_no_all_clear_and_names_a_source_that_does() {
         for flags in ["", &since] {
             let report = merge(&folder, &node, flags);
             assert_eq!(report.code, INCOMPLETE, "{stops_at} {flags}: {report:?}");
-            assert!(explanation(&report).contains("own directory"), "{report:?}");
+            let advice = match reasons(&report).contains(&"own_log") {
+                true => "merge the primary's own directory".to_owned(),
+                false => format!("Merge the own directory of {}", node.address),
+            };
+            assert!(explanation(&report).contains(&advice), "{report:?}");
         }
         // The merge has stored what the backup had.
         assert_replays(&node, 0..10);
@@ -450,10 +454,10 @@ fn the_refusal_has_the_time_of_the_first_flush_and_the_lsn_of_the_last() {
 }
 
 #[track_caller]
-fn assert_unreadable(node: &Node, since: &str) {
+fn assert_incomplete(node: &Node, since: &str, expected: &[&str]) {
     let report = merge(&node.data, node, since);
     assert_stored(&report, INCOMPLETE, 1, 0);
-    assert!(reasons(&report).contains(&"unreadable"), "{report:?}");
+    assert_eq!(reasons(&report), expected, "{report:?}");
 }
 
 #[test]
@@ -464,7 +468,7 @@ fn a_removal_that_is_older_than_the_log_is_reported() {
     node.ask("DEL op:0");
     outrun_the_log(&node);
     node.ask("DEL op:1");
-    assert_unreadable(&node, &since);
+    assert_incomplete(&node, &since, &["deletion_not_in_source", "unreadable"]);
 
     node.ask("FLUSHALL");
     outrun_the_log(&node);
@@ -486,6 +490,6 @@ fn a_pending_record_that_only_a_removed_snapshot_had_is_reported() {
         node.ask(command);
         node.settle_with_new_snapshots();
         node.ask("DEL op:0");
-        assert_unreadable(&node, &since);
+        assert_incomplete(&node, &since, &["unreadable"]);
     }
 }
