@@ -1,6 +1,6 @@
 //! The tables of the server's options and commands in the manuals come from the code.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use idem_protocol::command;
 use idem_server::config::table::{Kind, OPTIONS};
@@ -36,4 +36,49 @@ fn the_manual_lists_the_commands() {
         .into_iter()
         .map(|(family, names)| [family.to_owned(), names.join(", ")]);
     check_table("reference/commands.md", "commands", ["family", "commands"], rows);
+}
+
+/// A release freezes these commands, so none may be removed from this list.
+const STABLE_COMMANDS: [(&str, &str); 5] = [
+    ("operations", "IDEM ONCE LIMIT"),
+    (
+        "keys and their deadlines",
+        "GET SET HSET TYPE DEL TTL PTTL EXPIRETIME PEXPIRETIME EXPIRE PEXPIRE EXPIREAT PEXPIREAT PERSIST",
+    ),
+    (
+        "transactions and sessions",
+        "MULTI EXEC DISCARD WATCH UNWATCH SUBSCRIBE UNSUBSCRIBE PSUBSCRIBE PUNSUBSCRIBE",
+    ),
+    ("databases, snapshots and users", "SELECT SAVE BGSAVE ACL"),
+    (
+        "connecting, and finding the primary",
+        "HELLO AUTH PING ECHO QUIT RESET CLIENT COMMAND CONFIG INFO DEPLOYMENT ROLE SENTINEL CLUSTER ASKING READONLY READWRITE",
+    ),
+];
+const INTERNAL_COMMANDS: &str = "DEBUG IDEMREPL SHARDS";
+
+#[test]
+fn each_command_is_stable_or_a_preview_or_internal() {
+    let mut previews = BTreeSet::from_iter(command::all().iter().map(|spec| spec.name.to_uppercase()));
+    let lists = STABLE_COMMANDS.iter().map(|(_, names)| *names);
+    for name in lists
+        .chain([INTERNAL_COMMANDS])
+        .flat_map(|names| names.split(' '))
+    {
+        assert!(
+            previews.remove(name),
+            "{name} is not a command, or is listed twice"
+        );
+    }
+    let previews = Vec::from_iter(previews).join(" ");
+    let rows = STABLE_COMMANDS
+        .into_iter()
+        .chain([("not stable, but a [preview](#previews)", previews.as_str())])
+        .map(|(purpose, names)| [purpose.to_owned(), format!("`{}`", names.replace(' ', "`, `"))]);
+    check_table(
+        "reference/compatibility.md",
+        "stable commands",
+        ["for", "commands"],
+        rows,
+    );
 }
