@@ -87,7 +87,7 @@ pub enum LinkError {
     /// The primary has started from an old copy of a directory.
     #[error(
         "the primary is missing the committed records from lsn {shared} to {committed}, so it has started from an old copy of \
-         a directory. The replica keeps its data and stops serving. `walctl merge` copies those records back; see restore.md"
+         a directory. The replica keeps its data and stops serving. `walctl merge` copies those records back; see undo-a-deletion.md"
     )]
     Conflict {
         /// The end of the records that both logs have.

@@ -275,7 +275,7 @@ fn shard_problems(
                         Some("NEW"),
                     ),
                     (None, _) => (
-                        "Start its nodes. If it runs at a new address, run `idemctl shards add`, which loses nothing. Only if its data is lost, `walctl restore` its backup, and run `idemctl shards adopt`. See restore.md.",
+                        "Start its nodes. If it runs at a new address, run `idemctl shards add`, which loses nothing. Only if its data is lost, `walctl restore` its backup, and run `idemctl shards adopt`. See \"A shard is lost\" in runbook.md.",
                         Some("NEW"),
                     ),
                 };

@@ -39,19 +39,54 @@ holds_have_ended() {
     done
 }
 
-# pay_orders FIRST LAST: workers charge these orders, and store their receipts on port 6379.
+# pay_orders FIRST LAST: workers charge these orders, and store their receipts on port 6379 of $SERVER_HOST, by default 127.0.0.1.
 pay_orders() {
     for order in $(seq "$1" "$2"); do
         echo "IDEM order:$order BEGIN sha256:9f86d081 7c4a8d09 86400000"
         echo "IDEM order:$order COMPLETE sha256:9f86d081 7c4a8d09 'receipt $order'"
-    done | redis-cli --pipe
+    done | redis-cli -h "${SERVER_HOST:-127.0.0.1}" --pipe
 }
 
-# Copies the whole log of the server on port 6379 into the backup.
+# Copies the whole log of that server into the backup.
 back_up() {
     mkdir -p /var/backups/idemd/payments
-    end=$(redis-cli INFO | awk -F: '$1 == "wal_lsn" { print $2 + 0 }')
-    walctl fetch 127.0.0.1:6379 --into /var/backups/idemd/payments/current --until-lsn "$end"
+    end=$(redis-cli -h "${SERVER_HOST:-127.0.0.1}" INFO | awk -F: '$1 == "wal_lsn" { print $2 + 0 }')
+    walctl fetch "${SERVER_HOST:-127.0.0.1}:6379" --into /var/backups/idemd/payments/current --until-lsn "$end"
+}
+
+# configure_node N COUNT: writes nodeN.toml for 10.0.0.N, in a cluster of the first COUNT addresses.
+# A loaded machine can stall a node for seconds, which must not cause a failover that the page does not show.
+configure_node() {
+    cat >"node$1.toml" <<END
+dir = "node$1"
+auto-init = false
+bind = "10.0.0.$1"
+protected-mode = false
+cluster-name = "payments"
+cluster-nodes = "$(seq -s , -f 10.0.0.%g:6379 "$2")"
+member-timeout-ms = 20000
+failover-timeout-ms = 30000
+member-lag-ms = 0
+END
+}
+
+# Starts a cluster on 10.0.0.1 to 10.0.0.3, which has paid and backed up the orders 1001 to 1100.
+cluster_with_a_backup() {
+    local n
+    walctl init node1
+    for n in 1 2 3; do
+        configure_node $n 3
+        idemd --config node$n.toml >node$n.log 2>&1 &
+    done
+    idemctl status 10.0.0.1:6379 --wait
+    SERVER_HOST=10.0.0.1 pay_orders 1001 1100
+    SERVER_HOST=10.0.0.1 back_up
+}
+
+# orders_replay FIRST LAST: fails unless a retry of each of these orders gets its own receipt.
+orders_replay() {
+    diff <(seq -f 'IDEM order:%g BEGIN sha256:9f86d081 e5f1a2c3 86400000' "$1" "$2" | redis-cli -h "${SERVER_HOST:-127.0.0.1}") \
+        <(seq -f $'completed\nreceipt %g' "$1" "$2")
 }
 
 # On a terminal, curl prints the names of headers in bold.

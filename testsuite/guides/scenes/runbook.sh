@@ -1,4 +1,4 @@
-# docs/guides/runbook.md: the incidents, each on the server at port 6379 or on a pair.
+# docs/guides/runbook.md: the incidents, each on the server at port 6379, on a pair or on shards, and the move of a cluster.
 # shellcheck shell=bash
 WEEK=604800000
 
@@ -160,4 +160,57 @@ b_starts_empty() {
 the_primary_of_two_replicas_dies() {
     REPLICAS=2 new_pair
     stop a 7379
+}
+
+shard_is_restored() {
+    local lost
+    stop_servers KILL
+    serve 7001 --dir living-shard --shard yes
+    serve 6379 --dir lost-shard --shard yes
+    lost=$!
+    idemctl shards create 127.0.0.1:7001 127.0.0.1:6379
+    back_up
+    kill $lost
+    wait $lost
+    walctl restore /var/backups/idemd/payments --into restored-shard
+    serve 7003 --dir restored-shard --shard yes
+}
+
+a_cluster_runs_on_the_old_machines() {
+    stop_servers KILL
+    rm -r /var/backups/idemd
+    cluster_with_a_backup
+    # The page must show this id after the move.
+    stands_for 38ac2a75df9831576f3bff9f41384a52 "$(redis-cli -h 10.0.0.1 --raw DEPLOYMENT)"
+    for n in 4 5 6; do configure_node $n 6; done
+}
+
+# worker_with_the_new_addresses RESULT: a worker delivers order 2001, whose work would return RESULT, and gets the first receipt.
+worker_with_the_new_addresses() {
+    python3 - "$1" <<'END'
+import sys
+from idemd import Executor, Store
+
+store = Store([f"redis://10.0.0.{n}:6379" for n in (4, 5, 6)], cluster_name="payments")
+assert Executor(store, prefix="order:").run_once("2001", lambda: sys.argv[1]) == "first"
+END
+}
+
+# The primary is still on an old machine.
+clients_have_the_new_addresses() { worker_with_the_new_addresses first; }
+
+all_six_are_healthy() { idemctl status 10.0.0.4:6379 --wait --nodes-only; }
+
+the_old_machines_are_retired() {
+    for n in 1 2 3; do
+        redis-cli -h 10.0.0.$n SHUTDOWN
+        stopped node$n
+    done
+}
+
+no_order_was_lost_in_the_move() {
+    SERVER_HOST=10.0.0.4 orders_replay 1001 1100
+    worker_with_the_new_addresses second
+    SERVER_HOST=10.0.0.4 back_up
+    walctl diff node4 /var/backups/idemd/payments/current
 }

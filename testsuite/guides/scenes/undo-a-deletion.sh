@@ -10,11 +10,8 @@ script_deletes_orders() {
     wait_until grep 'destroyed.*order:1020' idemd.log
 }
 
-# The page shows one order. This fails unless a retry of every order gets its own receipt.
-all_orders_replay() {
-    diff <(printf 'IDEM order:%s BEGIN sha256:9f86d081 e5f1a2c3 86400000\n' {1001..1100} | redis-cli) \
-        <(printf 'completed\nreceipt %s\n' {1001..1100})
-}
+# The page shows only one order.
+all_orders_replay() { orders_replay 1001 1100; }
 
 a_backup_is_restored() {
     stop_servers
@@ -27,3 +24,25 @@ a_backup_is_restored() {
     walctl restore /var/backups/idemd/payments --into /var/lib/idemd
     serve 6379 --dir /var/lib/idemd
 }
+
+database_is_flushed() {
+    stop_servers
+    rm -r /var/lib/idemd /var/lib/idemd.old /var/backups/idemd
+    serve 6379 --dir /var/lib/idemd
+    pay_orders 1001 1100
+    redis-cli FLUSHALL
+    pay_orders 1101 1102
+    back_up
+    stop_servers
+    mv /var/lib/idemd /var/lib/idemd.old
+}
+
+the_moment_before_the_flush_is_restored() {
+    local refusal
+    refusal=$(walctl merge /var/lib/idemd.old --to 127.0.0.1:6379 2>&1 || true)
+    [[ $refusal =~ the\ lsn\ ([0-9]+) ]]
+    walctl restore /var/backups/idemd/payments --into /var/lib/idemd --to-lsn "${BASH_REMATCH[1]}" --yes
+    serve 6379 --dir /var/lib/idemd
+}
+
+flushed_and_later_orders_replay() { orders_replay 1001 1102; }

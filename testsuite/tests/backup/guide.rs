@@ -336,7 +336,7 @@ fn a_flush_is_undone_by_a_merge_and_by_going_back_in_time() {
 
     machines.on(1, &block("put-aside"));
     // No terminal can confirm the loss of the later record.
-    let restore = block("restore-earlier").replace("--to-lsn 81920", "--yes --to-lsn $LSN");
+    let restore = block("restore-earlier").replace("--to-lsn 17273", "--yes --to-lsn $LSN");
     let lsn = "LSN=$(walctl merge /var/lib/idemd.old --to a:1 2>&1 | grep -oP 'the lsn \\K[0-9]+' || true)";
     recover(&mut machines, &[1], &format!("{variables}{lsn}"), &restore);
     assert!(send(&mut machines, "IDEM last BEGIN f retry 600000").contains("receipt"));

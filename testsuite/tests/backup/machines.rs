@@ -29,6 +29,7 @@ pub(super) fn block(name: &str) -> String {
         "guides/gateway.md",
         "guides/repair.md",
         "guides/restore.md",
+        "guides/runbook.md",
         "guides/undo-a-deletion.md",
     ];
     let found = pages.iter().find_map(|page| {

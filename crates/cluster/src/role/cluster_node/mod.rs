@@ -135,7 +135,7 @@ impl ClusterNode {
                     Level::Error,
                     format!(
                         "{text}, so some nodes have started from old copies of their directories. \
-                    This node keeps its data and stops serving. `walctl merge` copies missing records back; see restore.md"
+                    This node keeps its data and stops serving. `walctl merge` copies missing records back; see undo-a-deletion.md"
                     ),
                 );
                 self.end_role("the registers are in conflict", downstream, local);
