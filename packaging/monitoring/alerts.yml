@@ -23,8 +23,8 @@ groups:
           condition: At least one operation is abandoned.
           <<: &IdemAbandonedOperations
             description: |
-              A worker began an operation, and stored no result within its hold, the time that it had asked for. The worker may have failed
-              before or after the charge, so idemd answers every retry with `abandoned` until it is told what happened.
+              A worker began an operation, and stored no result within its hold. It may have failed before or after the charge. Until that
+              is known, idemd answers every retry with `abandoned`.
             risk: |
               The order is delayed until the operation is resolved. With the cause `expiring`, a record also expires while it waits,
               because its caller has not asked to keep it. The next retry then runs the operation again, and may charge the card twice.
@@ -58,12 +58,12 @@ groups:
           summary: "{{ $labels.job }} reports operations as abandoned, because their records may have expired or been lost."
           condition: Such an operation is waiting, or one has arrived in the last 10 minutes.
           description: |
-            A worker has asked about an order for which the server has no record. The order's creation time (`created_at`) is so early
-            that the server cannot rule out an earlier run, so it reports the operation as abandoned. Either the order is older than the
-            server's horizon, the time before which its records may be incomplete, or the order's record could have expired by now.
+            The server has reported an order as abandoned, because it has no record of the order and cannot rule out an earlier run. Either
+            the order's `created_at` is before the server's [horizon](docs/reference/glossary.md#horizon), or its record could have expired
+            by now.
           risk: |
-            These orders do not run. They wait until your code or an operator has asked the payment provider. If records were really
-            lost, a caller that sends no `created_at` is not stopped, and runs its operation again.
+            These orders do not run. They wait until a resolver or an operator has asked the payment provider. If records were really lost,
+            a caller that sends no `created_at` is not stopped, and runs its operation again.
           action: |
             Ask the server for its horizon, and read the column `CAUSE`:
 
@@ -71,10 +71,10 @@ groups:
             idemctl horizon 10.0.0.1:6379
             ```
 
-            * With `new_deployment`, the horizon is the first start of a new server, which cannot know what became of older orders. If
-              none of them has run anywhere, not even in your code from before idemd, run `idemctl horizon 10.0.0.1:6379 --clear`. Each
-              order then runs at its next delivery. If some may have run, leave the horizon, and ask the provider about each order. If
-              the server should not be new, it has started on an empty directory, so stop it and check its volume.
+            * With `new_deployment`, the server has started on an empty directory. If it should not be new, stop it and check its volume.
+              Otherwise, `idemctl horizon 10.0.0.1:6379 --clear` lets the orders run, but is safe only if
+              [no older order has run anywhere](docs/guides/late-retries.md#older-orders-on-a-new-server), not even in your code from before
+              idemd. If some may have run, leave the horizon, and ask the provider about each order.
             * With another cause, such as `restore` or `promotion`, that event may have lost the last records. Do not clear the horizon,
               because the lost operations would run again.
             * If the server has no horizon, or the orders are younger than it, they arrive so late that their results may have expired.
@@ -105,9 +105,9 @@ groups:
               journalctl --unit idemd --grep 'a pending operation has expired'
               ```
 
-              The server does not log a refused result, but the libraries do, with the words `its result was dropped`,
-              so search the workers' logs too. To prevent the next case, [check the hold](docs/guides/worker.md#the-hold). A pending record
-              expires only if its caller has turned `keep_unresolved` off, or sends BEGIN without `KEEP`.
+              The server does not log a refused result. For those keys, search the workers' logs for `its result was dropped`. To prevent
+              the next case, [check the hold](docs/guides/worker.md#the-hold). A pending record expires only if its caller has turned
+              `keep_unresolved` off, or sends BEGIN without `KEEP`.
             docs: docs/guides/alerts.md#idempossibleduplicates
 
       - alert: IdemPossibleDuplicates
@@ -128,7 +128,7 @@ groups:
             A client has removed or changed the records of operations with an ordinary Redis command, such as `DEL`, `SET`, `EXPIRE`,
             `PERSIST` or `FLUSHALL`. A cleanup script is the usual cause.
           risk: |
-            The server no longer knows that these operations have run, so a retry can charge each card again.
+            The server no longer knows that these operations have run. A retry can charge each card again.
           action: |
             Find the user, its address and the keys in the primary's log, and stop that client:
 
@@ -150,14 +150,14 @@ groups:
           condition: A prefix uses more than 85% of its limit.
           <<: &IdemPrefixLimit
             description: |
-              The option `key-prefixes` limits how many operations of one team may be pending, and the team in the label `prefix` is near
-              or at its limit. Usually its provider is down, so that each attempt leaves an abandoned operation behind.
+              The team in the label `prefix` is near or at its limit on pending operations, which `key-prefixes` sets. Usually its provider
+              is down, and each attempt leaves an abandoned operation behind.
             risk: |
-              At the limit, the team's new operations get the error `OOM`, and do not run, so new HTTP requests get 503. Its running
+              At the limit, the team's new operations get the error `OOM` and do not run, and its new HTTP requests get 503. Its running
               operations still finish, and other teams are not affected.
             action: |
-              List the abandoned operations, and let the team resolve its own. If there are few, the team has outgrown its limit, so raise
-              it.
+              List the abandoned operations, and let the team resolve its own. If there are few, the team has outgrown its limit, and needs
+              a higher one.
 
               ```sh
               idemctl pending 10.0.0.1:6379 --abandoned
@@ -216,8 +216,8 @@ groups:
               No server accepts writes, either for all keys or for those of one shard. A cluster has lost two of its three nodes, a
               primary is down, or a primary is missing a replica that its option `sync-replicas` requires.
             risk: |
-              Workers get errors, and begin no work, so payments are delayed but not repeated. A worker that has already charged a card
-              keeps trying to store its result, so do not restart the workers.
+              Workers get errors, and begin no work. Payments are delayed but not repeated. Do not restart the workers, because one that has
+              already charged a card keeps trying to store its result.
             action: |
               Ask all nodes what is missing, and follow the lines `Next:` in the answer:
 
@@ -225,13 +225,13 @@ groups:
               idemctl status 10.0.0.1:6379,10.0.0.2:6379,10.0.0.3:6379
               ```
 
-              If the cause is `slots` and every shard is healthy, the shards cannot reach each other, so check their peer ports and their
+              If the cause is `slots` and every shard is healthy, the shards cannot reach each other. Check their peer ports and their
               secret.
             procedure: |
               For a pair, see [When the primary fails](docs/guides/replication.md#when-the-primary-fails) and
               [Serve without the replica](docs/guides/runbook.md#serve-without-the-replica). If the nodes of a cluster cannot return,
               [form a new cluster](docs/guides/repair.md#the-last-directory-of-a-cluster) from the last node, or
-              [replace the lost shard](docs/guides/restore.md#a-shard-is-lost).
+              [replace the lost shard](docs/guides/runbook.md#a-shard-is-lost).
             docs: docs/guides/alerts.md#idemnoprimary
 
       - alert: IdemNoPrimary
@@ -240,7 +240,7 @@ groups:
         labels: { severity: warning, cause: slots }
         annotations:
           summary: "{{ $labels.job }} sees no primary for {{ $value }} slots."
-          condition: A shard sees no primary for some slots, the parts into which shards divide the keys.
+          condition: A shard sees no primary for some slots.
           <<: *IdemNoPrimary
 
       - alert: IdemTwoPrimaries
@@ -252,11 +252,11 @@ groups:
           condition: More than one node of the job is a primary that accepts writes.
           description: |
             Two servers both accept writes. If you have promoted a replica, even days ago, the old primary has come back, for example
-            because its machine was rebooted. It does not know of the promotion, so it serves its old data to every client that still
-            has its address. The alert also fires if one Prometheus job lists unrelated servers, which then only need separate jobs.
+            because its machine was rebooted. Unaware of the promotion, it serves its old data to every client that still has its address.
+            The alert also fires if one Prometheus job lists unrelated servers, which then only need separate jobs.
           risk: |
-            Neither server sees the other's records, so each can let a worker charge the same order. Each may also have records that the
-            other is missing, so **do not delete either data directory, and do not make either server a replica yet.**
+            Both servers can let a worker charge the same order, and each may have records that the other is missing. **Do not delete either
+            data directory, and do not make either server a replica yet.**
           action: |
             Pause the workers, for example by pausing your application's job queue. Then ask both servers. idemctl compares their logs, and
             its line `Next:` says which server to keep, and how to save the other's records:
@@ -276,11 +276,11 @@ groups:
           summary: "{{ $labels.instance }} has records that its primary is missing. It keeps its data, and does not follow."
           condition: A replica has records that its primary is missing.
           description: |
-            A replica has records that its primary is missing, so it keeps its data, and has stopped following. Either the primary has
-            started on an empty directory or on an old copy, or the replica is itself an old primary that a promotion has replaced.
+            A replica has stopped following, to keep records that its primary is missing. Either the primary has started on an empty
+            directory or on an old copy, or the replica is itself an old primary that a promotion has replaced.
           risk: |
-            Without `sync-replicas`, the primary keeps serving, and lets those operations run again. The replica may have their only
-            copy, so do not delete its data directory.
+            Without `sync-replicas`, the primary keeps serving, and lets those operations run again. Do not delete the replica's data
+            directory, which may have their only copy.
           action: |
             Ask both servers before you promote or stop either. idemctl compares their logs, and its line `Next:` names the steps:
 
@@ -301,7 +301,7 @@ groups:
             One node has acknowledged records that the rest of its cluster is missing, for example because other nodes have started on
             old copies of their directories.
           risk: |
-            The cluster does not know those operations, so their retries can run again right now. This node may have their only copy.
+            The cluster does not know those operations, and can let them run again right now. This node may have their only copy.
           action: |
             Stop the applications, and then this node. Keep the data directories of all nodes.
 
@@ -323,8 +323,8 @@ groups:
             description: |
               A node is missing, or is running without doing its part. As long as a primary serves, the applications notice nothing.
             risk: |
-              The next failure may stop the service. A replica that does not follow is also missing the newest records, so its promotion
-              would lose them.
+              The next failure may stop the service. A replica that does not follow is also missing the newest records, which its promotion
+              would lose.
             action: |
               Ask all nodes for their state. idemctl prints each problem with its cause, and with a line `Next:` that says what to do.
               Restart no healthy node until the problem has ended.
@@ -376,8 +376,8 @@ groups:
             description: |
               The server's process is running, but makes no progress. Usually its disk has stopped answering, or its machine is swapping.
             risk: |
-              idemd replies only after a record is on disk, so the clients of a stalled primary wait and time out. No acknowledged record
-              is lost. A cluster replaces a stalled primary by itself, but a pair does not.
+              The clients of a stalled primary wait and time out, but no acknowledged record is lost. A cluster replaces a stalled primary
+              by itself, but a pair does not.
             action: |
               Look for disk errors in the kernel's log, and for swapping in the columns `si` and `so` of `vmstat`:
 
@@ -411,8 +411,8 @@ groups:
             description: |
               A node's disk or network cannot keep up with the load, or pauses from time to time.
             risk: |
-              Replies take longer, and each election pauses the writes. If the index stays behind, new operations will have to wait. A
-              replica that lags is missing the newest records, so do not promote it.
+              Replies take longer, and each election pauses the writes. If the index stays behind, new operations will have to wait. Do not
+              promote a replica that lags, because it is missing the newest records.
             action: |
               Find the slow node with `idemctl status 10.0.0.1:6379`. On its machine, look for a busy disk and for packet loss to the
               other nodes:
@@ -485,8 +485,8 @@ groups:
             The server never lets its own time run backwards, and its machine's clock now shows an earlier time. Either that clock is
             behind, or a clock was ahead earlier.
           risk: |
-            A running server counts elapsed time, so no record expires early now. But a clock that jumps ahead while the server is
-            stopped does expire records early, and their operations can then run again.
+            No record expires early while the server runs. But a clock that jumps ahead while the server is stopped does expire records
+            early, and their operations can then run again.
           action: |
             Check the time synchronization on every node, and correct a wrong clock while its server is running:
 
@@ -506,8 +506,8 @@ groups:
           summary: "{{ $labels.job }} has had keys of slots that it does not own for an hour."
           condition: A shard has keys of slots that it does not own.
           description: |
-            Shards divide the keys into slots, and this shard has keys of slots that are not its own. That is normal while slots move.
-            After an hour, either the move is very large or waits for a shard that is down, or this shard has lost its slots to a
+            This shard has keys of [slots](docs/reference/glossary.md#clusters-and-shards) that are not its own, which is normal while slots
+            move. After an hour, either the move is very large or waits for a shard that is down, or this shard has lost its slots to a
             replacement.
           risk: |
             A waiting move is harmless. But if this shard was replaced, it may have records that the new owner is missing, and those
@@ -627,7 +627,7 @@ groups:
           summary: "{{ $labels.instance }} cannot write a snapshot, so its log keeps growing."
           condition: The last snapshot has failed.
           description: |
-            The server could not write a snapshot, the file with its current state that lets it remove old parts of its log.
+            The server could not write a snapshot, which it needs before it can remove old parts of its log.
           risk: |
             No record is lost, because the log has them all. But the log grows until the disk is full, and the next start takes longer.
           action: |
@@ -650,8 +650,8 @@ groups:
               A file in the data directory has a wrong checksum, or cannot be read. The server tries to replace it from its memory or from
               another node.
             risk: |
-              A retry whose result is unreadable gets the error `IOERR`, so the operation does not run again. This node's memory or
-              another node may have the only intact copy, so do not restart or replace any node yet.
+              A retry whose result is unreadable gets the error `IOERR`, and the operation does not run again. Do not restart or replace any
+              node yet, because this node's memory or another node may have the only intact copy.
             action: |
               Check the node's files, which is safe while it runs. walctl names each damaged file, and the keys whose results are
               unreadable.
@@ -683,7 +683,7 @@ groups:
             The server has nearly as many connections as its option `maxclients` allows. Usually one application opens connections and
             does not close them.
           risk: |
-            At the limit, workers cannot connect, so they can neither begin operations nor store results. An operator can still connect.
+            At the limit, workers cannot connect to begin operations or store results. An operator can still connect.
           action: |
             Count the connections of each user:
 
@@ -754,8 +754,7 @@ groups:
             A certificate, secret, password or users file was replaced, and the server, gateway or backup cannot use the new file. The
             program continues with the old contents.
           risk: |
-            Clients notice nothing yet, but your change is not in effect. The next start would have only the bad file, so do not restart
-            the program.
+            Clients notice nothing yet, but your change is not in effect. Do not restart the program: it would start with only the bad file.
           action: |
             Read the reason in the program's log, and correct the file. The program then loads it by itself.
 
@@ -777,8 +776,8 @@ groups:
           summary: "{{ $labels.job }} has no current backup, so a restore would lose operations."
           condition: No backup has confirmed a state of the last 2 minutes to any node.
           description: |
-            The backup, a `walctl fetch` that copies the primary's log continuously, has stopped, has fallen behind, or was never set
-            up. It also stops on purpose when the server runs on a wrong volume or on an old copy of its directory.
+            The backup (`walctl fetch`) has stopped, has fallen behind, or was never set up. It also stops on purpose when the server runs
+            on a wrong volume or on an old copy of its directory.
           risk: |
             A restore would lose every record since the backup stopped, and those operations could run again.
           action: |
@@ -828,8 +827,8 @@ groups:
           description: |
             The gateway has exited, its machine is down, or Prometheus cannot reach its metrics port.
           risk: |
-            HTTP clients get no connection to this gateway. The requests that it was running have no stored response, so their retries
-            get 409 until you resolve them.
+            HTTP clients get no connection to this gateway. The requests that it was running have no stored response, and their retries get
+            409 until you resolve them.
           action: |
             Read the end of the gateway's log, correct the cause, and start it again. The exit code 64 means a wrong flag, and 2 an invalid file.
 
@@ -849,9 +848,9 @@ groups:
           condition: The gateway has not reached idemd since its start, or its certificate has expired.
           <<: &IdemGatewayFailing
             description: |
-              The gateway answers requests with errors instead of passing them to the backend, the service behind it.
+              The gateway answers requests with errors instead of passing them to the backend.
             risk: |
-              Payments are delayed. These requests have not reached the backend, so clients can safely retry them with the same key.
+              Payments are delayed. These requests have not reached the backend, and clients can safely retry them with the same key.
             action: |
               Read the gateway's log, and then act on the label `cause`:
 
