@@ -35,7 +35,7 @@ pub(crate) struct Args {
     /// Ignore abandoned operations and prefixes at their limit, for example during a rolling upgrade.
     #[arg(long)]
     nodes_only: bool,
-    /// Ignore differences in users and options, while a rolling restart changes them.
+    /// Ignore differences in users and options, and the figures that another version does not report, during a rolling restart.
     #[arg(long)]
     allow_differences: bool,
     #[command(flatten)]
@@ -60,7 +60,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         let (mut status, _) = Status::gather(&survey, &deployment).await;
         status.ignore(|problem| match problem.kind {
             Kind::Abandoned | Kind::PrefixLimit => args.nodes_only,
-            Kind::Options | Kind::Users => args.allow_differences,
+            Kind::Options | Kind::Users | Kind::Unknown => args.allow_differences,
             _ => false,
         });
         if !args.wait || status.is_healthy() || wait.is_over() {

@@ -1,5 +1,7 @@
 use std::fs;
-use std::net::TcpListener;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::thread;
 
 use idem_harness::cluster::Cluster;
 use idem_harness::nodes::{Node, options};
@@ -198,4 +200,36 @@ fn a_server_in_any_state_reports_every_info_field_that_the_tools_expect() {
     primary.kill();
     replica.wait_for("master_link_status", "down");
     assert_known(&replica);
+}
+
+/// During an upgrade, the new idemctl meets servers that lack a new field. The check between two restarts must still pass.
+#[test]
+fn a_rolling_restart_tolerates_a_server_that_lacks_a_field() {
+    let node = Node::primary(options());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (older, server) = (listener.local_addr().unwrap(), node.address);
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let replies = TcpStream::connect(server).unwrap();
+            let mut pipe = (client.try_clone().unwrap(), replies.try_clone().unwrap());
+            thread::spawn(move || io::copy(&mut pipe.0, &mut pipe.1));
+            thread::spawn(move || -> io::Result<()> {
+                for line in BufReader::new(replies).lines() {
+                    let line = line?.replace("replicas_lack_space:", "REPLICAS_LACK_SPACE:");
+                    client.write_all(format!("{line}\r\n").as_bytes())?;
+                }
+                Ok(())
+            });
+        }
+    });
+    check(
+        &idemctl(&node, &format!("status {older}")),
+        2,
+        "does not report replicas_lack_space",
+    );
+    check(
+        &idemctl(&node, &format!("status {older} --allow-differences")),
+        0,
+        "healthy",
+    );
 }
