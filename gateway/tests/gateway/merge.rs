@@ -304,7 +304,7 @@ fn undo_an_expire_that_the_backup_lacks(shop: &mut Shop, backup: &Path) {
 
     let preview = shop.merge(backup, &format!("{since} --dry-run"));
     assert!(
-        preview.code == 12 && preview.stderr.contains("Merge the own directory of"),
+        preview.code == 12 && preview.stderr.contains("Merge the data directory of"),
         "{preview:?}"
     );
     let own = shop.primary().data.clone();

@@ -257,7 +257,7 @@ fn the_log_of_one_shard_gives_no_all_clear_for_a_deletion_on_another() {
         let assert_names_second = |stored| {
             let report = merge(&first.data, first, &since);
             assert_stored(&report, INCOMPLETE, 0, stored);
-            let advice = format!("own directory of {}", second.address);
+            let advice = format!("data directory of {}", second.address);
             assert!(explanation(&report).contains(&advice), "{report:?}");
         };
         assert_names_second(1);
@@ -396,7 +396,7 @@ fn a_stopped_backup_gives_no_all_clear_and_names_a_source_that_does() {
             assert_eq!(report.code, INCOMPLETE, "{stops_at} {flags}: {report:?}");
             let advice = match reasons(&report).contains(&"own_log") {
                 true => "merge the primary's own directory".to_owned(),
-                false => format!("Merge the own directory of {}", node.address),
+                false => format!("Merge the data directory of {}", node.address),
             };
             assert!(explanation(&report).contains(&advice), "{report:?}");
         }

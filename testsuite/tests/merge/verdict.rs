@@ -468,7 +468,25 @@ fn a_merge_that_cannot_compare_the_results_does_not_say_that_none_was_corrected(
     let (corrections, next) = verdict_of("");
     assert_eq!(corrections, None);
     assert!(
-        next.starts_with("\"Repeat the merge as a user with +get"),
+        next.starts_with("\"Remove the cause of the failed read"),
         "{next}"
+    );
+}
+
+#[test]
+fn an_all_clear_names_the_deletions_that_it_does_not_cover() {
+    let old = Node::primary(options());
+    fill(&old, 0..2);
+    let servers = restored(&old.data);
+    old.ask("DEL op:0");
+    old.stop();
+    let mut command = Command::new(binaries::walctl());
+    command.arg("merge").arg(&old.data).current_dir(old.dir.path());
+    command.args(["--to", &servers.address.to_string(), "--no-undelete", "--yes"]);
+    let output = program::run(&mut command, b"");
+    assert_eq!(output.code, Some(0), "{output:?}");
+    assert!(
+        format!("{output:?}").contains("This does not cover the deletions"),
+        "{output:?}"
     );
 }

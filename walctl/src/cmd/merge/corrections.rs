@@ -58,9 +58,12 @@ impl Corrections {
         }
     }
 
-    /// `None` if the number is unknown.
-    pub(super) fn count(&self) -> Option<usize> {
-        (!self.is_incomplete).then_some(self.keys.len())
+    pub(super) fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        !self.is_incomplete
     }
 
     /// Prints the keys, and writes them to a new file in `dir`. Returns its path, or `None` without keys.

@@ -283,7 +283,7 @@ fn forgotten_deletions(
 
 fn deletion_not_in_source(address: &Address, detail: String) -> Omission {
     let next = format!(
-        "Merge the own directory of {address}, or a backup that reaches further back, with --undelete-since and a time before the \
+        "Merge the data directory of {address}, or a backup that reaches further back, with --undelete-since and a time before the \
          first deletion. If the deletions were intended or are undone, add --no-undelete instead."
     );
     Omission::new(Reason::DeletionNotInSource, detail, next)

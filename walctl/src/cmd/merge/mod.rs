@@ -242,8 +242,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let (count, overwritten) = (audit.len(), audit.other_values());
     let report = Report {
         totals,
-        corrections_list: corrections.finish(&args.list_dir, out)?,
-        corrections: corrections.count(),
+        corrections: corrections.finish(&args.list_dir, out)?.map(|path| List {
+            path,
+            count: corrections.len(),
+        }),
+        has_compared_results: corrections.is_complete(),
+        skips_deletions: args.no_undelete,
         list: audit.finish(out)?.map(|path| List { path, count }),
         overwritten,
         omissions,

@@ -25,9 +25,11 @@ pub(super) struct Report {
     pub(super) list: Option<List>,
     /// The entries of `list` under which the servers have no readable record.
     pub(super) overwritten: usize,
-    pub(super) corrections_list: Option<PathBuf>,
-    /// `None` if the number is unknown.
-    pub(super) corrections: Option<usize>,
+    pub(super) corrections: Option<List>,
+    /// If this is false, a read has failed, and `corrections` can be incomplete.
+    pub(super) has_compared_results: bool,
+    /// The operator has passed `--no-undelete`.
+    pub(super) skips_deletions: bool,
     pub(super) omissions: Vec<Omission>,
     /// The time of the newest source's last record.
     pub(super) source_end: UnixMs,
@@ -58,8 +60,8 @@ impl Report {
             unchanged: self.totals.unchanged,
             listed: self.list.as_ref().map_or(0, |list| list.count),
             list: self.list.as_ref().map(|list| shown(&list.path)),
-            corrections: self.corrections,
-            corrections_list: self.corrections_list.as_deref().map(shown),
+            corrections: self.has_compared_results.then(|| self.corrections.as_ref().map_or(0, |list| list.count)),
+            corrections_list: self.corrections.as_ref().map(|list| shown(&list.path)),
         };
         let (verdict, next) = (self.verdict(), self.next_step());
         let reasons = String::from_iter(self.omissions.iter().map(|omission| format!("{omission}\n")));
@@ -119,25 +121,28 @@ impl Report {
                 list.path.display()
             );
         }
-        if let Some((count, path)) = self.corrections.zip(self.corrections_list.as_ref()) {
+        if let Some(List { path, count }) = &self.corrections {
             verdict += &format!(
                 " {count} results were corrected or erased on one side; see {}.",
                 path.display()
             );
         }
-        if self.corrections.is_none() {
+        if !self.has_compared_results {
             verdict += " walctl could not read all results of the servers, and may have missed corrections or erasures.";
+        }
+        if self.skips_deletions {
+            verdict += " This does not cover the deletions that --no-undelete has left out.";
         }
         verdict
     }
 
     fn next_step(&self) -> String {
-        let resume = match self.corrections {
-            Some(0) => "Resume the workers",
-            Some(_) => {
-                "Follow \"After a restore or a merge\" in correct-results.md, and then resume the workers"
-            }
-            None => "Repeat the merge as a user with +get, to find the corrections. Then resume the workers",
+        let resume = if !self.has_compared_results {
+            "Remove the cause of the failed read, such as a user without +get, and repeat the merge. Then resume the workers"
+        } else if self.corrections.is_some() {
+            "Follow \"After a restore or a merge\" in correct-results.md, and then resume the workers"
+        } else {
+            "Resume the workers"
         };
         match (self.omissions.first(), &self.list) {
             (Some(first), _) => format!(
