@@ -60,6 +60,7 @@ jobs:
           packaging/build-npm target/release target/package
           cd target/package
           shasum --algorithm 256 idemd_server-*.whl idemd-server-*.tgz >SHA256SUMS
+      # The check `pip` needs the library's wheel, which only the release workflow builds.
       - run: packaging/check/no-compiler target/package uvx npx npm
       - uses: actions/upload-artifact@v6
         with:
