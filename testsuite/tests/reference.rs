@@ -39,7 +39,7 @@ fn the_manual_lists_the_commands() {
 }
 
 /// A release freezes these commands, so none may be removed from this list.
-const STABLE_COMMANDS: [(&str, &str); 5] = [
+const STABLE_COMMANDS: [(&str, &str); 6] = [
     ("operations", "IDEM ONCE LIMIT"),
     (
         "keys and their deadlines",
@@ -50,6 +50,7 @@ const STABLE_COMMANDS: [(&str, &str); 5] = [
         "MULTI EXEC DISCARD WATCH UNWATCH SUBSCRIBE UNSUBSCRIBE PSUBSCRIBE PUNSUBSCRIBE",
     ),
     ("databases, snapshots and users", "SELECT SAVE BGSAVE ACL"),
+    ("the failover of a pair", "REPLICAOF"),
     (
         "connecting, and finding the primary",
         "HELLO AUTH PING ECHO QUIT RESET CLIENT COMMAND CONFIG INFO DEPLOYMENT ROLE SENTINEL CLUSTER ASKING READONLY READWRITE",
@@ -70,15 +71,10 @@ fn each_command_is_stable_or_a_preview_or_internal() {
             "{name} is not a command, or is listed twice"
         );
     }
-    let previews = Vec::from_iter(previews).join(" ");
-    let rows = STABLE_COMMANDS
-        .into_iter()
-        .chain([("not stable, but a [preview](#previews)", previews.as_str())])
-        .map(|(purpose, names)| [purpose.to_owned(), format!("`{}`", names.replace(' ', "`, `"))]);
-    check_table(
-        "reference/compatibility.md",
-        "stable commands",
-        ["for", "commands"],
-        rows,
-    );
+    let code = |names: &str| format!("`{}`", names.replace(' ', "`, `"));
+    let page = "reference/compatibility.md";
+    let rows = STABLE_COMMANDS.map(|(purpose, names)| [purpose.to_owned(), code(names)]);
+    check_table(page, "stable commands", ["for", "commands"], rows);
+    let row = [code(&Vec::from_iter(previews).join(" "))];
+    check_table(page, "preview commands", ["commands that are previews"], [row]);
 }
