@@ -1,4 +1,4 @@
-# docs/guides/runbook.md: the incidents, each on the server at port 6379, on a pair or on shards, and the move of a cluster.
+# docs/guides/runbook.md: the incidents, each on the server at port 6379, on a pair or on shards, and the moves to new machines.
 # shellcheck shell=bash
 WEEK=604800000
 
@@ -176,41 +176,123 @@ shard_is_restored() {
     serve 7003 --dir restored-shard --shard yes
 }
 
-a_cluster_runs_on_the_old_machines() {
+# The moves lead from 10.0.0.1 and its neighbours to 10.0.0.4 and its neighbours.
+empty_all_machines() {
     stop_servers KILL
-    rm -r /var/backups/idemd
-    cluster_with_a_backup
-    # The page must show this id after the move.
-    stands_for 38ac2a75df9831576f3bff9f41384a52 "$(redis-cli -h 10.0.0.1 --raw DEPLOYMENT)"
-    for n in 4 5 6; do configure_node $n 6; done
+    rm -rf /var/backups/idemd node?
 }
 
-# worker_with_the_new_addresses RESULT: a worker delivers order 2001, whose work would return RESULT, and gets the first receipt.
-worker_with_the_new_addresses() {
-    python3 - "$1" <<'END'
-import sys
-from idemd import Executor, Store
+# The page must show this id after the move.
+note_the_deployment() { stands_for "$1" "$(redis-cli -h 10.0.0.1 --raw DEPLOYMENT)"; }
 
-store = Store([f"redis://10.0.0.{n}:6379" for n in (4, 5, 6)], cluster_name="payments")
-assert Executor(store, prefix="order:").run_once("2001", lambda: sys.argv[1]) == "first"
-END
-}
-
-# The primary is still on an old machine.
-clients_have_the_new_addresses() { worker_with_the_new_addresses first; }
-
-all_six_are_healthy() { idemctl status 10.0.0.4:6379 --wait --nodes-only; }
-
-the_old_machines_are_retired() {
-    for n in 1 2 3; do
-        redis-cli -h 10.0.0.$n SHUTDOWN
-        stopped node$n
+# retire N…: stops the servers on 10.0.0.N.
+retire() {
+    local n
+    for n in "$@"; do
+        redis-cli -h "10.0.0.$n" SHUTDOWN
+        stopped "node$n"
     done
 }
 
-no_order_was_lost_in_the_move() {
+# worker_delivers RESULT N…: a worker with the addresses 10.0.0.N delivers order 2001, whose work would return RESULT, and gets the first receipt.
+worker_delivers() {
+    python3 - "$@" <<'END'
+import sys
+from idemd import Executor, Store
+
+result, *machines = sys.argv[1:]
+store = Store([f"redis://10.0.0.{n}:6379" for n in machines], cluster_name="payments")
+assert Executor(store, prefix="order:").run_once("2001", lambda: result) == "first"
+END
+}
+
+# The new primary has the old orders, and the backup continues in its folder.
+the_orders_have_arrived() {
     SERVER_HOST=10.0.0.4 orders_replay 1001 1100
-    worker_with_the_new_addresses second
+    SERVER_HOST=10.0.0.4 pay_orders 1101 1110
+    SERVER_HOST=10.0.0.4 orders_replay 1101 1110
     SERVER_HOST=10.0.0.4 back_up
     walctl diff node4 /var/backups/idemd/payments/current
+}
+
+a_cluster_runs_on_the_old_machines() {
+    empty_all_machines
+    cluster_with_a_backup
+    note_the_deployment 38ac2a75df9831576f3bff9f41384a52
+    for n in 4 5 6; do configure_node $n 6; done
+}
+
+# The primary is still on an old machine.
+clients_have_the_new_addresses() { worker_delivers first 4 5 6; }
+
+all_six_are_healthy() { idemctl status 10.0.0.4:6379 --wait --nodes-only; }
+
+the_old_machines_are_retired() { retire 1 2 3; }
+
+the_cluster_has_lost_no_order() {
+    worker_delivers second 4 5 6
+    the_orders_have_arrived
+}
+
+# configure_server N OPTION…: writes nodeN.toml for a server on 10.0.0.N that belongs to no cluster.
+configure_server() {
+    printf '%s\n' "dir = 'node$1'" 'auto-init = false' "bind = '10.0.0.$1'" 'protected-mode = false' "${@:2}" >"node$1.toml"
+}
+
+# start_empty N FLAG…: runs `walctl init` with these flags, and starts the server on 10.0.0.N.
+start_empty() {
+    walctl init "node$1" "${@:2}"
+    idemd --config "node$1.toml" >"node$1.log" 2>&1 &
+    wait_until redis-cli -h "10.0.0.$1" PING
+}
+
+# has_no_lag N…: status shows the replica on the last of these machines without lag.
+has_no_lag() {
+    idemctl status "$(printf '10.0.0.%s:6379\n' "$@" | paste -sd,)" --nodes-only | grep -E "^10.0.0.${*: -1}:6379 +replica +ok +0 B"
+}
+
+a_pair_runs_on_the_old_machines() {
+    empty_all_machines
+    for n in 1 2 4 5; do configure_server $n 'sync-replicas = 1' "cluster-name = 'payments'"; done
+    start_empty 1
+    start_empty 2 --replicaof 10.0.0.1:6379
+    idemctl status 10.0.0.1:6379,10.0.0.2:6379 --wait
+    SERVER_HOST=10.0.0.1 pay_orders 1001 1100
+    SERVER_HOST=10.0.0.1 back_up
+    note_the_deployment 5d0e7b91c2a84f63b7e1409a8c3f62d5
+}
+
+the_new_replica_has_caught_up() { wait_until has_no_lag 1 2 4; }
+
+# The clients still have the old addresses, and the new replica alone confirms their writes.
+the_old_replica_is_retired() {
+    retire 2
+    worker_delivers first 1 2
+}
+
+the_other_server_moves() {
+    start_empty 5 --replicaof 10.0.0.4:6379
+    wait_until has_no_lag 4 1 5
+    retire 1
+    worker_delivers second 1 4
+}
+
+the_pair_has_lost_no_order() {
+    worker_delivers second 4 5
+    the_orders_have_arrived
+}
+
+a_server_runs_on_the_old_machine() {
+    empty_all_machines
+    for n in 1 4; do configure_server $n; done
+    start_empty 1
+    SERVER_HOST=10.0.0.1 pay_orders 1001 1100
+    SERVER_HOST=10.0.0.1 back_up
+}
+
+only_the_new_server_runs() {
+    prints READONLY redis-cli -h 10.0.0.1 IDEM order:1101 BEGIN sha256:9f86d081 7c4a8d09 86400000
+    retire 1
+    the_orders_have_arrived
+    idemctl status 10.0.0.4:6379 --wait --nodes-only
 }
