@@ -5,6 +5,7 @@
 //! and leaves the primary's role by a switchover.
 
 use std::collections::BTreeMap;
+use std::os::unix::process::ExitStatusExt;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use idem_harness::nodes::Node;
 use idem_harness::process::tear;
 use idem_harness::rng::Rng;
 use idem_harness::walctl;
+use rustix::process::Signal;
 
 use crate::deployment::{Deployment, SURVIVOR};
 
@@ -123,13 +125,19 @@ impl Faults {
         // A fault may end before the removal of a member, before the failover, or after both.
         let duration = Duration::from_millis(self.rng.between(300, 3500));
         match kind {
-            Kind::Kill | Kind::TornWrite | Kind::Wipe => {
-                let has_effect = kind != Kind::TornWrite || self.tear_next_write(&cluster[node]);
+            Kind::Kill | Kind::Wipe => {
                 cluster[node].kill();
                 sleep(duration);
                 if kind == Kind::Wipe {
                     cluster[node].wipe();
                 }
+                cluster[node].start();
+                true
+            }
+            Kind::TornWrite => {
+                let has_effect = self.tear_next_write(&cluster[node]);
+                kill_after_tear(&cluster[node]);
+                sleep(duration);
                 cluster[node].start();
                 has_effect
             }
@@ -176,4 +184,21 @@ impl Faults {
         }
         false
     }
+}
+
+/// Ends a node whose writes are limited.
+///
+/// The limit applies to the file `raft` too. The cluster reacts to the failed write with a new register, and the node exits by
+/// itself if that arrives before the kill, because it cannot store it. Any other exit is a bug.
+fn kill_after_tear(node: &Node) {
+    let status = node.server().sigkill();
+    let stderr = node.server().stderr();
+    let fatal = format!(
+        "FATAL cannot write {}: File too large",
+        node.data.join("raft").display()
+    );
+    assert!(
+        status.signal() == Some(Signal::KILL.as_raw()) || stderr.contains(&fatal),
+        "the server exited before the kill, with {status}"
+    );
 }
