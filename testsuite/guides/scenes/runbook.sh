@@ -243,7 +243,7 @@ configure_server() {
 start_empty() {
     walctl init "node$1" "${@:2}"
     idemd --config "node$1.toml" >"node$1.log" 2>&1 &
-    wait_until redis-cli -h "10.0.0.$1" PING
+    wait_until prints PONG redis-cli -h "10.0.0.$1" PING
 }
 
 # has_no_lag N…: status shows the replica on the last of these machines without lag.
