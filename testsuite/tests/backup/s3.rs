@@ -95,14 +95,30 @@ impl S3 {
 
     /// walctl with the bucket's login. It sees the files that the test has changed so far.
     pub(super) fn walctl(&self) -> Command {
-        let mut connection = Connection::open(self.control).unwrap();
-        connection
-            .write("POST /vfs/forget HTTP/1.0\r\nContent-Length: 0\r\n\r\n")
-            .unwrap();
-        assert!(connection.read_until_closed().starts_with(b"HTTP/1.0 200"));
+        self.expire_listings();
         let mut command = Command::new(binaries::walctl());
         command.env_clear().envs(self.env());
         command
+    }
+
+    /// Makes rclone read each folder from the disk again.
+    ///
+    /// A `vfs/forget` without arguments skips folders with a write in progress. If two parallel uploads create the same folder,
+    /// rclone counts such a write in all its parents forever, and keeps listing files that the test has removed.
+    /// Forgetting a file always expires the listing of its folder, even if there is no such file.
+    fn expire_listings(&self) {
+        let root = self.dir.path().join("s3");
+        let entries = files::walk(&root).into_iter();
+        let folders = entries.filter(|(_, metadata)| metadata.is_dir());
+        let arguments = folders.enumerate().map(|(index, (folder, _))| {
+            let folder = folder.strip_prefix(&root).unwrap().display();
+            format!("file{index}={folder}/none")
+        });
+        let query = Vec::from_iter(arguments).join("&");
+        let request = format!("POST /vfs/forget?{query} HTTP/1.0\r\nContent-Length: 0\r\n\r\n");
+        let mut connection = Connection::open(self.control).unwrap();
+        connection.write(&request).unwrap();
+        assert!(connection.read_until_closed().starts_with(b"HTTP/1.0 200"));
     }
 
     /// The file in which the server keeps an object below [`URL`].
