@@ -94,9 +94,12 @@ fn switch_over_with_expiring_keys(ttl_ms_max: u64) -> bool {
         old.ask(&batch.join("; "));
     }
     assert_eq!(old.ask("SET last v"), "OK");
+    // Expiring keys make a primary append Clock records. With one that `new` lacks, `old` would refuse to follow it.
+    assert_eq!(old.ask("CLIENT PAUSE 600000 WRITE"), "OK");
     new.catch_up(&old);
     new.promote();
     old.follow(new.address);
+    assert_eq!(old.ask("CLIENT UNPAUSE"), "OK");
     let has_expiring_keys = || new.ask("KEYS *") != "[last]";
     let was_in_time = has_expiring_keys();
     wait_until("the keys expire", || !has_expiring_keys());
