@@ -21,12 +21,13 @@
 //! | 1 | cause of a horizon that is due; 0 = none |
 //! | 8 | [`Control::expired_until`] |
 //! | 4, … | the number of [`Control::ancestors`], and 16 bytes for each |
+//! | 1, 1 | from format 7 on: [`Control::sync_replicas`], [`Control::is_counted`] |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
 
 use crate::cursor::{Cursor, put_ancestors, put_epoch, put_string, read_ancestors, u32_at};
 use crate::horizon::HorizonCause;
 use crate::snapshot::{put_history, read_history};
-use crate::wal::{BodyError, FORMAT_VERSION, HeaderError};
+use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, check_format};
 use crate::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
 /// The first eight bytes of each copy.
@@ -35,6 +36,8 @@ pub const MAGIC: [u8; 8] = *b"IDEMCTL2";
 pub const SLOT_BYTES: usize = 64 << 10;
 /// Bytes before the body: magic, format, length.
 const PREFIX_BYTES: usize = 16;
+/// The first format that stores [`Control::sync_replicas`] and [`Control::is_counted`].
+const SYNC_REPLICAS_FORMAT: u32 = 7;
 
 /// A change of several steps that has begun and is not finished.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -179,11 +182,17 @@ pub struct Control {
     /// The cluster ids of the logs from which a restore or a repair has made this one, the nearest first. They have served
     /// the same callers, so `walctl merge` accepts them. They never change for one cluster id, and a copy takes them with that id.
     pub ancestors: Vec<ClusterId>,
+    /// The number of replicas that this directory's replies wait for while it is the primary's, unless the configuration has a number.
+    pub sync_replicas: u8,
+    /// The primary has told this replica that it has every record that a client has seen, and that all further replies wait for it.
+    pub is_counted: bool,
 }
 
 /// One of the two copies in the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControlCopy {
+    /// The format version. A decoded copy keeps it, and thus encodes to the same bytes again.
+    pub format: u32,
     /// Increases with every update.
     pub sequence: u64,
     /// The state after that update.
@@ -196,8 +205,7 @@ impl Control {
     /// # Panics
     /// If a copy exceeds [`SLOT_BYTES`]. A slot has room for about 1500 history entries.
     pub fn encode(&self) -> Vec<u8> {
-        let control = self.clone();
-        let mut slot = ControlCopy { sequence: 1, control }.encode();
+        let mut slot = ControlCopy::new(1, self.clone()).encode();
         assert!(slot.len() <= SLOT_BYTES, "the caller bounds the history");
         slot.resize(SLOT_BYTES, 0);
         slot.repeat(2)
@@ -226,6 +234,15 @@ impl Control {
 }
 
 impl ControlCopy {
+    /// A copy in the format that this build writes.
+    pub fn new(sequence: u64, control: Control) -> ControlCopy {
+        ControlCopy {
+            format: FORMAT_VERSION,
+            sequence,
+            control,
+        }
+    }
+
     /// Encodes the copy without padding.
     pub fn encode(&self) -> Vec<u8> {
         let control = &self.control;
@@ -245,9 +262,12 @@ impl ControlCopy {
         body.push(HorizonCause::encode(control.horizon_due));
         body.extend_from_slice(&control.expired_until.get().to_le_bytes());
         put_ancestors(&mut body, &control.ancestors);
+        if self.format >= SYNC_REPLICAS_FORMAT {
+            body.extend_from_slice(&[control.sync_replicas, control.is_counted.into()]);
+        }
 
         let mut out = MAGIC.to_vec();
-        out.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
+        out.extend_from_slice(&self.format.to_le_bytes());
         put_string(&mut out, &body);
         let crc = crc32fast::hash(&out);
         out.extend_from_slice(&crc.to_le_bytes());
@@ -267,16 +287,14 @@ impl ControlCopy {
         if u32_at(rest, 0) != crc32fast::hash(checked) {
             return Err(HeaderError::Damaged);
         }
-        match u32_at(slot, 8) {
-            FORMAT_VERSION => Self::decode_body(&checked[PREFIX_BYTES..]).map_err(|_| HeaderError::Damaged),
-            other => Err(HeaderError::of_format(other)),
-        }
+        let format = check_format(u32_at(slot, 8))?;
+        Self::decode_body(format, &checked[PREFIX_BYTES..]).map_err(|_| HeaderError::Damaged)
     }
 
-    fn decode_body(body: &[u8]) -> Result<Self, BodyError> {
+    fn decode_body(format: u32, body: &[u8]) -> Result<Self, BodyError> {
         let mut cursor = Cursor::new(body);
         let sequence = cursor.u64()?;
-        let control = Control {
+        let mut control = Control {
             node: cursor.node()?,
             cluster: ClusterId(cursor.array()?),
             role: match cursor.u8()? {
@@ -297,9 +315,23 @@ impl ControlCopy {
             horizon_due: HorizonCause::decode(cursor.u8()?)?,
             expired_until: read_time(&mut cursor)?,
             ancestors: read_ancestors(&mut cursor)?,
+            sync_replicas: 0,
+            is_counted: false,
         };
+        if format >= SYNC_REPLICAS_FORMAT {
+            control.sync_replicas = cursor.u8()?;
+            control.is_counted = match cursor.u8()? {
+                0 => false,
+                1 => true,
+                other => return Err(BodyError::Reason(other)),
+            };
+        }
         if cursor.is_at_end() {
-            Ok(ControlCopy { sequence, control })
+            Ok(ControlCopy {
+                format,
+                sequence,
+                control,
+            })
         } else {
             Err(BodyError::TrailingBytes)
         }

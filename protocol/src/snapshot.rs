@@ -14,7 +14,7 @@
 use crate::cursor::{Cursor, put_epoch, u32_at};
 use crate::results::{Bucket, ListedFile, Place};
 use crate::wal::record::encode_with;
-use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, RawRecord, Record};
+use crate::wal::{BodyError, HeaderError, RawRecord, Record, check_format};
 use crate::{ClusterId, Epoch, HistoryEntry, Lsn, UnixMs};
 
 /// The number of valid snapshots that a directory keeps. It takes as many new ones to free what they hold.
@@ -35,6 +35,8 @@ const HIDDEN_OPCODE: u8 = 67;
 /// The header of a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotHeader {
+    /// The format version.
+    pub format: u32,
     /// The cluster id of the snapshot's log.
     pub cluster: ClusterId,
     /// The lsn at which replay starts. The file is named after it.
@@ -46,7 +48,7 @@ impl SnapshotHeader {
     pub fn encode(&self) -> [u8; SNAPSHOT_HEADER_BYTES] {
         let mut out = [0; SNAPSHOT_HEADER_BYTES];
         out[..8].copy_from_slice(&MAGIC);
-        out[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+        out[8..12].copy_from_slice(&self.format.to_le_bytes());
         out[16..32].copy_from_slice(&self.cluster.0);
         out[32..40].copy_from_slice(&self.start_lsn.get().to_le_bytes());
         let crc = crc32fast::hash(&out[..40]);
@@ -60,9 +62,7 @@ impl SnapshotHeader {
         if bytes[..8] != MAGIC || u32_at(bytes, 40) != crc32fast::hash(&bytes[..40]) {
             return Err(HeaderError::Damaged);
         }
-        if u32_at(bytes, 8) != FORMAT_VERSION {
-            return Err(HeaderError::of_format(u32_at(bytes, 8)));
-        }
+        let format = check_format(u32_at(bytes, 8))?;
         let mut cursor = Cursor::new(&bytes[12..40]);
         let damaged = |_| HeaderError::Damaged;
         if cursor.u32().map_err(damaged)? != 0 {
@@ -70,6 +70,7 @@ impl SnapshotHeader {
         }
         let cluster = ClusterId(cursor.array().map_err(damaged)?);
         Ok(SnapshotHeader {
+            format,
             cluster,
             start_lsn: cursor.lsn().map_err(damaged)?,
         })

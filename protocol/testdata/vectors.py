@@ -14,7 +14,7 @@ import zlib
 
 HERE = pathlib.Path(__file__).parent
 NONE = 2**64 - 1
-FORMAT = 6
+FORMAT = 7
 
 NODE_A = bytes(range(0x10, 0x20))
 NODE_B = bytes(range(0x20, 0x30))
@@ -380,7 +380,7 @@ def results():
     return [("file", file), ("snapshot", rows), ("list-of-three-blocks", large)]
 
 
-def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, floor=0, horizon=0, expired=0, ids=()):
+def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, floor=0, horizon=0, expired=0, ids=(), sync=0, counted=0):
     """One of the two copies in a control file, without its padding."""
     body = u64(sequence, "sequence number") + raw(NODE_A, "node id") + raw(CLUSTER, "cluster id")
     body += u8(role, "role: " + ["primary", "replica", "cluster node"][role]) + string(address, "primary's address")
@@ -395,6 +395,7 @@ def control(sequence, role, address, newest, clock_offset, entries, snapshot_at,
         body += u64(value, what + (" (none)" if value == NONE else ""))
     body += pending + u64(floor, "committed floor") + u8(horizon, "cause of a horizon that is due")
     body += u64(expired, "result files are removed up to this time, Unix ms") + ancestors(ids)
+    body += u8(sync, "replicas that replies wait for") + u8(counted, "1 if this replica counts")
     rows = raw(b"IDEMCTL2", "magic") + u32(FORMAT, f"format {FORMAT}") + u32(len(join(body)), "body length") + body
     return rows + u32(crc(join(rows)), "CRC-32 of all bytes before it")
 
@@ -408,7 +409,7 @@ def controls():
     restore = u8(4, "pending change: restore") + u64(TIME, "time of the restore, Unix ms")
     return [
         ("new-primary", control(1, 0, *new, none)),
-        ("replica", control(42, 1, *full, install, expired=TIME, ids=ANCESTORS)),
+        ("replica", control(42, 1, *full, install, expired=TIME, ids=ANCESTORS, sync=2, counted=1)),
         ("cluster-node", control(2, 2, *new, none)),
         ("committed-floor", control(3, 2, *new, rewind, floor=6000)),
         ("horizon-due", control(4, 0, *new, restore, horizon=2)),
@@ -454,6 +455,8 @@ def links():
         message(10, "want-file", FILE_ID),
         message(10, "want-log", []),
         message(11, "result-file", FILE_ID + u64(2**26, "size in bytes")),
+        message(12, "lacks-space", u8(1, "the disk is nearly full")),
+        message(13, "counted", u8(1, "the replica counts")),
     ]
     name, rows = message(1, "hello", hello(1, "observer", u32(0, "history count")))
     return vectors + [(f"{name}-observer", rows)]

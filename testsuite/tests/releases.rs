@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use idem_protocol::control::SLOT_BYTES;
-use idem_protocol::wal::{FORMAT_VERSION, SECOND_COPY_OFFSET};
+use idem_protocol::wal::{FORMAT_VERSION, FORMAT_VERSION_MIN, SECOND_COPY_OFFSET};
 use idem_testsuite::cluster::{Cluster, Lan};
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::process::program;
@@ -192,7 +192,7 @@ fn assert_refused(node: &Node, format: u32) {
 
 #[test]
 fn a_directory_in_an_older_or_newer_format_is_refused() {
-    for format in [FORMAT_VERSION - 1, FORMAT_VERSION + 1] {
+    for format in [FORMAT_VERSION_MIN - 1, FORMAT_VERSION + 1] {
         let node = Node::primary(options());
         assert_eq!(node.ask("IDEM k BEGIN f o 600000"), "[acquired]");
         node.kill();

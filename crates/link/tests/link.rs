@@ -9,7 +9,7 @@ use idem_link::follower::{Follower, FollowerStep};
 use idem_link::history::{self, Relation, compare, newest_epoch};
 use idem_link::{Fence, LinkError};
 use idem_protocol::repl::{self, Hello, HelloEpoch, LinkKind, Message};
-use idem_protocol::wal::{EpochReason, FORMAT_VERSION, Record, scan};
+use idem_protocol::wal::{EpochReason, FORMAT_VERSION, FORMAT_VERSION_MIN, Record, scan};
 use idem_protocol::{ClusterId, Deadline, Epoch, Lsn, NodeId, UnixMs};
 
 /// Builds a log from a script: `w` is a write, and any other letter begins an epoch. Equal scripts give equal bytes.
@@ -81,9 +81,10 @@ fn stream(replica: &Hello, primary: &Hello, records: &[u8], chunk: usize) -> Vec
 }
 
 #[test]
-fn a_replica_follows_only_a_primary_with_its_own_format() {
+fn a_replica_follows_only_a_primary_whose_format_it_reads() {
     let ((replica, own), (primary, bytes)) = (log("a"), log("aw"));
-    for format in FORMAT_VERSION - 1..=FORMAT_VERSION + 1 {
+    for format in FORMAT_VERSION_MIN - 1..=FORMAT_VERSION + 1 {
+        let is_readable = (FORMAT_VERSION_MIN..=FORMAT_VERSION).contains(&format);
         let primary = Hello {
             format,
             ..primary.clone()
@@ -91,12 +92,9 @@ fn a_replica_follows_only_a_primary_with_its_own_format() {
         let wire = stream(&replica, &primary, &bytes[own.len()..], 100);
         let (records, error) = feed(&mut Follower::new(replica.clone()), &wire);
         match error {
-            None => assert!(
-                format == FORMAT_VERSION && records == bytes[own.len()..],
-                "{format}"
-            ),
+            None => assert!(is_readable && records == bytes[own.len()..], "{format}"),
             Some(error) => assert!(
-                format != FORMAT_VERSION && error.to_string().contains("reads only format"),
+                !is_readable && error.to_string().contains("reads only format"),
                 "{format}: {error}"
             ),
         }

@@ -102,10 +102,7 @@ impl<S: Storage> ControlFile<S> {
     /// After [`WriteError::Retry`], memory holds the old state and the disk holds the old or the new state.
     pub fn try_update(&self, change: impl FnOnce(&mut Control)) -> Result<(), WriteError> {
         let mut state = self.lock();
-        let mut next = ControlCopy {
-            sequence: 0,
-            control: state.control.clone(),
-        };
+        let mut next = ControlCopy::new(0, state.control.clone());
         change(&mut next.control);
         if next.encode().len() > SLOT_BYTES {
             return Err(WriteError::Retry(io::ErrorKind::FileTooLarge.into()));

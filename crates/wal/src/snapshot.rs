@@ -10,6 +10,7 @@ use std::io;
 
 use crc32fast::Hasher;
 use idem_protocol::snapshot::{SnapshotHeader, SnapshotTrailer};
+use idem_protocol::wal::FORMAT_VERSION;
 use idem_protocol::{ClusterId, Lsn};
 
 use crate::error::WriteError;
@@ -64,6 +65,7 @@ impl<S: Storage> SnapshotWriter<S> {
         };
         writer.put(
             &SnapshotHeader {
+                format: FORMAT_VERSION,
                 cluster,
                 start_lsn: start,
             }

@@ -2,8 +2,8 @@
 
 use idem_protocol::control::Control;
 use idem_protocol::wal::{
-    FRAME_HEADER_BYTES, FrameHeader, RawRecord, Record, SEGMENT_HEADER_BYTES, Salt, SegmentHeader,
-    parse_segment_name,
+    FORMAT_VERSION, FRAME_HEADER_BYTES, FrameHeader, RawRecord, Record, SEGMENT_HEADER_BYTES, Salt,
+    SegmentHeader, parse_segment_name,
 };
 use idem_protocol::{ClusterId, Deadline, Epoch, Lsn, NodeId, UnixMs};
 
@@ -55,6 +55,7 @@ impl<S: Storage> TestLog<S> {
         }
         let mut salts = salts(b'a');
         let header = SegmentHeader {
+            format: FORMAT_VERSION,
             node: NODE,
             cluster: CLUSTER,
             first_lsn: start,

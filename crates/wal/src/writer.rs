@@ -15,7 +15,7 @@
 
 use std::io;
 
-use idem_protocol::wal::{FrameHeader, Salt, SegmentHeader, segment_name};
+use idem_protocol::wal::{FORMAT_VERSION, FrameHeader, Salt, SegmentHeader, segment_name};
 use idem_protocol::{Epoch, HistoryEntry, Lsn};
 
 use crate::batch::{Group, Placement, Position, Spare};
@@ -179,6 +179,7 @@ impl<S: Storage> LogWriter<S> {
             self.segment.check_still_linked()?;
             let control = self.control.read();
             let header = SegmentHeader {
+                format: FORMAT_VERSION,
                 node: control.node,
                 cluster: control.cluster,
                 first_lsn: first,

@@ -25,7 +25,7 @@ def frame(salt, lsn, mark, records, proof=False):
 
 
 def header_page(first, salt, epoch, nonce, predecessor=(0, 0, 0)):
-    head = b"IDEMWAL1" + struct.pack("<II", 6, 0) + b"node-of-the-test" + b"cluster-of-tests"
+    head = b"IDEMWAL1" + struct.pack("<II", 7, 0) + b"node-of-the-test" + b"cluster-of-tests"
     head += struct.pack("<Q", first) + salt + struct.pack("<QQQQI", epoch, nonce, *predecessor)
     head += struct.pack("<I", zlib.crc32(head))
     return (head + bytes(2048 - len(head))) * 2

@@ -113,6 +113,7 @@ fn put_type_and_body(out: &mut Vec<u8>, message: &Message<'_>) {
             put_u64s(out, &[*size]);
         }
         Message::LacksSpace(lacks_space) => out.extend_from_slice(&[12, u8::from(*lacks_space)]),
+        Message::Counted(is_counted) => out.extend_from_slice(&[13, u8::from(*is_counted)]),
     }
 }
 
@@ -157,7 +158,7 @@ fn body_sizes(kind: u8) -> Option<RangeInclusive<usize>> {
         9 => 0..=BODY_BYTES_MAX,
         10 => 0..=17,
         11 => 25..=25,
-        12 => 1..=1,
+        12 | 13 => 1..=1,
         _ => return None,
     })
 }
@@ -242,6 +243,7 @@ fn read_body<'a>(kind: u8, cursor: &mut Cursor<'a>) -> Result<Message<'a>, Malfo
             size: cursor.u64()?,
         },
         12 => Message::LacksSpace(read_flag(cursor)?),
+        13 => Message::Counted(read_flag(cursor)?),
         _ => return Err(Malformed),
     })
 }

@@ -52,7 +52,7 @@ pub struct Hello {
     pub address: String,
     /// The purpose of the link.
     pub kind: LinkKind,
-    /// The newest format version that the sender reads.
+    /// The format version that the sender writes, which is also the newest that it reads.
     pub format: u32,
     /// The epochs of the sender's log.
     pub history: Vec<HelloEpoch>,
@@ -141,4 +141,6 @@ pub enum Message<'a> {
     },
     /// Type 12: whether the replica's disk is nearly full. A link begins with false, and the replica reports each change.
     LacksSpace(bool),
+    /// Type 13, from format 7 on: the primary tells a replica whether it [counts](crate::control::Control::is_counted).
+    Counted(bool),
 }

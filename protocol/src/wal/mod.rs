@@ -18,7 +18,7 @@ pub use packed_hash::{HASH_BYTES_MAX, PackedHash, Pair};
 pub use raw::{RawRecord, RecordError};
 pub use record::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record, SubRecords};
 pub use segment_header::{
-    FORMAT_VERSION, HeaderError, Predecessor, SECOND_COPY_OFFSET, SEGMENT_HEADER_BYTES, SegmentHeader,
-    parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,
+    FORMAT_VERSION, FORMAT_VERSION_MIN, HeaderError, Predecessor, SECOND_COPY_OFFSET, SEGMENT_HEADER_BYTES,
+    SegmentHeader, check_format, parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,
 };
 pub use sub_records::SubRecordsBuf;

@@ -11,8 +11,10 @@ use crate::cursor::{Cursor, u32_at};
 use crate::wal::Salt;
 use crate::{ClusterId, Epoch, Lsn, NodeId};
 
-/// The version of the disk formats that this build reads and writes.
-pub const FORMAT_VERSION: u32 = 6;
+/// The version of the disk formats that this build writes.
+pub const FORMAT_VERSION: u32 = 7;
+/// The oldest version that this build reads.
+pub const FORMAT_VERSION_MIN: u32 = 6;
 /// Bytes before the first frame.
 pub const SEGMENT_HEADER_BYTES: usize = 4096;
 /// The offset of the second header copy.
@@ -36,6 +38,8 @@ pub struct Predecessor {
 /// The header of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
+    /// The format version. The segment has no record that a later version has introduced.
+    pub format: u32,
     /// The node that wrote the segment.
     pub node: NodeId,
     /// The cluster id of the log.
@@ -57,17 +61,16 @@ pub enum HeaderError {
     #[error("damaged header")]
     Damaged,
     /// Undamaged, but too old or too new.
-    #[error("format {0}, this version reads only format {FORMAT_VERSION}")]
+    #[error("format {0}, this version reads only formats {FORMAT_VERSION_MIN} to {FORMAT_VERSION}")]
     OtherFormat(u32),
 }
 
-impl HeaderError {
-    /// The error for an undamaged header whose format this version does not read.
-    pub(crate) fn of_format(format: u32) -> HeaderError {
-        match format {
-            0 => HeaderError::Damaged,
-            _ => HeaderError::OtherFormat(format),
-        }
+/// Returns the format version of an undamaged header if this build reads it.
+pub fn check_format(format: u32) -> Result<u32, HeaderError> {
+    match format {
+        0 => Err(HeaderError::Damaged),
+        FORMAT_VERSION_MIN..=FORMAT_VERSION => Ok(format),
+        _ => Err(HeaderError::OtherFormat(format)),
     }
 }
 
@@ -79,7 +82,7 @@ impl SegmentHeader {
     pub fn encode(&self) -> [u8; HEADER_COPY_BYTES] {
         let mut out = [0; HEADER_COPY_BYTES];
         out[..8].copy_from_slice(&MAGIC);
-        out[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+        out[8..12].copy_from_slice(&self.format.to_le_bytes());
         out[16..32].copy_from_slice(&self.node.0);
         out[32..48].copy_from_slice(&self.cluster.0);
         out[48..56].copy_from_slice(&self.first_lsn.get().to_le_bytes());
@@ -124,10 +127,7 @@ impl SegmentHeader {
         }
         // Every format keeps magic, version and checksum at these offsets, so that every build can report the
         // version.
-        match u32_at(bytes, 8) {
-            FORMAT_VERSION => {}
-            other => return Err(HeaderError::of_format(other)),
-        }
+        let format = check_format(u32_at(bytes, 8))?;
         let mut cursor = Cursor::new(&bytes[12..100]);
         let damaged = |_| HeaderError::Damaged;
         let zero = cursor.u32().map_err(damaged)?;
@@ -151,6 +151,7 @@ impl SegmentHeader {
             return Err(HeaderError::Damaged);
         }
         Ok(SegmentHeader {
+            format,
             node,
             cluster,
             first_lsn,

@@ -221,6 +221,37 @@ fn control_files() {
 }
 
 #[test]
+fn files_of_format_6() {
+    let mut headers = values::segment_headers();
+    headers.iter_mut().for_each(|(_, header)| header.format = 6);
+    check(
+        "format-6/segment-header",
+        headers,
+        SegmentHeader::encode_page,
+        |page| SegmentHeader::decode(page).ok(),
+    );
+
+    let mut snapshots = values::snapshots();
+    snapshots.iter_mut().for_each(|(_, file)| file.header.format = 6);
+    check(
+        "format-6/snapshot",
+        snapshots,
+        SnapshotFile::encode,
+        SnapshotFile::decode,
+    );
+
+    let mut controls = values::controls();
+    for (_, copy) in &mut controls {
+        copy.format = 6;
+        copy.control.sync_replicas = 0;
+        copy.control.is_counted = false;
+    }
+    check("format-6/control", controls, ControlCopy::encode, |bytes| {
+        ControlCopy::decode(bytes).ok()
+    });
+}
+
+#[test]
 fn link_messages() {
     let log_data = values::log_data();
     let vectors = load("link");

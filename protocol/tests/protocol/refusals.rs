@@ -262,7 +262,7 @@ fn reports_other_formats_and_treats_version_0_as_damage() {
         for (version, expected) in [
             (0, HeaderError::Damaged),
             (1, HeaderError::OtherFormat(1)),
-            (2, HeaderError::OtherFormat(2)),
+            (5, HeaderError::OtherFormat(5)),
             (newer, HeaderError::OtherFormat(newer)),
             (u32::MAX, HeaderError::OtherFormat(u32::MAX)),
         ] {
@@ -307,7 +307,7 @@ fn rejects_invalid_link_messages_after_five_bytes() {
         repl::decode(&u32::MAX.to_le_bytes()),
         Err(repl::ReplError::Length(u32::MAX))
     );
-    for kind in [0, 13, 255] {
+    for kind in [0, 14, 255] {
         assert_eq!(decode(9, kind), Err(repl::ReplError::Type(kind)));
     }
     for vector in crate::support::golden::load("link") {

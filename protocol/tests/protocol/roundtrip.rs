@@ -11,8 +11,8 @@ use idem_protocol::repl::{self, HelloEpoch, LOG_DATA_BYTES_MAX, LinkKind, Messag
 use idem_protocol::snapshot::SnapshotHeader;
 use idem_protocol::wal::scan::{PayloadCheck, check_payload, records};
 use idem_protocol::wal::{
-    FRAME_ALIGN, FrameHeader, Predecessor, RawRecord, SECOND_COPY_OFFSET, Salt, SegmentHeader, padded,
-    parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,
+    FORMAT_VERSION, FRAME_ALIGN, FrameHeader, Predecessor, RawRecord, SECOND_COPY_OFFSET, Salt,
+    SegmentHeader, padded, parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,
 };
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -177,7 +177,7 @@ proptest! {
             Predecessor { first_lsn: Lsn::new(start), end_lsn: Lsn::new(start + size), crc }
         });
         let (node, cluster, epoch) = names;
-        let header = SegmentHeader { node, cluster, first_lsn: first, salt: Salt(salt), epoch, predecessor };
+        let header = SegmentHeader { format: FORMAT_VERSION, node, cluster, first_lsn: first, salt: Salt(salt), epoch, predecessor };
         let page = header.encode_page();
         prop_assert_eq!(SegmentHeader::decode(&page), Ok(header));
         prop_assert_eq!(SegmentHeader::decode(&page[SECOND_COPY_OFFSET..]), Ok(header));
@@ -197,7 +197,7 @@ proptest! {
         cluster in cluster(), start in lsn(), trailer in trailer(),
         items in prop::collection::vec((lsn(), time(), any::<u8>(), change()), 0..5)
     ) {
-        let file = SnapshotFile { header: SnapshotHeader { cluster, start_lsn: start }, items, trailer };
+        let file = SnapshotFile { header: SnapshotHeader { format: FORMAT_VERSION, cluster, start_lsn: start }, items, trailer };
         prop_assert_eq!(SnapshotFile::decode(&file.encode()), Some(file));
     }
 

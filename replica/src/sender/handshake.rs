@@ -103,8 +103,8 @@ pub(super) fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello,
         (
             Refusal::OlderFormat,
             format!(
-                "the log has format {}; upgrade the replica first",
-                source.hello.format
+                "the primary writes format {}, and the replica reads only up to format {}; upgrade the replica to the primary's version",
+                source.hello.format, replica.format
             ),
         )
     } else {

@@ -151,7 +151,7 @@ impl Manifest {
 /// The value for [`Manifest::control`].
 pub(super) fn encode_control(control: Control) -> String {
     let mut text = String::new();
-    for byte in (ControlCopy { sequence: 1, control }).encode() {
+    for byte in ControlCopy::new(1, control).encode() {
         write!(text, "{byte:02x}").expect("a string takes any text");
     }
     text

@@ -22,7 +22,7 @@
 
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
 use idem_protocol::results::FileId;
-use idem_protocol::wal::{FORMAT_VERSION, RawRecord, Record, RecordError};
+use idem_protocol::wal::{FORMAT_VERSION, FORMAT_VERSION_MIN, RawRecord, Record, RecordError, check_format};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
 use crate::error::{LinkError, Refusal, sanitize};
@@ -231,9 +231,9 @@ impl Follower {
                 return Err(LinkError::SameId { node, address });
             }
             (_, Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
-            (Phase::Hello, Message::Hello(hello)) if hello.format != FORMAT_VERSION => {
+            (Phase::Hello, Message::Hello(hello)) if check_format(hello.format).is_err() => {
                 return Err(LinkError::Rejected(format!(
-                    "the primary has log format {}, and this version reads only format {FORMAT_VERSION}; run the same version on both",
+                    "the primary has log format {}, and this version reads only formats {FORMAT_VERSION_MIN} to {FORMAT_VERSION}; run the same version on both",
                     hello.format
                 )));
             }

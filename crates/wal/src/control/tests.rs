@@ -1,5 +1,6 @@
 //! In-place updates under crashes, failed writes and failed syncs.
 
+use idem_protocol::wal::{FORMAT_VERSION, FORMAT_VERSION_MIN};
 use idem_protocol::{HistoryEntry, Lsn};
 
 use super::*;
@@ -57,10 +58,7 @@ fn updates_are_durable_and_need_no_free_space() {
 
 #[test]
 fn the_damaged_or_older_copy_is_ignored_and_overwritten_first() {
-    let older = ControlCopy {
-        sequence: 1,
-        control: version(0),
-    };
+    let older = ControlCopy::new(1, version(0));
     for (bytes, written) in [(older.encode(), 8192), (b"junk".to_vec(), SLOT_BYTES)] {
         for (bad, good) in [(0, SLOT_BYTES), (SLOT_BYTES, 0)] {
             let (disk, file) = create();
@@ -102,6 +100,41 @@ fn two_interrupted_updates_in_a_row_leave_a_valid_copy() {
             if disk.unsynced().len() <= 4 {
                 check_power_losses(&disk, &[0, 1, 2]);
             }
+        }
+    }
+}
+
+/// Both copies are rewritten before the update. With other bytes than they had, that could tear both.
+#[test]
+fn the_first_update_of_an_older_format_survives_a_crash_at_every_operation() {
+    let older = ControlCopy {
+        format: FORMAT_VERSION_MIN,
+        ..ControlCopy::new(1, version(0))
+    };
+    let formats = |disk: &SimDisk| {
+        let file = disk.storage().open(Dir::Root, CONTROL_NAME).unwrap();
+        read_copies(&file).map(|copy| copy.unwrap().unwrap().format)
+    };
+    for operations in 0.. {
+        let (disk, _) = create();
+        for offset in [0, SLOT_BYTES] {
+            let mut slot = older.encode();
+            slot.resize(SLOT_BYTES, 0);
+            disk.overwrite(Dir::Root, CONTROL_NAME, offset, &slot);
+        }
+        let file = ControlFile::adopt(disk.storage(), parse_control(&disk));
+        disk.crash_after(operations);
+        if set(&file, 1).is_ok() {
+            assert_eq!(formats(&SimDisk::from_image(&disk.image())), [FORMAT_VERSION; 2]);
+            break;
+        }
+        check_power_losses(&disk, &[0, 1]);
+        // Two writes and two syncs come before the first new byte.
+        if operations <= 4 {
+            assert_eq!(
+                formats(&SimDisk::from_image(&disk.image())),
+                [FORMAT_VERSION_MIN; 2]
+            );
         }
     }
 }

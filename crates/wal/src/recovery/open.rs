@@ -13,6 +13,7 @@
 //!    rest of the segment, so that no old frame header counts as evidence at the next start.
 //! 3. Sync all accepted files and their directories.
 //! 4. Clear the clean mark in the control file. If the last run may have lost replied writes, note that a horizon is due.
+//!    This update gives the control file the format of this build. The newest segment then gets that format too.
 //! 5. Write EpochStart.
 //! 6. Add the epoch to the history in the control file.
 //!
@@ -23,7 +24,7 @@
 //! for EpochStart is obtained before step 2, so a lack of it leaves the log unchanged.
 
 use idem_protocol::control::{Control, PendingChange, Role};
-use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name};
+use idem_protocol::wal::{EpochReason, FORMAT_VERSION, SegmentHeader, padded, parse_segment_name};
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId};
 
 use super::cases::Row;
@@ -187,6 +188,7 @@ pub(super) fn create_first_segment<S: Storage>(
         .last()
         .map_or(Epoch::default(), |entry| entry.epoch);
     let header = SegmentHeader {
+        format: FORMAT_VERSION,
         node: control.node,
         cluster: control.cluster,
         first_lsn: first,
@@ -243,6 +245,7 @@ fn recover_log<S: Storage>(
     };
     if report.row.truncates() {
         let header = SegmentHeader {
+            format: FORMAT_VERSION,
             node: control.node,
             cluster: control.cluster,
             first_lsn: lsn,
@@ -287,6 +290,7 @@ fn recover_log<S: Storage>(
             }
         })
         .map_err(OpenError::control)?;
+    prepare::raise_format(storage, end)?;
     Ok((
         control,
         Resume {

@@ -1,12 +1,13 @@
-//! Steps 2 and 3 of `open.rs`, which make the accepted log durable before the server appends to it.
+//! Steps 2 to 4 of `open.rs`, which make the accepted log durable before the server appends to it.
 
 use std::io;
 
-use idem_protocol::wal::{FRAME_HEADER_BYTES, padded};
+use idem_protocol::wal::{FORMAT_VERSION, FRAME_HEADER_BYTES, SegmentHeader, padded};
 
 use super::error::OpenError;
 use super::report::{LogEnd, LogReport};
 use super::tail::TailImage;
+use crate::reader::segment::HeaderPage;
 use crate::storage::durable::{sync_directory, sync_file, widen, write_all_at, zero_fill};
 use crate::storage::{Dir, Storage};
 
@@ -81,6 +82,35 @@ pub(crate) fn sync_accepted<S: Storage>(storage: &S, report: &LogReport) -> Resu
         sync_directory(storage, dir)?;
     }
     Ok(())
+}
+
+/// Gives the newest segment the format of this build, so that no older program reads the records that this build appends.
+///
+/// The header changes in place, which needs no space, and also works for a segment that is empty and can have no successor.
+/// Each of its copies lies within one sector, so a crash leaves that copy old or new.
+pub(crate) fn raise_format<S: Storage>(storage: &S, end: &LogEnd) -> Result<(), OpenError> {
+    let what = || {
+        format!(
+            "updating the header of {}",
+            storage.describe(Dir::Wal, &end.segment)
+        )
+    };
+    let failed = |error| OpenError::io(what(), error);
+    let page = storage
+        .open(Dir::Wal, &end.segment)
+        .and_then(|file| HeaderPage::read(&file))
+        .map_err(failed)?;
+    let mut copies = [page.first, page.second].into_iter().flatten();
+    let Some(older) = copies.find(|copy| copy.format < FORMAT_VERSION) else {
+        return Ok(());
+    };
+    let header = SegmentHeader {
+        format: FORMAT_VERSION,
+        ..older
+    };
+    let file = open_write(storage, Dir::Wal, &end.segment)?;
+    write_all_at(&file, 0, &header.encode_page()).map_err(failed)?;
+    Ok(sync_file(storage, &file, Dir::Wal, &end.segment)?)
 }
 
 fn open_write<S: Storage>(storage: &S, dir: Dir, name: &str) -> Result<S::File, OpenError> {

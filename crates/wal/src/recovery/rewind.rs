@@ -17,7 +17,9 @@ use idem_protocol::Lsn;
 use idem_protocol::UnixMs;
 use idem_protocol::control::{Control, PendingChange, Rewind};
 use idem_protocol::snapshot::SnapshotItem;
-use idem_protocol::wal::{RawRecord, Record, SegmentHeader, parse_segment_name, segment_name, snapshot_name};
+use idem_protocol::wal::{
+    FORMAT_VERSION, RawRecord, Record, SegmentHeader, parse_segment_name, segment_name, snapshot_name,
+};
 
 use self::excerpt::{Excerpt, read_segment};
 use super::epoch::merged_history;
@@ -169,6 +171,7 @@ fn save_tail<S: Storage>(
     rewind: &Rewind,
 ) -> io::Result<()> {
     let header = SegmentHeader {
+        format: FORMAT_VERSION,
         first_lsn: rewind.lsn,
         epoch: control
             .history

@@ -186,6 +186,7 @@ fn every_failed_sync_is_fatal() {
 #[test]
 fn segment_creation_is_atomic() {
     let header = SegmentHeader {
+        format: FORMAT_VERSION,
         node: NODE,
         cluster: CLUSTER,
         first_lsn: Lsn::new(77),

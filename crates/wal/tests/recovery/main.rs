@@ -10,6 +10,7 @@ mod corruption;
 mod histories;
 mod logs;
 mod node;
+mod older_format;
 mod refused;
 mod result_files;
 mod rewind;

@@ -210,8 +210,9 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
         (position(), position(), position()),
         (pending_change(), position()),
         (cause(), time(), prop::collection::vec(cluster(), 0..3)),
+        any::<(u8, bool)>(),
     )
-        .prop_map(|(names, epochs, positions, pending, losses)| Control {
+        .prop_map(|(names, epochs, positions, pending, losses, sync)| Control {
             node: names.0,
             cluster: names.1,
             role: names.2,
@@ -227,6 +228,8 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
             horizon_due: losses.0,
             expired_until: losses.1,
             ancestors: losses.2,
+            sync_replicas: sync.0,
+            is_counted: sync.1,
         })
 }
 

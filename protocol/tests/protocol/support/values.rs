@@ -10,7 +10,7 @@ use idem_protocol::limit::{LimitRecord, Usage};
 use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::results::FileId;
 use idem_protocol::snapshot::{SnapshotHeader, SnapshotTrailer};
-use idem_protocol::wal::{Predecessor, Salt, SegmentHeader};
+use idem_protocol::wal::{FORMAT_VERSION, Predecessor, Salt, SegmentHeader};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
 pub(crate) const SALT: Salt = Salt([0x50, 0x51, 0x52, 0x53, 0x54, 0x55, 0x56, 0x57]);
@@ -136,6 +136,7 @@ pub(crate) fn limit_records() -> Vec<(&'static str, LimitRecord)> {
 
 pub(crate) fn segment_headers() -> Vec<(&'static str, SegmentHeader)> {
     let header = |first, epoch, predecessor| SegmentHeader {
+        format: FORMAT_VERSION,
         node: node_a(),
         cluster: cluster(),
         first_lsn: Lsn::new(first),
@@ -160,6 +161,7 @@ pub(crate) fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
     let at = |lsn, time, db, item| (Lsn::new(lsn), UnixMs::new(time), db, item);
     let full = SnapshotFile {
         header: SnapshotHeader {
+            format: FORMAT_VERSION,
             cluster: cluster(),
             start_lsn: Lsn::new(5000),
         },
@@ -184,6 +186,7 @@ pub(crate) fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
     };
     let empty = SnapshotFile {
         header: SnapshotHeader {
+            format: FORMAT_VERSION,
             cluster: cluster(),
             start_lsn: Lsn::ZERO,
         },
@@ -219,13 +222,15 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
         },
         expired_until: UnixMs::new(TIME),
         ancestors: ancestors(),
+        sync_replicas: 2,
+        is_counted: true,
         ..Control::default()
     };
     let cluster_node = Control {
         role: Role::ClusterNode,
         ..new.clone()
     };
-    let copy = |sequence, control| ControlCopy { sequence, control };
+    let copy = ControlCopy::new;
     vec![
         ("new-primary", copy(1, new.clone())),
         ("replica", copy(42, replica)),
@@ -323,6 +328,8 @@ pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
         ("want-file", Message::WantFile(Some(id))),
         ("want-log", Message::WantFile(None)),
         ("result-file", Message::ResultFile { id, size: 1 << 26 }),
+        ("lacks-space", Message::LacksSpace(true)),
+        ("counted", Message::Counted(true)),
         ("hello-observer", hello(LinkKind::Observer, Vec::new())),
     ]
 }

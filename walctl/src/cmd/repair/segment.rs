@@ -24,7 +24,8 @@ use std::io::{self, Write};
 use crc32fast::Hasher;
 use idem_protocol::control::Control;
 use idem_protocol::wal::{
-    FRAME_HEADER_BYTES, FrameHeader, Predecessor, RawRecord, Salt, SegmentHeader, segment_name,
+    FORMAT_VERSION, FRAME_HEADER_BYTES, FrameHeader, Predecessor, RawRecord, Salt, SegmentHeader,
+    segment_name,
 };
 use idem_protocol::{Epoch, Lsn};
 use idem_wal::recovery::LogReport;
@@ -246,6 +247,7 @@ impl Segment<'_> {
     fn new_header(&self, salt: Salt, predecessor: Option<Predecessor>) -> SegmentHeader {
         let epoch = self.header.map(|header| header.epoch);
         SegmentHeader {
+            format: FORMAT_VERSION,
             node: self.control.node,
             cluster: self.control.cluster,
             first_lsn: self.first,
