@@ -6,6 +6,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use idem_protocol::wal::FORMAT_VERSION;
 use idem_protocol::{Address, ClusterId, Lsn, NodeAddress, NodeId, UnixMs, clock};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
@@ -201,6 +202,28 @@ impl ClockReport {
     }
 }
 
+/// The format version that a node writes. It can follow a primary with this format or an older one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LogFormat(pub u32);
+
+impl LogFormat {
+    /// The format of version 0.5.0, whose reports have no such field.
+    fn unreported() -> LogFormat {
+        LogFormat(6)
+    }
+
+    fn is_unreported(&self) -> bool {
+        *self == LogFormat::unreported()
+    }
+}
+
+impl Default for LogFormat {
+    /// The format of this build.
+    fn default() -> LogFormat {
+        LogFormat(FORMAT_VERSION)
+    }
+}
+
 /// A node's report about itself. Every node sends it to all other nodes every 100 ms, outside Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
@@ -222,6 +245,9 @@ pub struct NodeStatus {
     /// It waits for a Seal, to replace a damaged file or to start a snapshot.
     pub needs_seal: bool,
     /// The node has led or caught up since its start, so its log comes from the cluster.
+    ///
+    /// A node that [lacks followers](crate::failover::Coordinator::lacks_followers) reports false. Nodes of every version
+    /// then prefer another member as the primary, and do not wait for this one to ask.
     pub has_caught_up: bool,
     /// The number of the last epoch in its log.
     pub log_epoch: u64,
@@ -234,6 +260,12 @@ pub struct NodeStatus {
     /// Its clocks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<ClockReport>,
+    /// The format of its log.
+    #[serde(
+        default = "LogFormat::unreported",
+        skip_serializing_if = "LogFormat::is_unreported"
+    )]
+    pub format: LogFormat,
 }
 
 impl NodeStatus {
@@ -244,6 +276,11 @@ impl NodeStatus {
         }
         self.problem
             .map_or(if self.is_healthy { "ok" } else { "recovering" }, Problem::name)
+    }
+
+    /// Whether the node reads the format that this build writes.
+    pub(crate) fn reads_own_format(&self) -> bool {
+        self.format >= LogFormat::default()
     }
 
     /// Whether the node can sync and acknowledge records.

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
 use idem_protocol::shard::{MoveId, ShardId, ShardMessage};
-use idem_protocol::wal::FORMAT_VERSION;
+use idem_protocol::wal::FORMAT_VERSION_MIN;
 use idem_raft::Consensus;
 use idem_transport::{AsyncStream, Handshake, PeerAuth, Secrets, Stream, Tls};
 use idem_wal::storage::DiskStorage;
@@ -182,10 +182,10 @@ impl PeerPort {
         let removals = self.removals();
         match hello.kind {
             _ if *removals != removals_before => {}
-            LinkKind::Shard if hello.format < FORMAT_VERSION => {
+            LinkKind::Shard if hello.format < FORMAT_VERSION_MIN => {
                 let error = io::Error::new(
                     ErrorKind::InvalidData,
-                    "it has an older log format; upgrade all shards",
+                    "this version no longer reads its log format; upgrade all shards",
                 );
                 self.log_rejection(&handshake, source.ip(), &error);
             }

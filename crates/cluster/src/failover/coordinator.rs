@@ -13,7 +13,7 @@ use super::inputs::{LogState, Timeouts};
 use super::peers::Peers;
 use super::probe::RemovalReason;
 use super::supervisor::{Service, Supervisor, SwitchoverError};
-use crate::register::{NodeStatus, Problem, Register, Voter, minimum_members};
+use crate::register::{LogFormat, NodeStatus, Problem, Register, Voter, minimum_members};
 
 /// The longest interval between two calls of [`Coordinator::tick`] on a running node.
 pub const TICK_EVERY: Duration = Duration::from_millis(20);
@@ -109,7 +109,9 @@ impl Coordinator {
         if !self.rules.is_member(self.rules.id()) {
             self.election.heard_at = self.now;
         }
-        let is_new_epoch = self.rules.learn(register, self.may_lead);
+        // An older primary knows no formats, and can name this node in a switchover. The other members then find the role vacant.
+        let may_lead = self.may_lead && !self.lacks_followers_for(register);
+        let is_new_epoch = self.rules.learn(register, may_lead);
         if is_new_epoch {
             self.supervisor = None;
             self.election.enter_epoch(self.now);
@@ -196,7 +198,7 @@ impl Coordinator {
             import_limit: self.log.import_limit,
             has_conflict: false,
             needs_seal: self.log.needs_seal,
-            has_caught_up: self.has_caught_up,
+            has_caught_up: self.has_caught_up && !self.lacks_followers(),
             log_epoch: self.log.epoch,
             durable: self.log.synced,
             is_log_final: !self.is_receiving
@@ -204,6 +206,7 @@ impl Coordinator {
                 && self.log.synced == self.log.appended,
             committed: self.rules.committed().lsn,
             clock: None,
+            format: LogFormat::default(),
         }
     }
 
@@ -232,6 +235,18 @@ impl Coordinator {
     /// Whether this restarted member waits for another member's log before it asks for the next epoch (rule 7).
     pub fn lacks_proof(&self) -> bool {
         self.election.lacks_proof
+    }
+
+    /// Whether this upgraded replica leaves the primary's role to the older nodes (rule 10).
+    ///
+    /// They could not follow it, so it would never have the minimum of members. With a witness, that minimum is the primary alone.
+    pub fn lacks_followers(&self) -> bool {
+        !self.rules.is_primary() && self.lacks_followers_for(self.rules.register())
+    }
+
+    fn lacks_followers_for(&self, register: &Register) -> bool {
+        let needed = register.minimum.saturating_sub(1);
+        self.peers.lacks_followers(&self.data_nodes, needed, self.now)
     }
 
     /// Makes this member ask for the next epoch without that proof, for `duration`. This can lose writes.
@@ -364,9 +379,15 @@ impl Coordinator {
         if self.now < self.propose_at || !self.is_data_node(self.rules.id()) {
             return None;
         }
+        let lacks_followers = self.lacks_followers();
         let proposal = match &mut self.supervisor {
             Some(supervisor) => supervisor.proposal(&mut self.rules, &self.data_nodes, log, self.minimum)?,
             None if self.rules.is_primary() => return None,
+            None if lacks_followers => {
+                // A forced election would not help either.
+                self.election.lacks_proof = false;
+                return None;
+            }
             None => {
                 let own = self.status();
                 let proposal = self.election.proposal(

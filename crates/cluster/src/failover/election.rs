@@ -111,7 +111,8 @@ impl Election {
         if !is_due || is_isolated || must_yield || !own.can_write() {
             return None;
         }
-        let old_can_follow = report(&register.primary).is_some_and(|old| is_candidate(&old));
+        let old_can_follow =
+            report(&register.primary).is_some_and(|old| is_candidate(&old) && old.reads_own_format());
         rules.propose_primary(rules.id(), !old_can_follow)
     }
 }

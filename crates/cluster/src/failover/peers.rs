@@ -1,6 +1,6 @@
 //! A node's knowledge of the other nodes, from their reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use idem_protocol::NodeId;
@@ -23,5 +23,24 @@ impl Peers {
     pub(super) fn current(&self, node: NodeId, now: Duration) -> Option<NodeStatus> {
         let (status, at) = self.reports.get(&node)?;
         (now - *at <= STATUS_AGE_MAX && !self.gone.contains_key(&node)).then_some(*status)
+    }
+
+    /// Whether the last report of `node` has an older format, so that it cannot follow this node.
+    pub(super) fn is_older(&self, node: NodeId) -> bool {
+        self.reports
+            .get(&node)
+            .is_some_and(|(status, _)| !status.reads_own_format())
+    }
+
+    /// Whether one of `data_nodes` is older, and fewer than `needed` others run that could follow this node.
+    pub(super) fn lacks_followers(
+        &self,
+        data_nodes: &BTreeSet<NodeId>,
+        needed: usize,
+        now: Duration,
+    ) -> bool {
+        let reports = data_nodes.iter().filter_map(|node| self.current(*node, now));
+        data_nodes.iter().any(|node| self.is_older(*node))
+            && reports.filter(NodeStatus::reads_own_format).count() < needed
     }
 }

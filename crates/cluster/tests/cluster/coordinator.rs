@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use idem_cluster::failover::{Coordinator, LogState, Rules, Service, SwitchoverError, Timeouts};
-use idem_cluster::register::{NodeStatus, Problem, Register, Voter};
+use idem_cluster::register::{LogFormat, NodeStatus, Problem, Register, Voter};
 use idem_link::Progress;
+use idem_protocol::wal::FORMAT_VERSION;
 use idem_protocol::{Lsn, NodeId};
 
 /// A is the node under test.
@@ -120,6 +121,18 @@ impl Node {
     /// `node` reports that it is a healthy replica whose log ends at `end`.
     fn report(&mut self, node: NodeId, end: u64) {
         self.report_with(node, |status| status.durable = Lsn::new(end));
+    }
+
+    /// Like [`Node::report`], for a node of the previous format.
+    fn report_older(&mut self, node: NodeId) {
+        self.report_with(node, |status| status.format = LogFormat(FORMAT_VERSION - 1));
+    }
+
+    /// The register names A in a new epoch, as after a switchover. Returns whether A takes the role.
+    fn is_named_primary(&mut self, voters: &[Voter]) -> bool {
+        let register = self.coordinator.rules().propose_primary(A, false).unwrap();
+        assert!(self.coordinator.learn(&register, voters));
+        self.coordinator.status().is_primary
     }
 
     fn report_with(&mut self, node: NodeId, change: impl FnOnce(&mut NodeStatus)) {
@@ -569,4 +582,90 @@ fn replies_outlast_a_removal_that_waits_for_a_raft_election() {
         (0..duration_ms).for_each(|_| _ = node.run(1, |node| node.acks(&[B])));
         assert_eq!(node.coordinator.service(), Some(service));
     }
+}
+
+#[test]
+fn an_upgraded_member_asks_only_once_another_data_node_could_follow_it() {
+    let mut node = Node::replica();
+    node.report_older(B);
+    node.coordinator.note_gone(B);
+    node.coordinator.force_election(Duration::from_secs(60));
+    assert_eq!(node.run(30_000, |node| node.report_older(C)), None);
+    assert!(node.coordinator.lacks_followers() && !node.coordinator.lacks_proof());
+    assert!(
+        !node.coordinator.status().has_caught_up,
+        "C would wait for a better candidate"
+    );
+
+    assert_eq!(
+        node.run(9000, |node| node.report(C, END)),
+        Some((1, A, vec![A, C]))
+    );
+    assert!(node.coordinator.status().has_caught_up);
+}
+
+#[test]
+fn an_upgraded_member_declines_a_switchover_unless_a_running_node_could_follow_it() {
+    type Script = fn(&mut Node);
+    let cases: [(Script, bool); 4] = [
+        (|node| node.report_older(C), false),
+        (|node| node.report(C, END), true),
+        (
+            |node| {
+                node.report(C, END);
+                node.coordinator.note_gone(C);
+            },
+            false,
+        ),
+        (|_| (), false),
+    ];
+    for (index, (script, takes_role)) in cases.into_iter().enumerate() {
+        let mut node = Node::replica();
+        node.report_older(B);
+        script(&mut node);
+        assert_eq!(
+            node.is_named_primary(&[A, B, C].map(voter)),
+            takes_role,
+            "{index}"
+        );
+    }
+    // Without an older node, silent members are no reason to decline.
+    assert!(Node::replica().is_named_primary(&[A, B, C].map(voter)));
+}
+
+#[test]
+fn with_a_witness_an_upgraded_member_takes_the_role_and_serves_alone() {
+    let voters = [
+        voter(A),
+        voter(B),
+        Voter {
+            is_witness: true,
+            ..voter(C)
+        },
+    ];
+    let mut node = Node::new(B, &[A, B], false);
+    let register = Register {
+        minimum: 1,
+        ..node.coordinator.rules().register().successor()
+    };
+    assert!(!node.coordinator.learn(&register, &voters));
+    let reports = |node: &mut Node| [B, C].into_iter().for_each(|other| node.report_older(other));
+    assert_eq!(node.run(9000, reports), Some((1, A, vec![A])));
+    assert!(node.is_named_primary(&voters));
+}
+
+#[test]
+fn an_upgraded_primary_keeps_no_older_member() {
+    let mut primary = Node::primary(&[A, B, C]);
+    primary.report_older(C);
+    assert_eq!(
+        primary.run(9000, |node| node.acks(&[B])),
+        Some((1, A, vec![A, B]))
+    );
+
+    let reports = |node: &mut Node| {
+        node.report_older(B);
+        node.report(C, END);
+    };
+    assert_eq!(Node::replica().run(9000, reports), Some((1, A, vec![A, C])));
 }

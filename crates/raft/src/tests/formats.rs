@@ -54,6 +54,16 @@ fn the_messages_match_their_golden_bytes() {
 }
 
 #[test]
+fn a_status_without_a_format_has_format_6() {
+    let format = |line| match serde_json::from_str(line).unwrap() {
+        Notice::Gossip(gossip) => Some(gossip.status?.format.0),
+        Notice::Reply(..) => None,
+    };
+    let lines = include_str!("../../testdata/notices-v1.jsonl").lines();
+    assert_eq!(Vec::from_iter(lines.filter_map(format)), [6, 7]);
+}
+
+#[test]
 fn a_damaged_byte_never_brings_back_an_older_vote() {
     let (dir, file, image) = golden();
     let mut older = image.clone();

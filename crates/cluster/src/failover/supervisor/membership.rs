@@ -5,7 +5,7 @@
 //!
 //! | reason | the member | the others suffice if they are |
 //! |---|---|---|
-//! | `Failed` | has ended, shuts down, or reports that it cannot write | the minimum |
+//! | `Failed` | has ended, shuts down, or reports that it cannot write or has an older format | the minimum |
 //! | `Late` | still owes an ack `member-timeout-ms` after the minimum of nodes gave theirs, or is no longer a voter | the minimum |
 //! | `LacksSpace` | reports that it lacks disk space, while the primary has space | the minimum, without full replicas |
 //! | `Slow` | has taken twice the fastest replica's time plus `member-lag-ms`, for most acks of a second | the same, and at least two |

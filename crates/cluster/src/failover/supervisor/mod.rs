@@ -253,6 +253,7 @@ impl Supervisor {
             let has_ended = peers.gone.contains_key(node) && !has_link;
             let problem = peers.current(*node, self.now).and_then(|status| status.problem);
             probe.has_failed = has_ended
+                || peers.is_older(*node)
                 || matches!(
                     problem,
                     Some(Problem::Unreadable | Problem::Unwritable | Problem::Leaving)

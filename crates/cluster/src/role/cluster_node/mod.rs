@@ -81,6 +81,8 @@ pub(super) struct ClusterNode {
     logged_problem: Option<Problem>,
     /// The log says that this restarted member waits for another one.
     has_logged_wait: bool,
+    /// The log says that this upgraded node does not take the primary's role.
+    has_logged_upgrade: bool,
     /// The control file says that the node belongs to a cluster.
     is_role_stored: bool,
 }
@@ -109,6 +111,7 @@ impl ClusterNode {
             time_vote: TimeVote::default(),
             logged_problem: None,
             has_logged_wait: false,
+            has_logged_upgrade: false,
             is_role_stored: control.role == control::Role::ClusterNode,
         }
     }

@@ -122,6 +122,12 @@ impl ClusterNode {
                 "the disk of this node works again".to_owned(),
             )),
         }
+        let lacks_followers = self.coordinator.lacks_followers();
+        if !std::mem::replace(&mut self.has_logged_upgrade, lacks_followers) && lacks_followers {
+            let text = "this node has a newer log format than the other running data nodes, which could not follow it. \
+                        It does not become the primary until another data node runs this version";
+            local.emit(Effect::LogLink(Level::Warn, text.to_owned()));
+        }
         if lacks_proof && !had_logged_wait {
             let others = self
                 .topology
