@@ -3,14 +3,14 @@
 mod alert;
 mod bootstrap;
 mod bucket;
-mod fetch;
+pub(crate) mod fetch;
 mod guide;
 mod ipv6;
 mod machines;
 mod new_log;
 mod region;
 mod repair;
-mod s3;
+pub(crate) mod s3;
 mod unreadable;
 
 use std::path::Path;

@@ -18,9 +18,9 @@ use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, require};
 
-pub(super) const URL: &str = "s3://idemd-copies/payments";
+pub(crate) const URL: &str = "s3://idemd-copies/payments";
 
-pub(super) struct S3 {
+pub(crate) struct S3 {
     _server: Process,
     pub(super) dir: TestDir,
     proxy: SocketAddr,
@@ -39,7 +39,7 @@ struct Traffic {
 }
 
 impl S3 {
-    pub(super) fn start() -> S3 {
+    pub(crate) fn start() -> S3 {
         S3::start_with(&[])
     }
 
@@ -94,7 +94,7 @@ impl S3 {
     }
 
     /// walctl with the bucket's login. It sees the files that the test has changed so far.
-    pub(super) fn walctl(&self) -> Command {
+    pub(crate) fn walctl(&self) -> Command {
         self.expire_listings();
         let mut command = Command::new(binaries::walctl());
         command.env_clear().envs(self.env());
@@ -122,7 +122,7 @@ impl S3 {
     }
 
     /// The file in which the server keeps an object below [`URL`].
-    pub(super) fn path(&self, key: impl AsRef<Path>) -> PathBuf {
+    pub(crate) fn path(&self, key: impl AsRef<Path>) -> PathBuf {
         self.dir.path().join("s3/idemd-copies/payments").join(key)
     }
 
