@@ -179,6 +179,8 @@ fields! {
         users_after_restart: String,
         shard_memory_room_bytes: u64,
         wal_shards: Vec<ClusterId>,
+        /// Version 0.5.0 lacks this field, so `None` is below every reported format.
+        wal_format: u64,
     }
 }
 

@@ -145,6 +145,12 @@ async fn check_successor(deployment: &Deployment, old: &Server, new: &mut Server
             new.address
         )));
     }
+    if old.info.wal_format < new.info.wal_format {
+        return Err(Error::unresolved(format!(
+            "{} has an older log format, so it could not follow its successor; nothing was changed. Upgrade it with a restart first",
+            old.address
+        )));
+    }
     if new.info.primaryauth_is_set == Some(true) && old.info.primaryauth_is_set == Some(false) {
         return Err(Error::unresolved(format!(
             "{} has no primaryauth, so it could not follow its successor; nothing was changed",

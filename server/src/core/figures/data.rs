@@ -259,6 +259,7 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
     });
     page.field("wal_epoch_is_own", u8::from(state.role.has_begun(node.epoch())));
     page.lazy("wal_position", || super::log_position(node));
+    page.field("wal_format", idem_protocol::wal::FORMAT_VERSION);
     page.field("wal_time_ms", node.log_time());
     state.stats.write_log(page);
     page.field("wal_last_snapshot_lsn", snapshot);
