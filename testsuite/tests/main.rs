@@ -49,3 +49,4 @@ mod strace;
 mod strace_writes;
 mod torn_completion;
 mod transactions;
+mod upgrade;

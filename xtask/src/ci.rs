@@ -16,7 +16,7 @@ pub(crate) enum Tier {
     Quick,
     /// The tests again, with servers that keep no result in memory and take snapshots all the time.
     Tiny,
-    /// For a release: every test at a larger size against the release build, with fixed seeds, and the counts of instructions. Needs valgrind and an idle machine.
+    /// For a release: every test at a larger size against the release build, with fixed seeds, and the counts of instructions. Needs valgrind, the previous release and an idle machine.
     Gate,
     /// Search for new bugs with random seeds, on all cores.
     Search {
@@ -57,6 +57,12 @@ pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
                 .env("IDEM_TEST_CONFIG", workspace().join("testsuite/tiny-spans.toml"))
         }),
         Tier::Gate => {
+            // The tests of the upgrade would otherwise fail only after an hour.
+            if std::env::var_os("IDEM_PREVIOUS_IDEMD").is_none() {
+                return Err(Failure::new(
+                    "set IDEM_PREVIOUS_IDEMD to the server of the previous release; see Releasing in CONTRIBUTING.md",
+                ));
+            }
             let unset = GATE
                 .iter()
                 .copied()

@@ -21,14 +21,14 @@ use super::new_log::{has_key, set_aside};
 use super::{assert_no_server_starts, check};
 use crate::results::support::{fill_file, inodes};
 
-pub(super) struct Fetch {
+pub(crate) struct Fetch {
     process: Process,
     dir: PathBuf,
     log: PathBuf,
 }
 
 impl Fetch {
-    pub(super) fn start(addresses: &[SocketAddr], dir: &Path, flags: &str) -> Fetch {
+    pub(crate) fn start(addresses: &[SocketAddr], dir: &Path, flags: &str) -> Fetch {
         Fetch::start_with(Command::new(binaries::walctl()), addresses, dir, flags)
     }
 
@@ -78,7 +78,7 @@ impl Fetch {
     }
 
     #[track_caller]
-    pub(super) fn assert_follows(&self, primary: &Node) {
+    pub(crate) fn assert_follows(&self, primary: &Node) {
         wait_until("the primary takes a write", || {
             primary
                 .try_ask("INCR writes")

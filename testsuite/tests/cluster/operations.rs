@@ -3,7 +3,6 @@
 use idem_testsuite::cluster::{Cluster, Writers};
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::binaries;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 
@@ -90,27 +89,20 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
     cluster.stop_and_compare();
 }
 
-/// `IDEM_PREVIOUS_IDEMD` names the server of the previous release. The restart is then an upgrade.
 #[test]
 #[ignore = "slow"]
 fn a_rolling_restart_loses_nothing() {
-    let previous = std::env::var_os("IDEM_PREVIOUS_IDEMD").map(|path| options().busy().binary(path));
-    let is_upgrade = previous.is_some();
-    let mut cluster = Cluster::three(&previous.unwrap_or_else(|| options().busy()));
+    let mut cluster = Cluster::three(&options().busy());
     let writers = Writers::start(&cluster);
     for index in 0..3 {
         // The last primary gets SIGTERM without a switchover.
         cluster.switch_to(2);
         cluster[index].stop();
-        cluster[index].options = cluster[index].options.clone().binary(binaries::idemd());
         cluster[index].start();
         cluster.wait_until_whole();
         writers.advance();
-        // An older node cannot follow a primary with a newer format.
-        if !is_upgrade || index == 2 {
-            cluster.switch_to(index);
-            writers.advance();
-        }
+        cluster.switch_to(index);
+        writers.advance();
     }
     writers.finish(&cluster);
 }

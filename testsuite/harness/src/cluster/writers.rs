@@ -20,9 +20,9 @@ impl Writers {
         Writers::on(&cluster.nodes, Writers::KEYS)
     }
 
-    /// Like [`Writers::start`], for any three nodes of which one is the primary, and for these kinds of keys.
+    /// Like [`Writers::start`], for any nodes of which one is the primary, and for these kinds of keys.
     #[track_caller]
-    pub fn on(nodes: &[Node; 3], keys: &[Keys]) -> Writers {
+    pub fn on(nodes: &[Node], keys: &[Keys]) -> Writers {
         let roles = (0..9).zip(nodes.iter().cycle()).map(|(index, node)| Role {
             nodes: vec![node.address],
             options: node.options.clone(),

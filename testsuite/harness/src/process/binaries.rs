@@ -35,6 +35,14 @@ pub fn idemd() -> &'static Path {
     PATH.get_or_init(|| std::env::var_os(SERVER_VARIABLE).map_or_else(|| located("idemd"), PathBuf::from))
 }
 
+/// The path of the program `name` of the previous release. `IDEM_PREVIOUS_IDEMD` names its server, beside which the others lie.
+pub fn previous(name: &str) -> PathBuf {
+    let server = std::env::var_os("IDEM_PREVIOUS_IDEMD").expect(
+        "IDEM_PREVIOUS_IDEMD names the server of the previous release; see Releasing in CONTRIBUTING.md",
+    );
+    Path::new(&server).with_file_name(executable_name(name))
+}
+
 /// The path of `walctl`.
 pub fn walctl() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
