@@ -4,7 +4,7 @@
 
   <groupId>io.idemd</groupId>
   <artifactId>idemd-parent</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <packaging>pom</packaging>
   <name>idemd-parent</name>
   <description>The Java libraries for idemd</description>

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/labstack/echo/v4 v4.11.4
-	idemd.example/idemd v0.5.0
+	idemd.example/idemd v0.6.0
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/gin-gonic/gin v1.9.1
-	idemd.example/idemd v0.5.0
+	idemd.example/idemd v0.6.0
 )
 
 require (

@@ -5,7 +5,7 @@
   <parent>
     <groupId>io.idemd</groupId>
     <artifactId>idemd-parent</artifactId>
-    <version>0.5.0</version>
+    <version>0.6.0</version>
   </parent>
   <artifactId>idemd-example</artifactId>
   <description>A service that charges orders from Kafka once</description>

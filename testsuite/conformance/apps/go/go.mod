@@ -14,9 +14,9 @@ require (
 	go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp v0.73.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
-	idemd.example/idemd v0.5.0
-	idemd.example/idemd/idemecho v0.5.0
-	idemd.example/idemd/idemgin v0.5.0
+	idemd.example/idemd v0.6.0
+	idemd.example/idemd/idemecho v0.6.0
+	idemd.example/idemd/idemgin v0.6.0
 )
 
 require (
