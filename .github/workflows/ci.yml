@@ -39,7 +39,7 @@ jobs:
           cache-targets: false
           cache-directories: target/debug
       - name: Cache the dependencies of Python, Node, Go and Java
-        if: matrix.part != 'lints' && matrix.part != 'rust'
+        if: matrix.part != 'rust'
         uses: actions/cache@v4
         with:
           # Maven ignores HOME.
