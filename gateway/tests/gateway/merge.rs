@@ -332,7 +332,10 @@ fn refuse_staging_and_a_drill(shop: &Shop, backup: &Path) {
 fn merge_a_wrong_volume(shop: &mut Shop) {
     shop.swap_volumes("right", "empty");
     let lost = shop.work();
-    let flag = format!("--source-deployment {}", shop.primary().ask("DEPLOYMENT"));
+    let flag = format!(
+        "--original --source-deployment {}",
+        shop.primary().ask("DEPLOYMENT")
+    );
     let wrong = shop.swap_volumes("wrong", "right");
     shop.merge_and_check(&lost, &wrong, &flag, 11);
 }

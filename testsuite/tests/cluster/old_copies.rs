@@ -136,7 +136,7 @@ fn the_runbook_keeps_the_running_side_of_a_conflict() {
     let aside = cluster[A].dir.path().join("other-side");
     fs::rename(&cluster[A].data, &aside).unwrap();
     assert_eq!(keys_from(&aside, &lsn), ["lost"]);
-    assert_stored(&merge(&aside, &cluster[B], ""), 0, 0, 1);
+    assert_stored(&merge(&aside, &cluster[B], "--original"), 0, 0, 1);
     cluster[A].start();
     let primary = &cluster[cluster.wait_until_whole()];
     assert!(

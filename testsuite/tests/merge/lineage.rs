@@ -84,7 +84,7 @@ fn a_drill_of_a_shard_is_refused_although_it_has_the_deployment_id() {
     let flag = format!("--source-deployment {}", second.ask("DEPLOYMENT"));
     assert_eq!(merge(&drill, second, &flag).code, 6);
     // The first shard has no slot left, so only the second one's layout knows it.
-    assert_stored(&merge(&copy, second, ""), 0, 0, 0);
+    assert_stored(&merge(&copy, second, "--original"), 0, 0, 0);
 }
 
 /// Loses the `lost` orders in a promotion, and returns the new primary. A backup in `folder` has them if `is_backed_up`.
@@ -144,7 +144,7 @@ fn a_folder_supplies_its_earlier_logs_and_they_hide_no_later_loss() {
     let third = promote_without(&second, 30..40, &folder, false);
     third.ask("HORIZON CLEAR");
     assert_stored(&merge(&folder, &third, "--no-undelete"), INCOMPLETE, 0, 0);
-    assert_stored(&merge(&second.data, &third, "--no-undelete"), 0, 10, 0);
+    assert_stored(&merge(&second.data, &third, "--original --no-undelete"), 0, 10, 0);
     assert_replays(&third, 0..40);
 }
 
@@ -192,12 +192,12 @@ fn an_old_primary_gives_no_all_clear_for_a_deletion_on_the_new_one_however_often
     fill(&new, 20..30);
     new.ask("DEL op:20");
     for flags in [&since, &since, ""] {
-        let report = merge(&old.data, &new, flags);
+        let report = merge(&old.data, &new, &format!("--original {flags}"));
         assert_eq!(reasons(&report), ["deletion_not_in_source"]);
     }
     // Only the old primary covers the promotion.
     assert_stored(&merge(&new.data, &new, &since), INCOMPLETE, 1, 0);
-    assert_stored(&merge(&old.data, &new, ""), 0, 0, 0);
+    assert_stored(&merge(&old.data, &new, "--original"), 0, 0, 0);
     assert_replays(&new, 0..30);
 }
 
@@ -273,6 +273,6 @@ fn a_promotion_that_loses_the_undo_of_an_expire_gets_the_deadlines_from_the_old_
     replica.start();
     replica.promote();
 
-    assert_stored(&merge(&old.data, &replica, ""), 0, 1, 2);
+    assert_stored(&merge(&old.data, &replica, "--original"), 0, 1, 2);
     assert_eq!(deadlines(&replica), promised);
 }

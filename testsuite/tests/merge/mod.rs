@@ -3,6 +3,7 @@
 mod clocks;
 mod faults;
 mod lineage;
+mod lost_writes;
 mod refusals;
 mod sources;
 pub(crate) mod support;

@@ -30,7 +30,9 @@ fn the_records_of_a_wrong_volume_arrive_newest_first_behind_a_horizon() {
     source.kill();
 
     let report = merge(&source.data, &target, &flag);
-    assert_stored(&report, 0, 1200, 0);
+    assert_stored(&report, INCOMPLETE, 1200, 0);
+    assert_eq!(reasons(&report), ["writes_left_out"]);
+    assert!(explanation(&report).contains("such as: rate, text"), "{report:?}");
     assert!(
         report
             .stderr
@@ -45,7 +47,7 @@ fn the_records_of_a_wrong_volume_arrive_newest_first_behind_a_horizon() {
     assert_eq!(target.info("idem_horizon_ms"), source_end);
 
     let before = writes(&target);
-    assert_stored(&merge(&source.data, &target, &flag), 0, 0, 0);
+    assert_stored(&merge(&source.data, &target, &flag), INCOMPLETE, 0, 0);
     assert_eq!(writes(&target), before);
     assert_replays(&target, 0..1200);
     assert_valid_log(&target);
@@ -82,7 +84,7 @@ fn the_log_that_a_promotion_has_dropped_is_merged_from_the_old_directory() {
     old.catch_up(&new);
 
     // The tool finds the primary through its replica.
-    let report = merge(&saved, &old, "");
+    let report = merge(&saved, &old, "--original");
     assert_stored(&report, LISTED, 21, 0);
     assert_eq!(listed(&report), BTreeSet::from(["op:39".to_owned()]));
     assert_replays(&new, 0..40);
@@ -174,7 +176,8 @@ fn a_damaged_source_gives_what_is_readable_and_names_the_rest() {
     target.ask("DEL op:10; IDEM op:10 BEGIN f second 600000");
     let report = merge(&source.data, &target, &flag);
     assert_stored(&report, INCOMPLETE, 1, 0);
-    assert_eq!(reasons(&report), ["unreadable"]);
+    // The strings that have pushed the old log out are lost writes.
+    assert_eq!(reasons(&report), ["unreadable", "writes_left_out"]);
     assert_eq!(listed(&report), BTreeSet::from(["op:10".to_owned()]));
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use idem_testsuite::nodes::{Node, text};
-use idem_testsuite::process::{Daemon, binaries};
+use idem_testsuite::process::{Daemon, binaries, program};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl::{self, Output};
 
@@ -44,9 +44,9 @@ pub(super) fn arguments(target: &Node, flags: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
 }
 
-/// The flag with which any servers accept the data of `source`, which must be running.
+/// The flags with which any servers accept the data of `source`, which must be running, as that of a wrong volume.
 pub(crate) fn consent(source: &Node) -> String {
-    format!("--source-deployment {}", source.ask("DEPLOYMENT"))
+    format!("--original --source-deployment {}", source.ask("DEPLOYMENT"))
 }
 
 /// Stops `source`, so that its merge can give an all-clear, and returns its [`consent`].
@@ -100,6 +100,16 @@ pub(crate) fn listed(report: &Output) -> BTreeSet<String> {
         .iter()
         .map(|entry| entry["key"].as_str().unwrap().to_owned())
         .collect()
+}
+
+/// Erases the result of `key` with `idemctl replace`.
+#[track_caller]
+pub(super) fn replace_result(node: &Node, key: &str) {
+    let result = node.dir.path().join("result");
+    fs::write(&result, "\"erased\"").unwrap();
+    let mut command = Command::new(binaries::idemctl());
+    command.args(["replace", &node.address.to_string(), key, "--yes", "--completed"]);
+    assert_eq!(program::run(command.arg(&result), b"").code, Some(0));
 }
 
 /// The server's time in Unix milliseconds.

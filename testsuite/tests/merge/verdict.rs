@@ -15,8 +15,8 @@ use idem_testsuite::shards::{Shard, Shards, key_in};
 use idem_testsuite::{files, walctl};
 
 use super::support::{
-    Backup, INCOMPLETE, LISTED, arguments, assert_stored, listed, merge, now_ms, reasons, stop_with_consent,
-    undelete_from_now,
+    Backup, INCOMPLETE, LISTED, arguments, assert_stored, listed, merge, now_ms, reasons, replace_result,
+    stop_with_consent, undelete_from_now,
 };
 use crate::results::support::{assert_replays, fill};
 
@@ -66,7 +66,7 @@ impl Copies {
     #[track_caller]
     fn recover(&self, servers: &Node, paid: Range<u32>) {
         let assert_incomplete = |source: &Path, reason: &str| {
-            for flags in ["", "--no-undelete", "--undelete-since 1"] {
+            for flags in ["", "--original", "--no-undelete", "--undelete-since 1"] {
                 let report = merge(source, servers, flags);
                 assert!(reasons(&report).contains(&reason), "{flags}: {report:?}");
             }
@@ -81,11 +81,11 @@ impl Copies {
         );
         self.primary.kill();
         assert_eq!(
-            reasons(&merge(&self.primary.data, servers, "--prefix op:1")),
+            reasons(&merge(&self.primary.data, servers, "--original --prefix op:1")),
             ["prefix"]
         );
 
-        let report = merge(&self.primary.data, servers, "");
+        let report = merge(&self.primary.data, servers, "--original");
         assert_eq!(
             (report.code, report.last()["verdict"].as_str()),
             (0, Some("complete")),
@@ -131,6 +131,48 @@ fn after_a_restore_only_the_lost_primary_gives_an_all_clear_also_if_both_have_re
     copies.recover(&servers, 0..40);
 }
 
+#[test]
+fn an_older_copy_of_the_lost_primary_gives_no_all_clear() {
+    let mut old = Node::primary(options());
+    fill(&old, 0..5);
+    let servers = restored(&old.data);
+    fill(&old, 5..10);
+    old.stop();
+    let copy = old.dir.path().join("copy");
+    files::copy(&old.data, &copy);
+    old.start();
+    fill(&old, 10..110);
+    old.kill();
+
+    for (source, results) in [(&copy, 5), (&old.data, 100)] {
+        let report = merge(source, &servers, "");
+        assert_stored(&report, INCOMPLETE, results, 0);
+        assert_eq!(reasons(&report), ["may_be_copy"]);
+        assert_eq!(merge(source, &servers, "--dry-run").code, INCOMPLETE);
+    }
+    assert_stored(&merge(&old.data, &servers, "--original"), 0, 0, 0);
+    assert_replays(&servers, 0..110);
+}
+
+#[test]
+fn a_wrong_volume_can_be_an_older_copy_too() {
+    let (source, servers) = (Node::primary(options()), Node::primary(options()));
+    fill(&source, 0..5);
+    let flags = stop_with_consent(&source).replace("--original", "");
+    assert_eq!(reasons(&merge(&source.data, &servers, &flags)), ["may_be_copy"]);
+}
+
+#[test]
+fn sync_replicas_on_a_promoted_server_does_not_settle_its_promotion() {
+    let (_, new) = promotion_without_loss(|_| {});
+    let replica = Node::replica(new.address, options());
+    replica.catch_up(&new);
+    assert_eq!(new.ask("CONFIG SET sync-replicas 1"), "OK");
+    let since = undelete_from_now(&new);
+    assert_eq!(new.ask("DEL op:0"), ":1");
+    assert_eq!(reasons(&merge(&new.data, &new, &since)), ["other_recovery"]);
+}
+
 /// A pair whose replica is promoted with every record. Returns the old primary and the new one.
 fn promotion_without_loss(before: impl FnOnce(&Node)) -> (Node, Node) {
     let old = Node::primary(options());
@@ -166,7 +208,7 @@ fn the_lost_primary_gives_an_all_clear_if_nothing_was_lost_and_the_last_two_line
             .args(["-c", r#"exec "$0" merge "$@" 2>&1"#])
             .arg(binaries::walctl())
             .arg(&source.data);
-        let output = program::run(command.args(arguments(&new, "")), b"");
+        let output = program::run(command.args(arguments(&new, "--original")), b"");
         let text = output.stdout;
         let lines = Vec::from_iter(text.lines().rev());
         assert_eq!(output.code, Some(code), "{text}");
@@ -196,7 +238,7 @@ fn a_removal_whose_keys_are_back_is_no_omission() {
             node.ask("DEL op:1");
             assert_stored(&merge(&node.data, node, &later), 0, 1, 0);
         });
-        assert_stored(&merge(&old.data, &new, ""), 0, 0, 0);
+        assert_stored(&merge(&old.data, &new, "--original"), 0, 0, 0);
 
         // The servers' own log cannot cover the promotion, until the operator has settled that.
         fill(&new, 10..11);
@@ -209,7 +251,7 @@ fn a_removal_whose_keys_are_back_is_no_omission() {
         assert_eq!(reasons(&merge(&new.data, &new, &since)), ["other_recovery"]);
         new.ask("HORIZON CLEAR");
         assert_stored(&merge(&new.data, &new, &since), 0, 0, 0);
-        assert_stored(&merge(&old.data, &new, ""), 0, 0, 0);
+        assert_stored(&merge(&old.data, &new, "--original"), 0, 0, 0);
         assert_replays(&new, 0..11);
     }
 }
@@ -304,7 +346,7 @@ fn a_flush_that_the_lost_primary_has_undone_needs_no_flag() {
     old.ask("FLUSHALL");
     assert_stored(&merge(&old.data, &old, &since), 0, 10, 0);
     old.stop();
-    assert_stored(&merge(&old.data, &servers, ""), 0, 5, 0);
+    assert_stored(&merge(&old.data, &servers, "--original"), 0, 5, 0);
     assert_replays(&servers, 0..10);
 }
 
@@ -359,7 +401,7 @@ fn a_server_that_has_started_on_an_old_copy_gets_an_all_clear_only_from_the_late
     for source in [&node.data, &old] {
         assert!(reasons(&merge(source, &node, "")).contains(&"own_log"));
     }
-    assert_stored(&merge(&later, &node, ""), 0, 9, 0);
+    assert_stored(&merge(&later, &node, "--original"), 0, 9, 0);
     assert_replays(&node, 0..20);
 }
 
@@ -383,7 +425,7 @@ fn after_the_restore_of_all_shards_no_merge_gives_an_all_clear_until_the_other_s
     (2..4).for_each(|index| shards[index].start());
     shards.run("shards adopt @2 @3 --all-lost");
 
-    let merge_lost = |index: usize| merge(&shards[index].nodes()[0].data, shards[2].primary(), "");
+    let merge_lost = |index: usize| merge(&shards[index].nodes()[0].data, shards[2].primary(), "--original");
     assert_eq!(reasons(&merge_lost(0)), ["other_recovery"]);
     assert_eq!(reasons(&merge_lost(1)), ["other_recovery"]);
     shards[2].primary().ask("HORIZON CLEAR");
@@ -410,13 +452,7 @@ fn corrections_and_erasures_are_listed_apart_from_the_duplicates() {
     corrected.iter().for_each(|key| _ = complete(&old, key, "a"));
     complete(&old, "same", "a");
     let servers = restored(&old.data);
-    let result = old.dir.path().join("result");
-    fs::write(&result, "\"erased\"").unwrap();
-    for key in &corrected {
-        let mut command = Command::new(binaries::idemctl());
-        command.args(["replace", &old.address.to_string(), key, "--yes", "--completed"]);
-        assert_eq!(program::run(command.arg(&result), b"").code, Some(0));
-    }
+    corrected.iter().for_each(|key| replace_result(&servers, key));
     complete(&old, "twice", "a");
     old.stop();
 
@@ -428,7 +464,7 @@ fn corrections_and_erasures_are_listed_apart_from_the_duplicates() {
         "{preview:?}"
     );
     for (code, duplicates) in [(0, vec![]), (LISTED, vec!["twice".to_owned()])] {
-        let report = merge(&old.data, &servers, "");
+        let report = merge(&old.data, &servers, "--original");
         assert_eq!(
             (report.code, Vec::from_iter(listed(&report))),
             (code, duplicates),
@@ -462,10 +498,13 @@ fn a_merge_that_cannot_compare_the_results_does_not_say_that_none_was_corrected(
             report.last()["next"].to_string(),
         )
     };
-    assert_eq!(verdict_of(""), (Some(0), "\"Resume the workers.\"".to_owned()));
+    assert_eq!(
+        verdict_of("--original"),
+        (Some(0), "\"Resume the workers.\"".to_owned())
+    );
 
     assert_eq!(servers.ask("ACL SETUSER default -get"), "OK");
-    let (corrections, next) = verdict_of("");
+    let (corrections, next) = verdict_of("--original");
     assert_eq!(corrections, None);
     assert!(
         next.starts_with("\"Remove the cause of the failed read"),
@@ -482,7 +521,13 @@ fn an_all_clear_names_the_deletions_that_it_does_not_cover() {
     old.stop();
     let mut command = Command::new(binaries::walctl());
     command.arg("merge").arg(&old.data).current_dir(old.dir.path());
-    command.args(["--to", &servers.address.to_string(), "--no-undelete", "--yes"]);
+    command.args([
+        "--to",
+        &servers.address.to_string(),
+        "--original",
+        "--no-undelete",
+        "--yes",
+    ]);
     let output = program::run(&mut command, b"");
     assert_eq!(output.code, Some(0), "{output:?}");
     assert!(

@@ -59,7 +59,11 @@ fn complete(order: usize) -> String {
 fn return_as_replica(old: &mut Node, primary: &Node, expected: &[&str]) {
     let saved = old.start_empty(primary.address);
     primary.wait_for("sync_replicas_missing", "0");
-    let merged = walctl::run("merge", saved, &["--to", &primary.address.to_string(), "--yes"]);
+    let merged = walctl::run(
+        "merge",
+        saved,
+        &["--to", &primary.address.to_string(), "--original", "--yes"],
+    );
     assert_eq!(crate::merge::support::reasons(&merged), expected);
 }
 

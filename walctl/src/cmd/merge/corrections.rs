@@ -1,8 +1,8 @@
 //! Finds the keys under which the source and the servers have the same attempt, but another result.
 //!
 //! One attempt stores one result, so an operator has corrected or erased it on one side, with `idemctl replace`. A restore can
-//! undo that. The operation has not run twice, and no record is missing, so these keys change no exit code. But only the operator
-//! knows which result is right, and a merge never replaces one.
+//! undo that. The operation has not run twice, and a merge never replaces a result. These keys change the exit code only if
+//! the servers have [lost](super::lost_writes) the correction.
 //!
 //! IDEMMERGE answers `unchanged` for such a key, so walctl reads it. Every run finds the keys again, so unlike the
 //! [list of duplicates](super::audit), this one need not survive a kill. It has no results, because one of the two may be erased.
@@ -36,6 +36,11 @@ pub(super) fn is_correction(found: IdemRecord<'_>, offered: IdemRecord<'_>) -> b
 }
 
 impl Corrections {
+    /// Whether the two results of this database and key differ, or a failed read has hidden that.
+    pub(super) fn may_have(&self, name: &(u8, Box<[u8]>)) -> bool {
+        self.is_incomplete || self.keys.contains(name)
+    }
+
     /// Compares results that the servers have answered with `unchanged`. A user who may not read them can still merge.
     pub(super) fn compare(&mut self, offers: &[Offer], target: &mut Target) {
         if self.is_incomplete {

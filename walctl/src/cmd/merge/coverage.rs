@@ -10,8 +10,8 @@
 //! | records that the servers' log has never had, as on a wrong volume | the stopped directory of the primary that wrote them |
 //! | a deletion | a copy of the present log that includes the command |
 //!
-//! Only a primary's directory is sure to have its last records, and only once that primary has stopped. Even then, a slightly
-//! older copy of it looks the same, so the verdict prints the time of the source's last operation.
+//! Only a primary's directory is sure to have its last records, and only once that primary has stopped. Even then, an
+//! older copy of it looks the same, so the operator must state with `--original` that the source is no copy.
 //!
 //! **A recovery that belongs to another incident.** The operator may be undoing a later deletion, or merging a wrong volume or
 //! another shard. The servers know their last recovery, but not whether a merge has covered it, so it still gives 12. That ends only
@@ -43,7 +43,8 @@ pub(super) fn find(
     selection: Selection<'_>,
 ) -> Vec<Omission> {
     // One source that covers the loss is enough. Otherwise the first reason explains why none does.
-    let gaps = sources.iter().map(|source| gap(source, primaries, selection));
+    let gap_of = |source: &Preview<'_>| gap(source, primaries, selection);
+    let gaps = sources.iter().map(gap_of);
     let gap = gaps
         .collect::<Option<Vec<_>>>()
         .and_then(|gaps| gaps.into_iter().min());
@@ -80,6 +81,11 @@ pub(super) fn find(
             "Check `idemctl status`, and repeat the command.",
         )
     }));
+    let covers_lost_log =
+        |source: &&Preview<'_>| !is_only_own_log(source, primaries) && gap_of(source).is_none();
+    if !selection.is_original {
+        omissions.extend(sources.iter().find(covers_lost_log).map(may_be_copy));
+    }
     omissions.extend(gap);
     omissions
 }
@@ -111,6 +117,15 @@ pub(super) fn lost_log_end(sources: &[Preview<'_>], primaries: &Primaries) -> Op
             .map(UnixMs::new)
     };
     ends.max().or_else(survived)
+}
+
+/// The position from which the servers lack the log of `source`. `None` for their own log.
+pub(super) fn lost_log_start(source: &Preview<'_>, primaries: &Primaries) -> Option<Lsn> {
+    let origin = source.offers.origin();
+    let epochs = primaries.answering.values().flat_map(ServerLog::known_epochs);
+    let common_ends = epochs.filter_map(|(epoch, end)| Some(origin.end_of(epoch)?.min(end)));
+    let start = common_ends.chain(origin.tail_start).max().unwrap_or(Lsn::ZERO);
+    (!is_only_own_log(source, primaries)).then_some(start)
 }
 
 /// Whether the source can cover only deletions.
@@ -198,6 +213,17 @@ fn not_stopped(source: &Preview<'_>) -> Option<Omission> {
             "Stop that server, and repeat the command.",
         )
     })
+}
+
+fn may_be_copy(source: &Preview<'_>) -> Omission {
+    let last = match source.offers.last_operation() {
+        Some(time) => format!("its last operation is from {}", Time::from(time)),
+        None => format!("its last record is from {}", end_time(source)),
+    };
+    let detail = format!("the source may be an older copy of the lost primary's directory; {last}");
+    let next = "If the lost primary last ran on this very directory, repeat the command with --original. If the source is a copy from \
+                before that primary's end, such as a snapshot of its disk, merge the original instead.";
+    Omission::new(Reason::MayBeCopy, detail, next)
 }
 
 fn replica() -> Omission {

@@ -33,7 +33,7 @@
 //!    Within each replay, pending records precede the results, and newer results older ones. The two clocks can differ, so [`Shift`](idem_protocol::idem::merge::Shift) moves each
 //!    time only in its safe direction.
 //! 6. **Give the verdict** ([`report`]). Each reason to believe that records can still be missing is an [*omission*](omissions), and
-//!    makes the exit code 12. [`coverage`] has the rules. walctl asks the servers again for this, because the merge has changed
+//!    makes the exit code 12. [`coverage`] and [`lost_writes`] have the rules. walctl asks the servers again for this, because the merge has changed
 //!    what they lack, and a promotion or a DEL may have happened meanwhile.
 //!
 //! # Two attempts under one key
@@ -66,6 +66,7 @@ mod coverage;
 mod history;
 mod items;
 mod left_out;
+mod lost_writes;
 mod offers;
 mod omissions;
 mod origin;
@@ -88,6 +89,7 @@ use idem_cli::text::Time;
 use idem_protocol::{Address, DeploymentId, UnixMs};
 
 use self::audit::{Audit, Listing};
+use self::corrections::Corrections;
 use self::offers::each_batch;
 use self::omissions::Omission;
 use self::preview::Preview;
@@ -119,13 +121,12 @@ The exit code of a finished merge says whether records can still be missing:
   11  no, and the listed operations may have run twice
   12  yes; the last line names the next step
 
-After a promotion or a restore, only the lost primary's stopped directory gives 0 or 11. An older copy of it looks the same, and so \
-does an earlier primary. The line Verdict gives the time of the source's last operation. Check that this is when your callers were \
-last served. A source that the servers do not know gives 6, and nothing is merged.
+After a promotion, a restore or a start on a wrong volume, only the lost primary's stopped directory gives 0 or 11, and only with \
+--original. A merge brings back only IDEM records, so any other lost write gives 12. A source that the servers do not know gives 6, and nothing is merged.
 
 Examples:
   walctl merge /var/lib/idemd --to 10.0.0.1:6379 --undelete-since 2026-01-31T14:05:00Z
-  walctl merge /var/lib/idemd.old --to 10.0.0.1:6379";
+  walctl merge /var/lib/idemd.old --to 10.0.0.1:6379 --original";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -135,6 +136,9 @@ pub(crate) struct Args {
     /// Nodes of the server, the cluster or any shard, as HOST:PORT with commas.
     #[arg(long, value_name = "ADDR", required = true, value_delimiter = ',')]
     to: Vec<Address>,
+    /// State that SOURCE is the directory on which the lost primary last ran, and not an older copy or an earlier primary.
+    #[arg(long)]
+    original: bool,
     /// Only the keys that begin with this prefix.
     #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
     prefix: Option<parse::Bytes>,
@@ -165,6 +169,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         prefix: args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0),
         undelete_since: args.undelete_since,
         no_undelete: args.no_undelete,
+        is_original: args.original,
     };
     // The omissions of the sources that take no part.
     let mut skipped = Vec::new();
@@ -190,24 +195,29 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     sources
         .iter()
         .try_for_each(|source| source.check_databases(&mut target))?;
-    let find_omissions = |target: &mut Target, list: Listing<'_>| -> Result<Vec<Omission>> {
-        let mut omissions = skipped.clone();
-        for source in &sources {
-            omissions.extend(source.omissions(target, list));
-        }
-        omissions.extend(coverage::find(
-            &sources,
-            &primaries,
-            &target.survey(&slots)?,
-            selection,
-        ));
-        omissions.sort();
-        Ok(omissions)
-    };
+    let find_omissions =
+        |target: &mut Target, list: Listing<'_>, corrections: &Corrections| -> Result<Vec<Omission>> {
+            let mut omissions = skipped.clone();
+            for source in &sources {
+                omissions.extend(source.omissions(target, list));
+                if let Some(from) = coverage::lost_log_start(source, &primaries) {
+                    omissions.extend(lost_writes::find(&source.offers, from, corrections, target));
+                }
+            }
+            omissions.extend(coverage::find(
+                &sources,
+                &primaries,
+                &target.survey(&slots)?,
+                selection,
+            ));
+            omissions.sort();
+            omissions.dedup();
+            Ok(omissions)
+        };
 
     print_plan(&sources, &primaries, &target);
     if args.dry_run || !args.yes {
-        let omissions = find_omissions(&mut target, &mut |_| Ok(()))?;
+        let omissions = find_omissions(&mut target, &mut |_| Ok(()), &Corrections::default())?;
         for omission in &omissions {
             note!(
                 "records may still be missing afterwards, for the {omission}. {}",
@@ -237,7 +247,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         })?);
     }
     let (totals, corrections) = (sender.totals, sender.corrections);
-    let mut omissions = find_omissions(&mut target, &mut |finding| audit.add(finding))?;
+    let mut omissions = find_omissions(&mut target, &mut |finding| audit.add(finding), &corrections)?;
     omissions.extend(unreadable.into_iter().map(Omission::unreadable));
     let (count, overwritten) = (audit.len(), audit.other_values());
     let report = Report {

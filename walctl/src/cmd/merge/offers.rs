@@ -177,6 +177,11 @@ impl<'a> Offers<'a> {
         }
     }
 
+    /// The time that the source's clock would show now.
+    pub(super) fn now(&self) -> UnixMs {
+        self.now
+    }
+
     /// See [`History::last_operation`].
     pub(super) fn last_operation(&self) -> Option<UnixMs> {
         self.last_operation

@@ -29,6 +29,10 @@ pub(super) enum Reason {
     Unknown,
     /// The servers have had a promotion or a restore that only another source can cover.
     OtherRecovery,
+    /// The source looks like the lost primary's directory, but so does an older copy. Only `--original` ends this.
+    MayBeCopy,
+    /// The lost log has writes that a merge does not bring back. This is the last step, because some of them never end.
+    WritesLeftOut,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

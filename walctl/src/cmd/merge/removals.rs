@@ -131,11 +131,8 @@ impl Removals {
             || self.heirs.range(positions).next().is_some()
     }
 
-    /// Notes a flush that sets the horizon, which it does only if it removes an operation.
     pub(super) fn note_flush(&mut self, entry: &Entry<'_>) {
-        let is_flush = |part: Part<'_>| matches!(part.record, Record::FlushDb | Record::FlushAll);
-        let is_horizon = |part: Part<'_>| matches!(part.record, Record::Horizon(Some(horizon)) if horizon.cause == HorizonCause::Flush);
-        if entry.parts().any(is_flush) && entry.parts().any(is_horizon) {
+        if is_lossy_flush(entry) {
             self.lossy_flushes.push((entry.raw.lsn, entry.raw.time));
         }
     }
@@ -248,6 +245,13 @@ impl Removals {
         }
         self.pending.remove(&name);
     }
+}
+
+/// Whether `entry` has a flush that sets the horizon, which it does only if it removes an operation.
+pub(super) fn is_lossy_flush(entry: &Entry<'_>) -> bool {
+    let is_flush = |part: Part<'_>| matches!(part.record, Record::FlushDb | Record::FlushAll);
+    let is_horizon = |part: Part<'_>| matches!(part.record, Record::Horizon(Some(horizon)) if horizon.cause == HorizonCause::Flush);
+    entry.parts().any(is_flush) && entry.parts().any(is_horizon)
 }
 
 pub(super) fn is_offered_pending(entry: EntryRef<'_>) -> bool {

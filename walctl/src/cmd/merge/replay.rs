@@ -149,6 +149,19 @@ pub(super) fn removed_records(history: &History, prefix: &[u8], since: UnixMs) -
     Ok(replays)
 }
 
+/// The newest state at or before `lsn`. If the source does not reach back that far, its oldest state.
+pub(super) fn base_near(source: &Source, lsn: Lsn) -> Result<State> {
+    if !is_tail(source)? {
+        if let Some(base) = newest_base(source, Target::Lsn(lsn))? {
+            return Ok(base);
+        }
+        if let Some(base) = oldest_base(source)? {
+            return Ok(base);
+        }
+    }
+    Ok(without_base(source, source.first_lsn()?))
+}
+
 /// The newest exact state within `target`.
 fn newest_base(source: &Source, target: Target) -> Result<Option<State>> {
     let starts = source.snapshots()?.into_iter().rev();

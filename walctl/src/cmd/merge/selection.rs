@@ -1,4 +1,4 @@
-//! The flags that choose the records of a merge.
+//! The flags that choose the records of a merge, and the operator's statements about them.
 
 use idem_protocol::UnixMs;
 
@@ -9,6 +9,8 @@ pub(super) struct Selection<'a> {
     pub(super) undelete_since: Option<UnixMs>,
     /// The operator knows of the removals that the merge leaves out.
     pub(super) no_undelete: bool,
+    /// The operator knows that the lost primary has written nothing after the source's end.
+    pub(super) is_original: bool,
 }
 
 impl Selection<'_> {

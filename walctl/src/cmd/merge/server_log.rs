@@ -4,7 +4,6 @@
 //! [`coverage`](super::coverage) gives no all-clear while such a field is unknown.
 
 use idem_cli::info::Info;
-use idem_protocol::horizon::HorizonCause;
 use idem_protocol::{ClusterId, Epoch, Lsn, UnixMs};
 
 pub(super) trait ServerLog {
@@ -17,6 +16,9 @@ pub(super) trait ServerLog {
     /// Whether the node's log had the records of `epoch` up to `lsn`, as far as its recent epochs show.
     fn has_log_up_to(&self, epoch: Epoch, lsn: Lsn) -> bool;
 
+    /// Some epochs of the node's log, each with the position at which the log has left it, or ends in it.
+    fn known_epochs(&self) -> impl Iterator<Item = (Epoch, Lsn)>;
+
     /// Whether `epoch` is too old for [`ServerLog::has_log_up_to`].
     fn lists_only_epochs_after(&self, epoch: Epoch) -> bool;
 
@@ -25,8 +27,9 @@ pub(super) trait ServerLog {
     /// The time at which the primary started or was promoted, unless its log began then. It knows of no earlier deletion.
     fn primary_since(&self) -> Option<UnixMs>;
 
-    /// Whether the node's last recovery needs no merge: the operator has cleared the horizon since, or the replica that was
-    /// promoted had `sync-replicas`.
+    /// Whether the node's last recovery needs no merge: the operator has cleared the horizon since.
+    ///
+    /// `sync-replicas` proves nothing. The replica may have been promoted by force, or its primary may have served alone.
     fn is_recovery_settled(&self) -> bool;
 }
 
@@ -49,6 +52,14 @@ impl ServerLog for Info {
         epochs(self).iter().any(|(own, end)| *own == epoch && *end >= lsn)
     }
 
+    fn known_epochs(&self) -> impl Iterator<Item = (Epoch, Lsn)> {
+        let left = self
+            .wal_recovery
+            .flatten()
+            .map(|recovery| (recovery.left_epoch, recovery.lsn));
+        epochs(self).iter().copied().chain(left)
+    }
+
     fn lists_only_epochs_after(&self, epoch: Epoch) -> bool {
         epochs(self)
             .first()
@@ -66,24 +77,16 @@ impl ServerLog for Info {
     }
 
     fn is_recovery_settled(&self) -> bool {
-        let is_restored = self.wal_ancestors != Some(Vec::new())
-            || self.idem_horizon_cause == Some(Some(HorizonCause::Restore.word().to_owned()));
-        self.idem_horizon_cause == Some(None) || (self.sync_replicas > Some(0) && !is_restored)
+        self.idem_horizon_cause == Some(None)
     }
 }
 
 /// The fields that the verdict depends on, and that are missing from `info`.
 pub(super) fn unknown_fields(info: &Info) -> Vec<String> {
     let is_needed = |name: &String| {
-        [
-            "wal_",
-            "idem_horizon_",
-            "idem_last_",
-            "sync_replicas",
-            "master_replid",
-        ]
-        .iter()
-        .any(|start| name.starts_with(start))
+        ["wal_", "idem_horizon_", "idem_last_", "master_replid"]
+            .iter()
+            .any(|start| name.starts_with(start))
     };
     Vec::from_iter(info.unknown_fields().into_iter().filter(is_needed))
 }
