@@ -337,19 +337,60 @@ fn damage_before_the_snapshots_is_a_finding_and_checking_resumes_after_it() {
         |bytes| bytes[4208..].fill(0),
         |bytes| bytes.truncate(5000),
     ];
-    for (index, fault) in faults.into_iter().enumerate() {
+    for (index, (fault, exit)) in faults.into_iter().zip([4, 4, 4, 5, 5]).enumerate() {
         let sandbox = Sandbox::new("two-snapshots");
         sandbox.edit(first, fault);
         assert_eq!(objects(&sandbox.run("verify data --json", 0)).len(), 1);
-        let lines = objects(&sandbox.run("verify data --deep --json", 0));
+        let lines = objects(&sandbox.run("verify data --deep --json", exit));
         assert_eq!(lines[0]["file"], first["data/".len()..], "fault {index}");
         assert_eq!(lines[0]["expected_crc"] != lines[0]["found_crc"], index == 0);
         assert_eq!(lines.last().unwrap()["deep"]["snapshots"], 1, "fault {index}");
         assert_contains(
-            &stdout(&sandbox.run("verify data --deep", 0)),
+            &stdout(&sandbox.run("verify data --deep", exit)),
             "--deep found problems",
         );
     }
+}
+
+#[test]
+fn each_finding_that_a_start_tolerates_fails_the_deep_check() {
+    const OLD_SNAPSHOT: &str = "data/snap/00000000000000010822.snap";
+    const NEW_SNAPSHOT: &str = "data/snap/00000000000000013530.snap";
+    let check = |words: &str, exit, damage: &dyn Fn(&Sandbox)| {
+        let sandbox = Sandbox::new("two-snapshots");
+        damage(&sandbox);
+        assert_contains(&stdout(&sandbox.run("verify data", 0)), words);
+        let text = stdout(&sandbox.run("verify data --deep", exit));
+        assert_contains(&text, words);
+        assert_contains(&text, "--deep found problems");
+        assert_ne!(sandbox.json("verify data --deep", exit)["deep"]["findings"], 0);
+    };
+    let flip = |file, at: usize| move |sandbox: &Sandbox| sandbox.edit(file, |bytes| bytes[at] ^= 1);
+    check("snapshot cannot be used", 4, &flip(OLD_SNAPSHOT, 60));
+    check("snapshot cannot be used", 4, &flip(NEW_SNAPSHOT, 60));
+    check(
+        "one copy of the segment header",
+        4,
+        &flip("data/wal/00000000000000013689.wal", 50),
+    );
+    check("one copy in the control file", 2, &flip("data/control", 30));
+    check("not a valid snapshot name", 5, &|sandbox| {
+        std::fs::write(sandbox.path("data/snap/old.snap"), b"").unwrap();
+    });
+    check("a segment between", 5, &|sandbox| {
+        std::fs::remove_file(sandbox.path("data/wal/00000000000000002857.wal")).unwrap();
+    });
+}
+
+#[test]
+fn an_uninitialized_segment_is_a_finding_unless_a_server_is_creating_it() {
+    let mut log = TestLog::new(0);
+    log.group(&[(1, 0, put(b"k", IdemState::Pending, 9_000))]);
+    let name = idem_protocol::wal::segment_name(log.end());
+    std::fs::write(log.path().join("wal").join(name), [0; 8192]).unwrap();
+    assert_eq!(deep(&log, 2).1["deep"]["findings"], 1);
+    let _server = DirLock::exclusive(log.path(), Duration::ZERO).unwrap();
+    assert_eq!(deep(&log, 0).1["deep"]["findings"], 0);
 }
 
 #[test]

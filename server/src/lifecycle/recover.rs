@@ -220,7 +220,7 @@ pub(super) fn check_verdict(report: &LogReport, options: &Options) -> Result<(),
     for finding in report
         .findings
         .iter()
-        .filter(|finding| finding.kind == FindingKind::Warning)
+        .filter(|finding| matches!(finding.kind, FindingKind::Warning(_)))
     {
         tracing::warn!("{}", describe(finding));
     }

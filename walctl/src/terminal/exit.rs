@@ -5,7 +5,7 @@ use std::fmt::Display;
 use idem_wal::recovery::Verdict;
 
 /// The exit codes. Scripts depend on these numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
     Clean = 0,
     /// A refusal or an I/O error.

@@ -7,7 +7,7 @@ use idem_protocol::wal::{HeaderError, SEGMENT_HEADER_BYTES, SegmentHeader, parse
 use idem_protocol::{ClusterId, Lsn, NodeId};
 
 use super::cases::Row;
-use super::report::{Finding, FindingKind};
+use super::report::{Finding, FindingKind, Verdict};
 use super::sink::Sink;
 use crate::control::{CONTROL_NAME, read_copies};
 use crate::reader::{HeaderPage, Snapshot, SnapshotProblem, snapshot};
@@ -51,7 +51,8 @@ pub(super) fn read_control<S: Storage>(storage: &S, findings: &mut Vec<Finding>)
             if let Some(slot) = damaged_slot {
                 let message = "one copy in the control file is damaged; the next start rewrites it";
                 let offset = durable::widen(slot * SLOT_BYTES);
-                findings.push(Finding::new(FindingKind::Warning, message).at(
+                // A crash during an update leaves this state too.
+                findings.push(Finding::new(FindingKind::Warning(Verdict::TornTail), message).at(
                     Dir::Root,
                     CONTROL_NAME,
                     offset,
@@ -146,7 +147,7 @@ pub(super) fn identity(control: &ControlStatus, segments: &[SegmentFile]) -> Opt
 }
 
 /// The start lsn of a snapshot that a scan must not use, and the warning that says why.
-pub(super) type Exclusion = (Lsn, &'static str);
+pub(super) type Exclusion = (Lsn, Verdict, &'static str);
 
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
@@ -178,9 +179,9 @@ pub(super) fn read_snapshots<S: Storage>(
     let mut result = Snapshots::default();
     for start in starts.iter().rev() {
         let name = idem_protocol::wal::snapshot_name(*start);
-        if let Some((_, message)) = excluded.iter().find(|(excluded, _)| excluded == start) {
+        if let Some((_, fault, message)) = excluded.iter().find(|(excluded, ..)| excluded == start) {
             result.findings.push(
-                Finding::new(FindingKind::Warning, *message)
+                Finding::new(FindingKind::Warning(*fault), *message)
                     .at(Dir::Snap, &name, 0)
                     .lsn(*start),
             );
@@ -218,8 +219,8 @@ pub(super) fn read_snapshots<S: Storage>(
 
 fn snapshot_finding(name: &str, problem: &SnapshotProblem) -> Finding {
     let (kind, offset, crcs) = match *problem {
-        SnapshotProblem::Damaged { offset, crcs, .. } => (FindingKind::Warning, offset, crcs),
-        SnapshotProblem::Unreadable { offset, .. } => (FindingKind::Warning, offset, None),
+        SnapshotProblem::Damaged { offset, crcs, .. } => (FindingKind::Warning(Verdict::Rot), offset, crcs),
+        SnapshotProblem::Unreadable { offset, .. } => (FindingKind::Warning(Verdict::IoError), offset, None),
         SnapshotProblem::OtherFormat(_) | SnapshotProblem::OtherCluster(_) => {
             (FindingKind::Row(Row::Foreign), 0, None)
         }

@@ -75,7 +75,9 @@ pub enum FindingKind {
     /// A reason for this row, whether or not it became the verdict.
     Row(Row),
     /// Does not affect the verdict. Examples: a damaged second snapshot, or one damaged header copy.
-    Warning,
+    ///
+    /// It has the verdict that describes such a fault, for a check that demands more than a start does.
+    Warning(Verdict),
 }
 
 /// A position in a file.

@@ -15,7 +15,7 @@ use idem_protocol::Lsn;
 use super::cases::Row;
 use super::inventory::Exclusion;
 use super::params::VerifyOptions;
-use super::report::{Finding, FindingKind, LogReport};
+use super::report::{Finding, FindingKind, LogReport, Verdict};
 use super::scan::{Outcome, Scan};
 use super::sink::Sink;
 use crate::results;
@@ -73,7 +73,7 @@ fn limit_to_synced(report: &mut LogReport) {
     report.verdict = Row::IntactWithoutShutdown.into();
     report
         .findings
-        .retain(|finding| finding.kind == FindingKind::Warning);
+        .retain(|finding| matches!(finding.kind, FindingKind::Warning(_)));
 }
 
 /// Prefers an earlier start if its replay writes a missing or damaged live file again, and leads to the same end of the log.
@@ -101,7 +101,7 @@ fn scan_with_files<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut 
         let excluded = starts
             .iter()
             .filter(|start| **start > candidate)
-            .map(|start| (*start, LACKS_FILES));
+            .map(|start| (*start, Verdict::Hole, LACKS_FILES));
         let older = scan_without(storage, options, excluded.collect(), Lsn::MAX, sink);
         // The log of a live directory grows between the scans.
         if !older.row.refuses() && older.end_lsn >= newest.end_lsn {
@@ -138,10 +138,10 @@ fn scan_without<S: Storage>(
             Outcome::SnapshotContradicted(start) => start,
         };
         assert!(
-            excluded.iter().all(|(other, _)| *other != start),
+            excluded.iter().all(|(other, ..)| *other != start),
             "an excluded snapshot is not used again"
         );
-        excluded.push((start, CONTRADICTED));
+        excluded.push((start, Verdict::Bug, CONTRADICTED));
         sink.reset();
     }
 }

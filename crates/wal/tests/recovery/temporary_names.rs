@@ -46,7 +46,7 @@ fn start(path: &Path, expected: Row, seed: u8) -> (Vec<String>, Result<(), Strin
     let warnings = report
         .findings
         .iter()
-        .filter(|finding| finding.kind == FindingKind::Warning)
+        .filter(|finding| matches!(finding.kind, FindingKind::Warning(_)))
         .map(|finding| {
             let location = finding.location.as_ref().unwrap();
             format!("{}: {}", location.dir.join(&location.name), finding.message)

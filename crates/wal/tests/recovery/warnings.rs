@@ -35,7 +35,7 @@ fn a_damaged_snapshot_falls_back_to_the_other_one() {
             report
                 .findings
                 .iter()
-                .any(|finding| finding.kind == FindingKind::Warning)
+                .any(|finding| matches!(finding.kind, FindingKind::Warning(_)))
         );
         expect(
             &format!("{what} of the newer snapshot"),
@@ -117,7 +117,7 @@ fn one_good_header_copy_is_enough() {
             report
                 .findings
                 .iter()
-                .any(|finding| finding.kind == FindingKind::Warning)
+                .any(|finding| matches!(finding.kind, FindingKind::Warning(_)))
         );
         expect("one bad header copy", &disk, &model, Row::IntactWithoutShutdown);
     }
@@ -134,7 +134,7 @@ fn one_valid_control_copy_is_enough_and_a_start_repairs_the_other() {
         let (disk, model) = log(true);
         disk.change(Dir::Root, "control", damage);
         let findings = verify_disk(&disk, &mut Recovered::default()).findings;
-        assert!(matches!(&findings[..], [only] if only.kind == FindingKind::Warning));
+        assert!(matches!(&findings[..], [only] if matches!(only.kind, FindingKind::Warning(_))));
         expect(
             "one damaged control copy",
             &disk,

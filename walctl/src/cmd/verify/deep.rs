@@ -12,13 +12,14 @@ use idem_protocol::results::Place;
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{Record, snapshot_name};
 use idem_protocol::{Deadline, Lsn};
+use idem_wal::recovery::{FindingKind, LogReport};
 use idem_wal::storage::Dir;
 
 use super::transition;
 use crate::read::log::{Cause, Entry, Gap, Log};
 use crate::read::source::Source;
 use crate::read::state::{State, Target, load_snapshot};
-use crate::terminal::exit::Result;
+use crate::terminal::exit::{Exit, Result};
 use crate::terminal::output::{Object, note, object};
 use crate::terminal::progress;
 
@@ -37,13 +38,18 @@ pub(super) struct DeepReport {
     /// Invalid transitions and differing snapshots.
     pub(super) contradictions: u64,
     pub(super) gaps: u64,
-    /// Each finding as JSON and as text.
+    /// The findings that recovery tolerates. The verdict's report has their texts.
+    pub(super) warnings: u64,
+    /// The highest exit code of all those findings.
+    pub(super) exit: Option<Exit>,
+    /// Each gap and contradiction as JSON and as text.
     pub(super) findings: Vec<(Object, String)>,
     items: KnownItems,
 }
 
-/// Checks the log up to `end`. The verdict already covers anything wrong after that.
-pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
+/// Checks the log up to the end in `verdict`, which already covers anything wrong after that.
+pub(super) fn check(source: &Source, verdict: &LogReport) -> Result<DeepReport> {
+    let end = verdict.end_lsn;
     let mut snapshots_by_end = BTreeMap::new();
     for start in source.snapshots()? {
         if let Ok(state) = load_snapshot(source, start, Target::Lsn(end))? {
@@ -51,6 +57,12 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
         }
     }
     let mut report = DeepReport::default();
+    for finding in &verdict.findings {
+        if let FindingKind::Warning(fault) = finding.kind {
+            report.warnings += 1;
+            report.exit = report.exit.max(Some(fault.into()));
+        }
+    }
     let mut state = Some(State::new(source));
     let retained_bytes = end.get().saturating_sub(source.first_lsn()?.get());
     progress::begin("replaying the log", retained_bytes);
@@ -137,7 +149,7 @@ impl DeepReport {
     fn add_gap(&mut self, gap: &Gap) {
         if gap.cause != Cause::Retention {
             self.gaps += 1;
-            self.list(gap_json(gap), gap.to_string());
+            self.list(gap.exit(), gap_json(gap), gap.to_string());
         }
     }
 
@@ -169,6 +181,7 @@ impl DeepReport {
                 };
                 self.contradictions += 1;
                 self.list(
+                    Exit::Bug,
                     json,
                     format!(
                         "lsn {lsn}, db {db}, key {key}: {} ({})",
@@ -188,11 +201,12 @@ impl DeepReport {
             let json =
                 object! { finding: message, kind: "snapshot_differs", lsn: state.lsn.get(), file: file };
             self.contradictions += 1;
-            self.list(json, format!("{file}: {message}"));
+            self.list(Exit::Bug, json, format!("{file}: {message}"));
         }
     }
 
-    fn list(&mut self, json: Object, text: String) {
+    fn list(&mut self, exit: Exit, json: Object, text: String) {
+        self.exit = self.exit.max(Some(exit));
         if self.findings.len() < LISTED_MAX {
             self.findings.push((json, text));
         }

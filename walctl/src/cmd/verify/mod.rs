@@ -8,7 +8,7 @@ mod transition;
 use std::path::PathBuf;
 
 use idem_wal::recovery::{Finding, FindingKind, Verdict, VerifyOptions, unfinished};
-use idem_wal::storage::Storage;
+use idem_wal::storage::{Dir, Storage};
 
 use self::results::ResultsReport;
 use crate::read::generations;
@@ -33,19 +33,18 @@ Verdicts and exit codes:
 The server refuses to start from code 4 up. The output then ends with the command that helps.
 
 verify also reads every live result file, and names the keys of damaged results. They give exit code 4, \
-although the server starts: only these keys get IOERR. The verdict can then be CLEAN, and deep.findings counts the files. \
+although the server starts: only these keys get IOERR. The verdict can then be CLEAN. \
 A live file with neither readable keys nor an index gives the verdict ROT.
 
 A live directory is checked up to its newest synced mark. Like the server, verify skips the segments before the newest \
 snapshot.
 
---deep also reads those segments. Damage there is a finding, but does not change the exit code; scripts must \
-check that deep.findings is 0 in the last line of --json. --deep also replays \
-the log. An invalid IDEM transition, or a snapshot that differs from the \
-replayed state, gives exit code 8.
+--deep also reads those segments, and replays the log. It fails on every finding, also on one that does not prevent a start, \
+such as a damaged second snapshot. The exit code is the highest one that describes a finding. An invalid IDEM transition, or a \
+snapshot that differs from the replayed state, gives 8.
 
---max-age checks a backup, and its exit code is enough. It implies --deep. It gives exit code 10 if the backup is stale or \
-empty, or after any finding of --deep.
+--max-age checks a backup, and implies --deep. It gives exit code 10 if the backup is stale or empty, or if a restore to an \
+earlier point could fail.
 
 Examples:
   walctl verify --json /var/lib/idemd | tail -n 1
@@ -56,7 +55,7 @@ Examples:
 pub(crate) struct Args {
     /// A data directory or backup.
     dir: PathBuf,
-    /// Also replay the whole retained log, and check IDEM transitions and snapshots against it.
+    /// Also replay the whole retained log, check IDEM transitions and snapshots against it, and fail on every finding.
     #[arg(long)]
     deep: bool,
     /// Fail unless DIR is a complete backup that was up to date within this time, such as 5m.
@@ -91,14 +90,14 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         },
     );
     report.findings.retain(|finding| match finding.kind {
-        FindingKind::Warning => !(report.live && was_removed(&source, finding)),
+        FindingKind::Warning(_) => !(report.live && is_work_of_server(&source, finding)),
         // The rows that truncate all describe the same tail.
         FindingKind::Row(row) => row == report.row || row.refuses(),
     });
     results::check_keys(&source, &mut report);
     let is_new = report.verdict == Verdict::New;
     let deep = ((args.deep || args.max_age.is_some()) && !report.segments.is_empty())
-        .then(|| deep::check(&source, report.end_lsn))
+        .then(|| deep::check(&source, &report))
         .transpose()?;
     report::print_findings(&source, &report, deep.as_ref(), out)?;
     let results = ResultsReport::check(&source, &report, out)?;
@@ -107,15 +106,15 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     if is_new {
         note!("{}", source.no_log());
     }
-    if !report.row.refuses() && deep.as_ref().is_some_and(|deep| deep.contradictions > 0) {
-        return Ok(Exit::Bug);
+    if report.row.refuses() {
+        return Ok(report.verdict.into());
     }
-    if !report.row.refuses() && results.has_damage() {
-        return Ok(Exit::Rot);
-    }
-    if args.max_age.is_some() && !report.row.refuses() {
-        let is_incomplete = deep.is_none_or(|deep| deep.gaps > 0);
-        let incomplete = is_incomplete.then(|| "is missing a part of its log; begin a new backup".to_owned());
+    let deep_exit = deep.as_ref().and_then(|deep| deep.exit);
+    let has_contradiction = deep.as_ref().is_some_and(|deep| deep.contradictions > 0);
+    if args.max_age.is_some() && !has_contradiction && !results.has_damage() {
+        let is_incomplete = deep.is_none() || deep_exit > Some(Exit::TornTail);
+        let incomplete = is_incomplete
+            .then(|| "is missing a part of its log, or has a damaged file; begin a new backup".to_owned());
         if let Some(problem) = staleness.or(incomplete) {
             return Err(Error::Failed(
                 Exit::BadBackup,
@@ -123,11 +122,17 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             ));
         }
     }
-    Ok(report.verdict.into())
+    let findings = deep_exit
+        .into_iter()
+        .chain(results.has_damage().then_some(Exit::Rot));
+    Ok(findings.fold(report.verdict.into(), Exit::max))
 }
 
-/// Whether the finding is about a file that the running server has since removed.
-fn was_removed(source: &Source, finding: &Finding) -> bool {
+/// Whether the warning is about a segment that the running server is just creating, or a file that it has since removed.
+fn is_work_of_server(source: &Source, finding: &Finding) -> bool {
     let file = finding.location.as_ref().filter(|at| !at.name.is_empty());
-    file.is_some_and(|at| source.list(at.dir).is_ok_and(|names| !names.contains(&at.name)))
+    file.is_some_and(|at| {
+        (at.dir == Dir::Wal && finding.kind == FindingKind::Warning(Verdict::TornTail))
+            || source.list(at.dir).is_ok_and(|names| !names.contains(&at.name))
+    })
 }

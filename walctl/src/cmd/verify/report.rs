@@ -15,7 +15,7 @@ use crate::terminal::exit::Result;
 use crate::terminal::output::{Object, Output, object};
 
 fn only_deep_fails(report: &LogReport, deep: Option<&DeepReport>) -> bool {
-    !report.row.refuses() && deep.is_some_and(|deep| !deep.findings.is_empty())
+    !report.row.refuses() && deep.is_some_and(|deep| deep.exit.is_some())
 }
 
 /// The files of an unfinished directory belong to no single log, so their findings would mislead.
@@ -47,7 +47,7 @@ pub(super) fn print_findings(
     for finding in &report.findings {
         let letter = match finding.kind {
             FindingKind::Row(row) => Some(row.letter()),
-            FindingKind::Warning => None,
+            FindingKind::Warning(_) => None,
         };
         let json = object! { finding: finding.message, letter: letter }.and(location_json(finding));
         let also = if letter == Some(report.letter()) {
@@ -83,7 +83,7 @@ pub(super) fn print_summary(
             shell_quote(source.path())
         )
     } else if only_deep_fails(report, deep) {
-        "Next: keep a copy and investigate the deep findings. They do not prevent a start.\n\
+        "Next: keep a copy and investigate the findings. They do not prevent a start.\n\
          A restore to an earlier point can fail. If this is a backup, make a new one."
             .to_owned()
     } else {
@@ -276,8 +276,7 @@ fn verdict_json(
         deep: deep.map(|deep| object! {
             from_lsn: deep.from.unwrap_or(report.end_lsn).get(), to_lsn: report.end_lsn.get(),
             records: deep.records, snapshots: deep.snapshots,
-            // Scripts check only this count.
-            findings: deep.contradictions + deep.gaps + results.damaged_files,
+            findings: deep.contradictions + deep.gaps + deep.warnings + results.damaged_files,
         }),
         segments: segments.collect::<Vec<_>>(),
         skipped_segments: names(&report.skipped_segments),

@@ -10,7 +10,7 @@ use crate::control::CONTROL_NAME;
 use crate::reader::Snapshot;
 use crate::recovery::cases::Row;
 use crate::recovery::inventory::{self, ControlStatus, SegmentFile, Snapshots};
-use crate::recovery::report::{Finding, FindingKind};
+use crate::recovery::report::{Finding, FindingKind, Verdict};
 use crate::storage::{Dir, Storage};
 
 impl<S: Storage> Scan<'_, S> {
@@ -52,7 +52,7 @@ impl<S: Storage> Scan<'_, S> {
                     }
                     if page.has_bad_copy() {
                         let finding = Finding::new(
-                            FindingKind::Warning,
+                            FindingKind::Warning(Verdict::Rot),
                             "only one copy of the segment header is valid",
                         );
                         self.findings.push(finding.at(Dir::Wal, &segment.name, 0));
@@ -80,7 +80,7 @@ impl<S: Storage> Scan<'_, S> {
         let zero = inventory::is_blank(self.storage, &name);
         if zero.map_err(|error| (name.clone(), error))? {
             let finding = Finding::new(
-                FindingKind::Warning,
+                FindingKind::Warning(Verdict::TornTail),
                 "the newest segment is uninitialized and holds no records",
             );
             self.findings.push(finding.at(Dir::Wal, &name, 0));
@@ -194,7 +194,7 @@ impl<S: Storage> Scan<'_, S> {
                     "a segment between {} and this one is missing; recovery from an older snapshot would need it",
                     before.name
                 );
-                let finding = Finding::new(FindingKind::Warning, message);
+                let finding = Finding::new(FindingKind::Warning(Verdict::Hole), message);
                 self.findings
                     .push(finding.at(Dir::Wal, &segment.name, 0).lsn(segment.first));
             }

@@ -15,7 +15,7 @@ pub(super) use self::state::Scan;
 use self::state::ScanEnd;
 use super::cases::Row;
 use super::inventory::{self, ControlStatus, SegmentFile, Snapshots};
-use super::report::{Finding, FindingKind, LogEnd, LogReport};
+use super::report::{Finding, FindingKind, LogEnd, LogReport, Verdict};
 use super::sink::Sink;
 use crate::reader::snapshot;
 use crate::results;
@@ -69,7 +69,7 @@ impl<S: Storage> Scan<'_, S> {
         }
         for name in misnamed_snapshots {
             let message = "not a valid snapshot name; the file is ignored";
-            self.note(Finding::new(FindingKind::Warning, message).at(Dir::Snap, &name, 0));
+            self.note(Finding::new(FindingKind::Warning(Verdict::Hole), message).at(Dir::Snap, &name, 0));
         }
         let identity = inventory::identity(&control, &segments);
         self.check_headers(&segments, identity);
@@ -158,7 +158,7 @@ impl<S: Storage> Scan<'_, S> {
         {
             let name = idem_protocol::wal::snapshot_name(stale.start);
             let finding = Finding::new(
-                FindingKind::Warning,
+                FindingKind::Warning(Verdict::Bug),
                 "the log contradicts this snapshot; it would not be used",
             );
             self.findings.push(finding.at(Dir::Snap, &name, 0).lsn(stale.end));

@@ -116,7 +116,7 @@ impl<'a, S: Storage> Scan<'a, S> {
             FindingKind::Row(Row::Incomplete) => self.evidence.incomplete = true,
             FindingKind::Row(Row::Contradictory) => self.evidence.impossible = true,
             FindingKind::Row(row) => unreachable!("row {} has no single flag", row.letter()),
-            FindingKind::Warning => {}
+            FindingKind::Warning(_) => {}
         }
         self.findings.push(finding);
     }
