@@ -22,6 +22,9 @@ pub(crate) struct Horizon {
     pub(crate) survived_ms: Option<u64>,
     #[serde(skip)]
     is_of_cluster: bool,
+    /// Commands have destroyed operations, and no merge is known to have brought them back.
+    #[serde(skip)]
+    has_deletions: bool,
 }
 
 impl Horizon {
@@ -35,6 +38,7 @@ impl Horizon {
             cause,
             survived_ms: info.idem_horizon_survived_ms.flatten(),
             is_of_cluster: info.is_cluster_node(),
+            has_deletions: info.wal_deletions_to_undo != Some(None),
         })
     }
 
@@ -46,7 +50,22 @@ impl Horizon {
     }
 
     pub(crate) fn is_of_new_deployment(&self) -> bool {
-        self.cause == HorizonCause::NewDeployment.word()
+        self.loss().is_none()
+    }
+
+    /// The reason to believe that records are missing, as a clause. `None` if the log is only new.
+    ///
+    /// Each horizon replaces the one before it, so any cause but the first can hide a loss, also `operator`.
+    pub(crate) fn loss(&self) -> Option<String> {
+        if self.cause != HorizonCause::NewDeployment.word() {
+            Some(format!("has a horizon with the cause {}", self.cause))
+        } else if self.survived_ms > Some(0) {
+            // A merge or a move of slots has brought an earlier horizon, whose cause is gone.
+            Some("has received the records of an earlier log".to_owned())
+        } else {
+            self.has_deletions
+                .then(|| "has lost operations to a command such as DEL".to_owned())
+        }
     }
 
     /// What the horizon means for older operations, and what the operator can do. `arguments` are ADDR and the connection flags.
@@ -70,7 +89,7 @@ impl Horizon {
             None => "may have lost records",
         };
         let (advice, flag): (&[&str], _) = match cause {
-            Some(HorizonCause::NewDeployment) => (
+            _ if self.is_of_new_deployment() => (
                 &[
                     "If none of them has run anywhere, not even on an earlier server or without idemd, clear the horizon:",
                 ],
@@ -82,7 +101,7 @@ impl Horizon {
                 ],
                 Some("--down-since TIME"),
             ),
-            _ if self.survived_ms.is_some() => (
+            _ if self.survived_ms.is_some() && cause != Some(HorizonCause::NewDeployment) => (
                 &[
                     "Operations that were created during an outage cannot have run, and this command lets them run.",
                     "TIME is the moment since which no server has served, not even an empty one. It is never the end of a backup:",

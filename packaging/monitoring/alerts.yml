@@ -75,8 +75,8 @@ groups:
               Otherwise, `idemctl horizon 10.0.0.1:6379 --clear` lets the orders run, but is safe only if
               [no older order has run anywhere](docs/guides/late-retries.md#older-orders-on-a-new-server), not even in your code from before
               idemd. If some may have run, leave the horizon, and ask the provider about each order.
-            * With another cause, such as `restore` or `promotion`, that event may have lost the last records. Do not clear the horizon,
-              because the lost operations would run again.
+            * With another cause, such as `restore` or `promotion`, that event may have lost the last records. Leave the horizon,
+              and ask the provider about each order.
             * If the server has no horizon, or the orders are younger than it, they arrive so late that their results may have expired.
               Look for a backlog or a replayed topic, and consider [a longer retention](docs/reference/server.md#a-longer-retention).
           procedure: |

@@ -20,7 +20,8 @@ The horizon is the time before which the log may be incomplete. The server sets 
 flush or a failover that can lose writes. If an operation has no record, and its caller says that it was created before the \
 horizon, the server reports it as abandoned, because its record may be lost.
 
-On a new deployment, --clear lets older operations run. That is safe only if none of them has run anywhere.
+On a new deployment, --clear lets older operations run. That is safe only if none of them has run anywhere. \
+After a loss, it would let the lost operations run again, so it also needs --force.
 
 After an outage, --down-since lets the operations run that were created during it. Give the time since which no server has \
 served, not even an empty one. Never give the end of a backup, because the lost operations ran after that.
@@ -32,6 +33,9 @@ Examples:
   idemctl horizon 10.0.0.1:6379 --set now
   idemctl horizon 10.0.0.1:6379 --down-since 2026-01-31T14:00:00Z
   idemctl horizon 10.0.0.1:6379 --clear --yes";
+
+const FORCE_ADVICE: &str = "Without the horizon, each lost operation would run again, so nothing was changed. If no record is \
+    missing, because a merge has brought all back or they have expired, add --force. See late-retries.md";
 
 /// September 2001. A time in seconds would be in 1970, and would let every lost operation run again.
 const TIME_MS_MIN: u64 = 1_000_000_000_000;
@@ -48,6 +52,9 @@ pub(crate) struct Args {
     /// Remove the horizon. This declares that the log has never lost a record.
     #[arg(long, conflicts_with = "set")]
     clear: bool,
+    /// Clear the horizon although records may have been lost. Use it once a merge has brought them back, or they have expired.
+    #[arg(long, requires = "clear")]
+    force: bool,
     /// Lower or clear the horizon without a question.
     #[arg(long)]
     yes: bool,
@@ -121,7 +128,7 @@ fn past_time(text: &str) -> std::result::Result<u64, String> {
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let deployment = Deployment::new(&args.target)?;
     let arguments = deployment.given_arguments();
-    let (mut shards, completeness) = find_shards(deployment).await?;
+    let (mut shards, completeness) = find_shards(deployment.clone()).await?;
     let change = args.set.or(args.down_since.map(Change::DownSince));
     let Some(change) = change.or(args.clear.then_some(Change::Clear)) else {
         print(&shards, out)?;
@@ -135,6 +142,11 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     completeness.map_err(|error| error.and("Nothing was changed"))?;
     if let Change::DownSince(time_ms) = change {
         preview_outage(&shards, time_ms).map_err(|error| error.and("Nothing was changed"))?;
+    }
+    if args.clear && !args.force {
+        require_new_deployment(&shards, deployment)
+            .await
+            .map_err(|error| error.and(FORCE_ADVICE))?;
     }
     if !args.yes {
         confirm_lowering(&shards, change)?;
@@ -167,6 +179,37 @@ async fn find_shards(deployment: Deployment) -> Result<(Vec<Shard>, Result<()>)>
         shards.push(Shard::read(Some(state.shard.to_string()), primary).await?);
     }
     Ok((shards, completeness))
+}
+
+/// Fails if a horizon may mark a loss, and not only the start of a new deployment.
+async fn require_new_deployment(shards: &[Shard], mut deployment: Deployment) -> Result<()> {
+    let mut horizons = shards
+        .iter()
+        .filter_map(|shard| Some((&shard.reading.address, shard.reading.horizon.as_ref()?)))
+        .peekable();
+    if horizons.peek().is_none() {
+        return Ok(());
+    }
+    if let Some((address, loss)) = horizons.find_map(|(address, horizon)| Some((address, horizon.loss()?))) {
+        return Err(Error::new(format!(
+            "{address} {loss}, so it may be missing records"
+        )));
+    }
+    // A primary that has lost its volume looks new too, and only the other server of its pair shows the loss. A cluster needs no
+    // such check, because it forms only if at most one of its nodes has data.
+    let survey = deployment.reach().await?;
+    let has_no_other_log = |info: &Info| info.is_serving() || info.is_linked() || info.awaits_first_copy();
+    let doubtful = survey
+        .nodes
+        .iter()
+        .find(|node| !node.info.as_ref().is_ok_and(has_no_other_log));
+    match doubtful.filter(|_| survey.cluster.is_none() && survey.shard_node().is_none()) {
+        Some(node) => Err(Error::new(format!(
+            "{} does not follow the primary, and may have the records of an earlier log; `idemctl status` says more",
+            node.address
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Shows what an outage since `time_ms` means for each shard, and fails if one refuses it.

@@ -8,6 +8,7 @@ use idem_harness::process::program;
 use idem_harness::require;
 use idem_harness::shards::Shards;
 use idem_harness::site::Site;
+use idem_harness::walctl;
 use idem_protocol::UnixMs;
 use serde_json::{Value, json};
 
@@ -44,6 +45,7 @@ fn only_a_lower_horizon_needs_a_confirmation() {
         ),
         ("--set yesterday --yes".to_owned(), "RFC 3339"),
         ("--set now --clear".to_owned(), "cannot be used with"),
+        ("--force".to_owned(), "--clear"),
     ] {
         // Only the server knows that a valid time would lower the horizon.
         let code = if text.contains("--yes") { 1 } else { 64 };
@@ -65,12 +67,96 @@ fn only_a_lower_horizon_needs_a_confirmation() {
     check(&idemctl(&node, "horizon ADDR --set now"), 0, "operator");
     assert!(horizon_ms() >= first_ms);
 
-    check(&idemctl(&node, "horizon ADDR --clear --yes"), 0, "none");
+    check(
+        &idemctl(&node, "horizon ADDR --clear --force"),
+        1,
+        "add --yes to clear",
+    );
+    check(&idemctl(&node, "horizon ADDR --clear --force --yes"), 0, "none");
     assert_eq!(
         json_lines(&idemctl(&node, "horizon ADDR --clear --json")),
         [json!({ "primary": node.address.to_string(), "horizon_ms": null, "age_ms": null, "cause": null })]
     );
     assert!(!idemctl(&node, "status ADDR").stdout.contains("Horizon"));
+}
+
+/// The tutorial's command must leave the horizon, and only `--force` may clear it.
+#[track_caller]
+fn assert_needs_force(primary: &Node, addresses: &str, reason: &str) {
+    let before = primary.info("idem_horizon_ms");
+    let line = format!("horizon {addresses} --clear --yes");
+    let refusal = idemctl(primary, &line);
+    check(&refusal, 1, reason);
+    check(&refusal, 1, "add --force");
+    assert_eq!(primary.info("idem_horizon_ms"), before);
+    assert!(
+        !idemctl(primary, &format!("status {addresses}"))
+            .stdout
+            .contains("--clear")
+    );
+    check(&idemctl(primary, &format!("{line} --force")), 0, "none");
+}
+
+fn with_a_paid_order() -> Node {
+    let node = Node::primary(options().option("sync-replicas", "0"));
+    node.ask("IDEM order BEGIN f o 600000; IDEM order COMPLETE f o receipt");
+    node
+}
+
+#[test]
+fn a_new_deployment_needs_no_force() {
+    let mut single = with_a_paid_order();
+    single.kill_and_start();
+    check(&idemctl(&single, "horizon ADDR --clear --yes"), 0, "none");
+
+    let primary = with_a_paid_order();
+    let replica = Node::replica(primary.address, options());
+    replica.catch_up(&primary);
+    let line = format!("horizon ADDR,{} --clear --yes", replica.address);
+    check(&idemctl(&primary, &line), 0, "none");
+
+    Shards::created(&[3, 1], &options()).run("horizon @0 --clear --yes");
+}
+
+#[test]
+fn after_each_kind_of_loss_the_horizon_is_cleared_only_by_force() {
+    for (commands, reason) in [
+        ("FLUSHALL", "cause flush"),
+        ("FLUSHALL; HORIZON SET 0", "cause operator"),
+        ("DEL order", "such as DEL"),
+        // A merge has found the records of the log that this one has replaced.
+        ("HORIZON RAISE 1000000000000", "an earlier log"),
+    ] {
+        let node = with_a_paid_order();
+        node.ask(commands);
+        assert_needs_force(&node, "ADDR", reason);
+    }
+
+    let old = with_a_paid_order();
+    let promoted = Node::replica(old.address, options());
+    promoted.catch_up(&old);
+    old.kill();
+    promoted.promote();
+    assert_needs_force(&promoted, "ADDR", "cause promotion");
+
+    let mut restored = Node::new("restored", options());
+    let into = restored.data.to_str().unwrap();
+    assert_eq!(
+        walctl::run("restore", &old.data, &["--into", into, "--yes"]).code,
+        0
+    );
+    restored.start();
+    assert_needs_force(&restored, "ADDR", "cause restore");
+}
+
+#[test]
+fn a_primary_that_looks_new_needs_force_while_its_replica_may_have_records() {
+    let primary = with_a_paid_order();
+    let replica = Node::replica(primary.address, options());
+    replica.catch_up(&primary);
+    replica.kill();
+    let both = format!("ADDR,{}", replica.address);
+    assert_needs_force(&primary, &both, "does not follow the primary");
 }
 
 #[test]
@@ -85,7 +171,7 @@ fn a_confirmation_covers_only_the_horizon_that_it_has_shown() {
         ("y", "PING", 0, "may have lost records before", "none"),
     ] {
         check(
-            &in_terminal(&node, "horizon ADDR --clear", meanwhile, answer),
+            &in_terminal(&node, "horizon ADDR --clear --force", meanwhile, answer),
             code,
             text,
         );
@@ -106,7 +192,7 @@ fn the_command_covers_all_shards_or_changes_none() {
         json!([[first, "operator"], [second, "operator"]])
     );
     assert_eq!(
-        causes("@0, --clear --yes"),
+        causes("@0, --clear --force --yes"),
         json!([[first, null], [second, null]])
     );
     shards[0].primary().ask("HORIZON SET 7200000");
@@ -118,7 +204,7 @@ fn the_command_covers_all_shards_or_changes_none() {
     check(&output, 2, "incomplete");
     check(&output, 2, "operator");
     check(
-        &shards.idemctl("horizon @0 --clear --yes --timeout 500ms"),
+        &shards.idemctl("horizon @0 --clear --force --yes --timeout 500ms"),
         2,
         "Nothing was changed",
     );
@@ -143,5 +229,5 @@ fn of_the_documented_users_only_the_operator_changes_the_horizon() {
     check(&as_user("monitoring", ""), 0, "new_deployment");
     check(&as_user("operator", ""), 0, " --user operator --clear");
     check(&as_user("operator", "--set now"), 0, "operator");
-    check(&as_user("operator", "--clear"), 0, "none");
+    check(&as_user("operator", "--clear --force"), 0, "none");
 }
