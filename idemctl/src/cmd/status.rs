@@ -14,9 +14,9 @@ status prints a row for each node, counts the operations, and then lists each pr
 unfinished operation counts as running until its hold ends, and as abandoned from then on. The count of abandoned operations can \
 lag by a minute.
 
-The exit code is 2 if a problem is critical or a warning. Critical means that no BEGIN can succeed, or that an operation can run \
-twice, as in the ten minutes after a flush or a DEL. A warning is a dead node or an abandoned operation, for example, or a figure \
-that a node does not report. A notice does not change the exit code.
+The exit code is 2 if a problem is critical or a warning. Critical means that new operations are refused, or that an operation can \
+run twice, as in the ten minutes after a flush or a DEL. A warning is a dead node, a stopped backup or an abandoned operation, for \
+example, or a figure that a node does not report. A notice does not change the exit code.
 
 In a cluster, one address is enough, because every node knows the others. A primary outside a cluster does not remember a \
 replica that has disconnected, so list the primary and every replica in ADDR if status should notice a dead one.
@@ -32,7 +32,7 @@ pub(crate) struct Args {
     /// Wait until everything is healthy. Meanwhile, print each new problem on stderr.
     #[arg(long)]
     wait: bool,
-    /// Ignore abandoned operations and prefixes at their limit, for example during a rolling upgrade.
+    /// Ignore abandoned operations, for example during a rolling upgrade.
     #[arg(long)]
     nodes_only: bool,
     /// Ignore differences in users and options, and the figures that another version does not report, during a rolling restart.
@@ -59,7 +59,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         };
         let (mut status, _) = Status::gather(&survey, &deployment).await;
         status.ignore(|problem| match problem.kind {
-            Kind::Abandoned | Kind::PrefixLimit => args.nodes_only,
+            Kind::Abandoned => args.nodes_only,
             Kind::Options | Kind::Users | Kind::Unknown => args.allow_differences,
             _ => false,
         });

@@ -1,5 +1,6 @@
 //! Turns a survey into the nodes' rows and a list of problems. `status` prints the result, and the console serves it.
 
+mod backup;
 mod differences;
 mod empty;
 mod full;

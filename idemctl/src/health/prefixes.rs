@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use idem_cli::info::Prefix;
 use serde::Serialize;
 
 use super::problem::{Kind, Problem, Severity, problem};
@@ -11,6 +12,12 @@ use crate::survey::Info;
 const USED_PERCENT_MAX: u64 = 85;
 /// The server's name for the keys without a listed prefix.
 const OTHER_KEYS: &str = "*";
+/// The limit applies to two counts separately. Each has its noun, and the operations that the server then refuses.
+const PENDING: [&str; 2] = ["pending operation", "its new operations"];
+const FORGOTTEN: [&str; 2] = [
+    "forgotten operation",
+    "further operations whose record may be lost",
+];
 
 #[derive(Debug, Serialize)]
 pub(crate) struct PrefixRow {
@@ -74,16 +81,25 @@ pub(super) fn add_shard(sums: &mut Vec<PrefixRow>, shard: Vec<PrefixRow>) {
     }
 }
 
-/// One problem for each prefix that is at its limit, or near it.
+/// One problem for each count of a prefix that is at its limit, or near it.
 pub(super) fn of_limits(primary: &Info, arguments: &str) -> Vec<Problem> {
-    rows(primary)
-        .iter()
-        .filter_map(|row| of_limit(row, arguments))
-        .collect()
+    let of_prefix = |prefix: Prefix| {
+        let counts = [
+            (prefix.pending_operations, PENDING),
+            (prefix.forgotten_operations, FORGOTTEN),
+        ];
+        counts.map(|(used, kind)| of_limit(&prefix, used, kind, arguments))
+    };
+    primary.prefixes().flat_map(of_prefix).flatten().collect()
 }
 
-fn of_limit(row: &PrefixRow, arguments: &str) -> Option<Problem> {
-    let Limit { used, max } = row.limit?;
+fn of_limit(
+    prefix: &Prefix,
+    used: u64,
+    [counted_as, refused]: [&str; 2],
+    arguments: &str,
+) -> Option<Problem> {
+    let max = Some(prefix.pending_limit).filter(|max| *max > 0)?;
     let severity = if used >= max {
         Severity::Critical
     } else if used.saturating_mul(100) > max.saturating_mul(USED_PERCENT_MAX) {
@@ -92,14 +108,14 @@ fn of_limit(row: &PrefixRow, arguments: &str) -> Option<Problem> {
         return None;
     };
     let cause = format!(
-        "The prefix '{}' has {}. At its limit of {max}, its new operations get OOM.",
-        row.prefix,
-        counted(used, "pending operation")
+        "The prefix '{}' has {}. At its limit of {max}, {refused} get OOM.",
+        prefix.name,
+        counted(used, counted_as)
     );
     let next = "Ask its team to resolve them, or raise the limit in key-prefixes with CONFIG SET.";
     let mut command = format!("idemctl pending {arguments}");
-    if row.prefix != OTHER_KEYS {
-        command += &format!(" --prefix={}", shell_word(&row.prefix));
+    if prefix.name != OTHER_KEYS {
+        command += &format!(" --prefix={}", shell_word(&prefix.name));
     }
     Some(problem(severity, Kind::PrefixLimit, cause, next).with_command(command))
 }

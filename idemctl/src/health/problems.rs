@@ -94,6 +94,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
         }
     };
     problems.splice(..0, losses);
+    problems.extend(super::backup::find(survey));
     if (1..3).contains(&survey.voters.len()) {
         let cause = format!(
             "The cluster has {}, so it survives no failure.",

@@ -10,7 +10,6 @@ use crate::survey::Info;
 const WRITE_WAIT_MS_MAX: u64 = 5000;
 const ACK_DELAY_MS_MAX: u64 = 200;
 const USED_PERCENT_MAX: u64 = 85;
-const BACKUP_AGE_MS_MAX: u64 = 300_000;
 const CERTIFICATE_MS_MIN: u64 = 14 * 86_400_000;
 
 /// A server that lacks space gives up its old log by itself, so no option frees any.
@@ -69,7 +68,7 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
         (info.damaged_files > Some(0)).then_some("damaged"),
     ];
     let mut problems = Vec::from_iter(faults.into_iter().flatten().filter_map(of_health));
-    problems.extend(of_memory(info));
+    problems.extend(of_capacity(info).or_else(|| of_memory(info)));
     problems.extend(of_admission(info));
     if let Some((available, total)) = info.disk_available_bytes.zip(info.disk_size_bytes)
         && is_almost_full(total.saturating_sub(available), total)
@@ -98,14 +97,6 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
         );
         problems.push(slow);
     }
-    if let Some(Some(backup_age_ms)) = info.backup_age_ms
-        && info.is_serving()
-        && backup_age_ms > BACKUP_AGE_MS_MAX
-    {
-        let cause = format!("No backup has been current for {}.", duration(backup_age_ms));
-        let next = "Read the log of walctl fetch, and start it again. It stops by itself if the server runs on a wrong or an old volume.";
-        problems.push(problem(Notice, Kind::Backup, cause, next));
-    }
     if let Some((expiry_seconds, now_ms)) = info.tls_cert_expiry_time.zip(info.now_ms())
         && expiry_seconds.saturating_mul(1000) < now_ms + CERTIFICATE_MS_MIN
     {
@@ -126,6 +117,18 @@ fn has_failed(status: &Option<String>) -> bool {
 
 fn is_almost_full(used: u64, total: u64) -> bool {
     total > 0 && used / USED_PERCENT_MAX > total / 100
+}
+
+/// A database has a limited number of entries, whatever `maxmemory` allows.
+fn of_capacity(info: &Info) -> Option<Problem> {
+    (info.memory_at_capacity == Some(true)).then(|| {
+        problem(
+            if info.is_serving() { Critical } else { Warning },
+            Kind::Memory,
+            "A database holds as many entries in memory as it can, so BEGIN gets OOM.",
+            "Lower result-memory-bytes, or move keys to another database or shard. Deleting records would let operations run twice.",
+        )
+    })
 }
 
 fn of_memory(info: &Info) -> Option<Problem> {

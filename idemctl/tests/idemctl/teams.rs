@@ -51,7 +51,7 @@ fn a_team_at_its_limit_stops_only_itself_also_after_a_restart() {
         2,
         "The prefix 'mail:' has 1000 pending",
     );
-    check(&idemctl(&node, "status ADDR --nodes-only"), 0, "1000 of 1000");
+    check(&idemctl(&node, "status ADDR --nodes-only"), 2, "1000 of 1000");
     assert_eq!(status_of_mail(&node)["outcomes"]["limited"], 1);
     assert_eq!(status_of_mail(&node)["memory_records"], 1000);
 
@@ -62,6 +62,26 @@ fn a_team_at_its_limit_stops_only_itself_also_after_a_restart() {
     let raised = line_after("$ redis-cli -p 7379 CONFIG SET ").replace('\'', "");
     assert_eq!(node.ask(&format!("CONFIG SET {raised}")), "OK");
     assert!(begin(&node, "mail:new").contains("acquired"));
+    check(&idemctl(&node, "status ADDR --nodes-only"), 0, "healthy");
+}
+
+#[test]
+fn the_check_of_the_nodes_fails_at_the_limit_of_forgotten_operations() {
+    let node = Node::primary(options().option("key-prefixes", "mail:=2"));
+    let late = |key| {
+        node.ask(&format!(
+            "IDEM mail:{key} BEGIN f o 6000000 HOLD 1 KEEP AGE 600000"
+        ))
+    };
+    late(1);
+    check(&idemctl(&node, "status ADDR --nodes-only"), 0, "healthy");
+    late(2);
+    assert!(late(3).starts_with("-OOM"));
+    check(
+        &idemctl(&node, "status ADDR --nodes-only"),
+        2,
+        "has 2 forgotten operations",
+    );
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! `status` is not healthy when writes fail or nodes differ, and it says what it waits for.
 
 use std::fs;
+use std::process::Command;
 
 use idem_harness::cluster::Cluster;
-use idem_harness::nodes::{Node, options};
+use idem_harness::nodes::{Node, options, with_shifted_clock};
 use idem_harness::process::namespace::SmallDisk;
-use idem_harness::process::{Client, Strace};
+use idem_harness::process::{Client, Daemon, Strace, binaries};
 use idem_harness::site::Site;
 use idem_harness::wait::wait_until;
 
@@ -14,7 +15,7 @@ use crate::support::{check, idemctl, run, shell};
 #[track_caller]
 fn wait_for_problem(node: &Node, text: &str) {
     wait_until(&format!("status reports {text}"), || {
-        let output = idemctl(node, "status ADDR");
+        let output = idemctl(node, "status ADDR --nodes-only");
         output.code == Some(2) && output.stdout.contains(text)
     });
 }
@@ -82,6 +83,46 @@ fn each_setting_that_stops_begin_is_critical() {
     open.ask("CONFIG SET maxclients 1 requirepass secret");
     let status = format!("REDISCLI_AUTH=secret idemctl status {}", node.address);
     check(&run(shell(node.dir.path()).arg(status)), 1, "raise maxclients");
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_stopped_backup_fails_the_check_after_ten_minutes_until_the_operator_retires_it() {
+    let mut node = Node::new("primary", with_shifted_clock(options(), "+0"));
+    let clock = node.dir.path().join("clock");
+    let let_pass = |seconds: u32| {
+        let next = clock.with_extension("next");
+        fs::write(&next, format!("+{seconds}")).unwrap();
+        fs::rename(&next, &clock).unwrap();
+    };
+    let_pass(0);
+    node.options = (node.options.clone())
+        .through(
+            ["env", "-u", "FAKETIME", "-u", "FAKETIME_DONT_FAKE_MONOTONIC"]
+                .map(Into::into)
+                .to_vec(),
+        )
+        .env("FAKETIME_TIMESTAMP_FILE", clock.to_str().unwrap())
+        .env("FAKETIME_NO_CACHE", "1");
+    node.start();
+    let mut fetch = Command::new(binaries::walctl());
+    fetch.args(["fetch", &node.address.to_string(), "--into"]);
+    let backup = Daemon::start(fetch.arg(node.dir.path().join("backup")));
+    wait_until("the backup has confirmed a state", || {
+        node.info("backup_age_ms") != "-1"
+    });
+    drop(backup);
+
+    let_pass(360);
+    check(&idemctl(&node, "status ADDR"), 0, "notice: backup");
+    let_pass(600);
+    for line in ["status ADDR", "status ADDR --nodes-only"] {
+        let status = idemctl(&node, line);
+        check(&status, 2, "warning: backup");
+        check(&status, 2, &format!("CONFIG RESETSTAT to {}", node.address));
+    }
+    assert_eq!(node.ask("CONFIG RESETSTAT"), "OK");
+    check(&idemctl(&node, "status ADDR"), 0, "healthy");
 }
 
 #[test]

@@ -74,6 +74,8 @@ impl Serving<'_> {
         self.node.reset_counters();
         self.state.stats.reset_totals();
         self.state.acl.denials.reset_totals();
+        // `idemctl status` would otherwise report a retired backup until the next restart. A running one confirms again at once.
+        self.state.backed_up_at = None;
         // As in Redis, the reset is the first call of the new period.
         let spec = command::spec(CommandId::Config);
         let subcommand = spec.subcommand(b"resetstat");

@@ -175,6 +175,7 @@ fields! {
     if |_| false => {
         cluster_name: String,
         announced_address: String,
+        memory_at_capacity: bool,
         tls_cert_expiry_time: u64,
         users_after_restart: String,
         shard_memory_room_bytes: u64,

@@ -162,6 +162,8 @@ pub struct Prefix {
     pub abandoned_records: u64,
     /// The operations that count against the limit.
     pub pending_operations: u64,
+    /// The operations whose record may be lost. They count against a second limit of the same size.
+    pub forgotten_operations: u64,
     /// 0 without a limit.
     pub pending_limit: u64,
     /// The keys of any kind in memory.
@@ -182,6 +184,7 @@ impl Prefix {
             pending_records: parts.get("pending_records")?,
             abandoned_records: parts.get("abandoned_records")?,
             pending_operations: parts.get("pending_operations")?,
+            forgotten_operations: parts.get("forgotten_operations")?,
             pending_limit: parts.get("pending_limit")?,
             memory_records: parts.get("memory_records")?,
             memory_bytes: parts.get("memory_bytes")?,

@@ -97,12 +97,46 @@ fn a_deletion_is_critical_for_as_long_as_its_alert_fires() {
 }
 
 #[test]
+fn a_backup_is_a_warning_ten_minutes_after_its_last_confirmation_to_any_node() {
+    for (of_primary, of_former_primary, expected) in [
+        (-1, -1, None),
+        (299_999, -1, None),
+        (599_999, -1, Some(Severity::Notice)),
+        (600_000, -1, Some(Severity::Warning)),
+        (-1, 600_000, Some(Severity::Warning)),
+        (1000, 600_000, None),
+        (600_000, 1000, None),
+    ] {
+        let primary = format!("{PRIMARY} backup_age_ms:{of_primary}");
+        let status = status(
+            CLUSTER,
+            &[&primary, &format!("backup_age_ms:{of_former_primary}"), ""],
+        );
+        let found = status
+            .problems
+            .first()
+            .map(|problem| (problem.kind, problem.severity));
+        assert_eq!(
+            found,
+            expected.map(|severity| (Kind::Backup, severity)),
+            "{status}"
+        );
+    }
+}
+
+#[test]
+fn a_keyspace_at_its_capacity_is_critical_without_maxmemory() {
+    let status = status("", &["role:master maxmemory:0 memory_at_capacity:1"]);
+    assert!(status.to_string().contains("critical: memory"), "{status}");
+}
+
+#[test]
 fn each_operation_is_counted_once() {
     // The second count of abandoned operations is out of date.
     for (abandoned, shown) in [(50, [2, 50]), (60, [0, 52])] {
         let fields = format!(
             "role:master idem_abandoned_records:{abandoned} idem_forgotten_records:4 idem_released_records:8 \
-             idem_prefix0:name=mail:,pending_records=52,abandoned_records={abandoned},pending_operations=48,pending_limit=0,\
+             idem_prefix0:name=mail:,pending_records=52,abandoned_records={abandoned},pending_operations=48,forgotten_operations=4,pending_limit=0,\
              memory_records=0,memory_bytes=0,written_bytes=0,acquired=0,replayed=0,pending=0,conflict=0,abandoned=0,limited=0,\
              completed=0,aborted=0"
         );

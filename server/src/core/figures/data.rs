@@ -34,6 +34,9 @@ pub(super) fn memory(page: &mut Page, state: &State, node: &Node) {
         "The effective maxmemory; 0 means no limit.",
     );
     page.field("maxmemory_policy", limit.policy.name());
+    if keyspace.is_at_capacity() {
+        page.field("memory_at_capacity", 1);
+    }
     // Free arena space between entries. New entries or defragmentation reuse it.
     let free_bytes = || keyspace.held_bytes().saturating_sub(keyspace.memory_bytes());
     page.lazy("allocator_frag_bytes", free_bytes);
