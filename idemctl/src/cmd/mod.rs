@@ -10,3 +10,4 @@ pub(crate) mod replace;
 pub(crate) mod resolve;
 pub(crate) mod shards;
 pub(crate) mod status;
+pub(crate) mod status_progress;

@@ -1,12 +1,14 @@
 //! `idemctl status`: prints the nodes and their problems.
 
 use std::fmt::{self, Display};
+use std::time::Instant;
 
 use tokio::time::sleep;
 
+use super::status_progress::Progress;
 use crate::deployment::{Deployment, POLL_INTERVAL, Target};
 use crate::exit::{Exit, Result};
-use crate::health::{Kind, NodeRow, PrefixRow, Problem, Severity, ShardRow, Status, running_and_abandoned};
+use crate::health::{Kind, NodeRow, PrefixRow, Problem, ShardRow, Status, running_and_abandoned};
 use crate::output::{Output, counted, size, table, word};
 
 const HELP: &str = "\
@@ -29,7 +31,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// Wait until everything is healthy. Meanwhile, print each new problem on stderr.
+    /// Wait until everything is healthy. Meanwhile, print on stderr each problem that lasts ten seconds or needs an operator.
     #[arg(long)]
     wait: bool,
     /// Ignore abandoned operations, for example during a rolling upgrade.
@@ -45,6 +47,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let mut deployment = Deployment::new(&args.target)?;
     let mut wait = deployment.wait(deployment.timeout);
+    let mut progress = Progress::default();
     loop {
         let survey = match args.wait {
             false => deployment.reach_any().await?,
@@ -67,23 +70,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
             out.print(&status, &status)?;
             return Ok(Exit::fine_if(status.is_healthy()));
         }
-        let problems = status
-            .problems
-            .iter()
-            .filter(|problem| problem.severity > Severity::Notice);
-        wait.report(problems.map(|problem| {
-            let Problem { cause, next, .. } = problem;
-            let alone = if problem.needs_operator() {
-                " Waiting does not end this."
-            } else {
-                ""
-            };
-            let title = problem.title();
-            (
-                format!("{title} {next}"),
-                format!("{title}: {cause}{alone} {next}"),
-            )
-        }));
+        wait.report(progress.reasons(&status.problems, Instant::now()));
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -29,14 +29,17 @@ pub(super) fn explain(survey: &Survey, problems: &mut Vec<Problem>) {
     });
 }
 
-fn is_empty(info: &Info) -> bool {
-    info.cluster_state.as_deref() == Some("forming")
-        && !info.is_loading()
-        && info.master_repl_offset == Some(0)
+fn is_empty(node: &Node, info: &Info) -> bool {
+    // A node that has lost its directory has a new id. One with a voter's id is about to enter the cluster that it has just formed.
+    let is_founder = node
+        .voter
+        .as_ref()
+        .is_some_and(|voter| Some(&voter.id) == info.cluster_node_id.as_ref());
+    info.is_forming() && !info.is_loading() && info.master_repl_offset == Some(0) && !is_founder
 }
 
 fn diagnose(survey: &Survey) -> Option<Problem> {
-    let (empty, others): (Vec<_>, Vec<_>) = survey.answering().partition(|(_, info)| is_empty(info));
+    let (empty, others): (Vec<_>, Vec<_>) = survey.answering().partition(|(node, info)| is_empty(node, info));
     if empty.is_empty() || !survey.primaries().is_empty() || survey.unreachable_primary().is_some() {
         return None;
     }
@@ -44,7 +47,8 @@ fn diagnose(survey: &Survey) -> Option<Problem> {
     let old_nodes = Vec::from_iter(old_nodes.map(|(node, _)| *node));
     let lost_voters = empty.iter().filter(|(node, _)| node.voter.is_some()).count();
     let found = if old_nodes.is_empty() {
-        let needs_init = others.is_empty()
+        // A node that does not answer may have the data.
+        let needs_init = empty.len() == survey.nodes.len()
             && empty
                 .iter()
                 .any(|(_, info)| info.cluster_auto_init == Some(false));
@@ -59,7 +63,7 @@ fn diagnose(survey: &Survey) -> Option<Problem> {
 
 fn without_any_data() -> Problem {
     let next = format!(
-        "Start any missing node. {MOUNT} If it is lost, stop one data node, and run `walctl restore BACKUP --into DIR` there. \
+        "{MOUNT} If it is lost, stop one data node, and run `walctl restore BACKUP --into DIR` there. \
          Only for a new deployment, run `walctl init DIR` instead. See restore.md."
     );
     let cause = "These nodes have empty directories, and auto-init is off, so they form no cluster.";

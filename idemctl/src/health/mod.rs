@@ -3,6 +3,7 @@
 mod backup;
 mod differences;
 mod empty;
+mod forming;
 mod full;
 mod lost;
 mod pair;

@@ -92,6 +92,9 @@ pub(crate) struct Problem {
     /// The next step may promote a server, or put a directory aside.
     #[serde(skip)]
     pub(super) chooses_a_log: bool,
+    /// The next step of another problem also ends this one, so a wait does not print it.
+    #[serde(skip)]
+    pub(crate) is_explained: bool,
 }
 
 pub(super) fn problem(severity: Severity, kind: Kind, cause: impl Into<String>, next: &str) -> Problem {
@@ -103,6 +106,7 @@ pub(super) fn problem(severity: Severity, kind: Kind, cause: impl Into<String>, 
         next: next.to_owned(),
         commands: Vec::new(),
         chooses_a_log: false,
+        is_explained: false,
     }
 }
 

@@ -37,6 +37,7 @@ pub(super) fn find(survey: &Survey, arguments: &str) -> Vec<Problem> {
         }
     }
     super::empty::explain(survey, &mut problems);
+    super::forming::explain(survey, &mut problems);
     super::full::explain(survey, &mut problems);
     super::unknown::withhold_steps(&mut problems);
     problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));

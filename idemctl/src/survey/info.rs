@@ -66,6 +66,11 @@ impl Info {
         (is_heard || (is_witness && self.is_working())).then_some(self.primary()?.to_string())
     }
 
+    /// Whether this cluster node does not belong to a cluster yet.
+    pub(crate) fn is_forming(&self) -> bool {
+        self.cluster_state.as_deref() == Some("forming")
+    }
+
     /// The `cluster-nodes` of a node that is forming.
     pub(crate) fn listed_nodes(&self) -> impl Iterator<Item = &str> {
         self.cluster_listed_nodes.iter().flatten().map(String::as_str)

@@ -1,11 +1,14 @@
 //! `status` and the nodes name the way on when directories are empty, and never advise emptying the wrong one.
 
+use std::process::Command;
+
 use idem_harness::cluster::Cluster;
 use idem_harness::nodes::{Node, options};
+use idem_harness::process::Daemon;
 use idem_harness::wait::{TIMEOUT, wait_until};
 use idem_harness::walctl;
 
-use crate::support::idemctl;
+use crate::support::{IDEMCTL, idemctl};
 
 #[track_caller]
 fn wait_for_advice(asked: &Node, advice: &str) -> String {
@@ -46,6 +49,30 @@ fn nodes_without_any_data_get_three_ways() {
         text.contains("mount") && text.contains("walctl restore"),
         "{text}"
     );
+}
+
+#[test]
+fn a_wait_for_a_new_cluster_advises_no_restore() {
+    let mut cluster = Cluster::of(Cluster::nodes(&options().option("auto-init", "no")));
+    assert_eq!(walctl::run("init", &cluster[0].data, &[]).code, 0);
+    cluster[1].start();
+    cluster[1].wait_for("cluster_state", "forming");
+    let status =
+        Daemon::start(Command::new(IDEMCTL).args(["status", &cluster[1].address.to_string(), "--wait"]));
+    status.logged("waiting: no-primary");
+    cluster[2].start();
+    // The node with the log comes last, so until then, every running node is empty.
+    let text = wait_for_advice(&cluster[2], &format!("Start {}, and keep", cluster[0].address));
+    cluster[0].start();
+    assert_eq!(
+        status.wait_exit(TIMEOUT).and_then(|status| status.code()),
+        Some(0)
+    );
+    for text in [text, status.stderr()] {
+        assert!(!text.contains("walctl") && !text.contains("restore.md"), "{text}");
+    }
+    // On a busy machine, a state can last long enough to get a line of its own.
+    assert!(status.stderr().lines().count() <= 4, "{}", status.stderr());
 }
 
 #[test]

@@ -8,7 +8,8 @@ pub(super) fn cases() -> Vec<(String, Status)> {
     let on_primary = |fields: &str| status(CLUSTER, &[&format!("{PRIMARY} {fields}"), "", ""]);
     let forming = "cluster_state:forming cluster_epoch:0";
     let electing = "cluster_state:electing";
-    let empty = &format!("{forming} cluster_version:0 master_repl_offset:0 cluster_auto_init:0");
+    let empty =
+        &format!("{forming} cluster_version:0 master_repl_offset:0 cluster_auto_init:0 cluster_node_id:new");
     let abandoned = |left_ms: u64| {
         on_primary(&format!(
             "idem_abandoned_records:50 idem_abandoned_nearest_deadline_ms:{}",
@@ -101,6 +102,7 @@ pub(super) fn cases() -> Vec<(String, Status)> {
             status(CLUSTER, &[WITHOUT_C, "", "cluster_name:orders"]),
         ),
         ("forming", status(CLUSTER, &[forming, forming])),
+        ("forming-without-one", status(CLUSTER, &[DOWN, empty, empty])),
         ("empty-all", status(CLUSTER, &[empty, empty, empty])),
         ("empty-two", status(CLUSTER, &[empty, empty, electing])),
         (

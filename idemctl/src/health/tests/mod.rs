@@ -4,6 +4,7 @@ mod cases;
 mod nodes;
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use idem_cluster::role::ClusterState;
 use idem_harness::docs::check_table;
@@ -12,6 +13,7 @@ use idem_protocol::horizon::HorizonCause;
 use self::cases::cases;
 use self::nodes::{CLUSTER, DELETED, DOWN, PRIMARY, REPLICA, SERVER, WITHOUT_C, status};
 use super::{Kind, Problem, Severity};
+use crate::cmd::status_progress::Progress;
 
 fn check_golden(name: &str, actual: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name);
@@ -186,6 +188,48 @@ fn a_new_shard_beside_a_restored_one_gets_no_advice_to_clear_the_horizon() {
         all.absorb(shard(restored_ms, "restore"));
         assert!(!all.to_string().contains("--clear"));
     }
+}
+
+const EMPTY: &str =
+    "cluster_state:forming cluster_epoch:0 cluster_version:0 master_repl_offset:0 cluster_auto_init:0";
+
+#[test]
+fn a_cluster_whose_nodes_start_or_enter_one_by_one_gets_no_advice_to_restore() {
+    let founder = "cluster_state:electing cluster_epoch:1";
+    for nodes in [
+        [DOWN, DOWN, EMPTY],
+        [DOWN, EMPTY, EMPTY],
+        ["loading:1", EMPTY, EMPTY],
+        [founder, EMPTY, EMPTY],
+    ] {
+        let text = status(CLUSTER, &nodes).to_string();
+        assert!(!text.contains("walctl") && !text.contains("restore.md"), "{text}");
+    }
+}
+
+#[test]
+fn a_wait_gives_advice_only_for_a_problem_that_lasts_or_needs_an_operator() {
+    let (start, mut progress) = (Instant::now(), Progress::default());
+    let mut at = |seconds, nodes: [&str; 3]| {
+        let reasons = progress.reasons(
+            &status(CLUSTER, &nodes).problems,
+            start + Duration::from_secs(seconds),
+        );
+        Vec::from_iter(reasons.into_iter().map(|(_, text)| text)).join("\n")
+    };
+    let cause =
+        "no-primary: The running nodes belong to no cluster yet, and wait for all nodes in cluster-nodes.";
+    assert_eq!(at(0, [DOWN, DOWN, EMPTY]), cause);
+    assert_eq!(at(9, [DOWN, EMPTY, EMPTY]), "");
+    assert_eq!(
+        at(10, [DOWN, EMPTY, EMPTY]),
+        format!(
+            "{cause} Start a:1, and keep every directory. Once all nodes run, status says whether their data is missing."
+        )
+    );
+    assert!(at(11, [EMPTY; 3]).contains("Waiting does not end this. If their data still exists"));
+    assert_eq!(at(12, [PRIMARY, "", "cluster_state:syncing"]), "");
+    assert!(at(22, [PRIMARY, "", "cluster_state:syncing"]).starts_with("syncing on c:1"));
 }
 
 /// Each state and health of a cluster node is a problem, and the manual has its cause and next step.
