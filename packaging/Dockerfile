@@ -1,4 +1,5 @@
 # From the repository's root: docker build -f packaging/Dockerfile -t idemd .
+# For a new deployment: docker run --rm --volume idemd-data:/data --entrypoint /usr/bin/walctl idemd init /data
 
 FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends musl-tools

@@ -191,6 +191,7 @@ static_binaries() {
     tar -xf "$static" -C "$image" --strip-components=1
     install -d -o 65532 "$image/data"
     echo "127.0.0.1 primary.test" >"$image/etc/hosts"
+    "${run[@]}" /walctl init /data/a
     "${run[@]}" /idemd --dir /data/a --port 7001 &
     "${run[@]}" /idemd --dir /data/b --port 7002 --replicaof primary.test:7001 &
     wait_until on 1 redis-cli -e -p 7001 SET greeting hello

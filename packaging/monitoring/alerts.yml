@@ -71,7 +71,7 @@ groups:
             idemctl horizon 10.0.0.1:6379
             ```
 
-            * With `new_deployment`, the server has started on an empty directory. If it should not be new, stop it and check its volume.
+            * With `new_deployment`, the server has started on a new log. If it should not be new, stop it and check its volume.
               Otherwise, `idemctl horizon 10.0.0.1:6379 --clear` lets the orders run, but is safe only if
               [no older order has run anywhere](docs/guides/late-retries.md#older-orders-on-a-new-server), not even in your code from before
               idemd. If some may have run, leave the horizon, and ask the provider about each order.

@@ -127,7 +127,7 @@ fn a_port_in_use_changes_nothing() {
     let port = taken.local_addr().unwrap().port().to_string();
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("data");
-    let ended = run(&["--dir", &text(&dir), "--port", &port]);
+    let ended = run(&["--dir", &text(&dir), "--port", &port, "--auto-init", "yes"]);
     ended.check(1, &["cannot listen on 127.0.0.1:", &port]);
     assert!(!dir.exists());
 }
@@ -206,7 +206,7 @@ fn invalid_options_are_refused() {
 }
 
 #[test]
-fn each_new_log_has_a_warning_whether_or_not_its_directory_exists() {
+fn with_auto_init_each_new_log_has_a_warning_whether_or_not_its_directory_exists() {
     let parent = tempfile::tempdir().unwrap();
     std::fs::create_dir(parent.path().join("unmounted")).unwrap();
     for name in ["unmounted", "mistyped", "mistyped-parent/data"] {

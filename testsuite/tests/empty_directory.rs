@@ -1,4 +1,4 @@
-//! With `auto-init` off, an empty directory copies a log or waits for one, and only `walctl init` begins one.
+//! By default, an empty directory copies a log or waits for one, and only `walctl init` begins one.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -7,16 +7,18 @@ use std::process::Command;
 
 use idem_testsuite::cluster::{Cluster, WITNESS};
 use idem_testsuite::nodes::{Node, options};
-use idem_testsuite::process::{IdemdOptions, Strace, binaries, program};
+use idem_testsuite::process::{Daemon, IdemdOptions, Strace, binaries, program};
 use idem_testsuite::shards::{Shard, Shards};
+use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use idem_testsuite::{files, walctl};
 
 const CHARGE: &str = "IDEM order BEGIN f first 600000; IDEM order COMPLETE f first receipt";
 const RETRY: &str = "IDEM order BEGIN f second 600000";
 
+/// The server's default, which the harness overrides for other tests.
 fn guarded() -> IdemdOptions {
-    options().option("auto-init", "no")
+    options().without("auto-init")
 }
 
 /// Returns the cluster id.
@@ -99,6 +101,34 @@ fn a_server_does_not_start_without_its_volume() {
     mount(&node, &volume);
     node.start();
     assert!(node.ask(RETRY).contains("receipt"));
+}
+
+#[test]
+fn a_wrong_path_is_refused_with_a_command_that_a_shell_can_run() {
+    for flags in [&[][..], &["--dir", "ada's data/$HOME"]] {
+        let home = TestDir::new("elsewhere", 1);
+        let mut idemd = Command::new(binaries::idemd());
+        idemd
+            .args(["--port", "0", "--wal-segment-bytes", "1mb"])
+            .args(flags)
+            .current_dir(home.path());
+        let refused = Daemon::start(&mut idemd);
+        assert_eq!(refused.wait_exit(TIMEOUT).and_then(|exit| exit.code()), Some(3));
+        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 0);
+        refused.logged("idemd --dev");
+
+        // The command works in any directory.
+        let advice = refused.logged("only for a new deployment");
+        let (_, arguments) = advice.split_once("walctl ").unwrap();
+        let mut shell = Command::new("sh");
+        shell
+            .arg("-c")
+            .arg(format!("\"$0\" {arguments}"))
+            .arg(binaries::walctl());
+        let other = TestDir::new("operator", 1);
+        assert_eq!(program::run(shell.current_dir(other.path()), b"").code, Some(0));
+        assert!(Daemon::start(&mut idemd).ready_line().contains("role=primary"));
+    }
 }
 
 #[test]

@@ -44,7 +44,7 @@ export class Server {
 
   /** Without `realTimeouts`, the server suspects no other node, so a busy machine cannot move a primary. */
   async start(options = [], { realTimeouts = false } = {}) {
-    const args = ["--dir", this.#dir, "--bind", this.host, "--port", this.port, "--wal-segment-bytes", "1mb", ...options];
+    const args = ["--dir", this.#dir, "--auto-init=yes", "--bind", this.host, "--port", this.port, "--wal-segment-bytes", "1mb", ...options];
     if (!realTimeouts) args.push("--member-timeout-ms", "50000", "--failover-timeout-ms", "60000", "--member-lag-ms", "0");
     if (process.env.IDEM_TEST_CONFIG && !args.includes("--config")) args.push("--config", process.env.IDEM_TEST_CONFIG);
     const child = (this.process = spawn(process.env.IDEMD, args, { stdio: ["ignore", "pipe", "pipe"] }));

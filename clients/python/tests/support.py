@@ -75,7 +75,7 @@ class Server:
             "127.0.0.1", self.port, protocol=2, socket_timeout=PATIENCE, retry=Retry(NoBackoff(), 0), **login
         )
         self._command = [os.environ["IDEMD"], "--dir", directory, "--port", str(self.port), *options]
-        self._command += ["--wal-segment-bytes", "8mb", "--log-level", "error"]
+        self._command += ["--auto-init", "yes", "--wal-segment-bytes", "8mb", "--log-level", "error"]
         if not real_timeouts:
             self._command += ["--member-timeout-ms", "50000", "--failover-timeout-ms", "60000", "--member-lag-ms", "0"]
         if (config := os.environ.get("IDEM_TEST_CONFIG")) and "--config" not in options:

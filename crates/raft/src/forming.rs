@@ -19,7 +19,7 @@ use crate::peers::Contacts;
 use crate::state::{Incarnation, State, VOTERS_MAX, voter};
 
 const NO_DATA: &str = "\
-forming the cluster: no node has data, and auto-init is off. If the data exists, stop the nodes and mount their volumes. \
+forming the cluster: no node has data. If the data exists, stop the nodes and mount their volumes. \
 If it is lost, stop one data node, and run `walctl restore BACKUP --into DIR` there. Only for a new deployment, run \
 `walctl init DIR` instead. See restore.md";
 

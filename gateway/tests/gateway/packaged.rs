@@ -73,7 +73,6 @@ fn failed_requests_at_the_limit_do_not_stop_a_worker() {
     let store = Node::primary(
         options()
             .option("config", format!("{PACKAGING}/examples/single.toml"))
-            .option("auto-init", "yes")
             .option("metrics-port", "0")
             .option("maxmemory", "48mb"),
     );

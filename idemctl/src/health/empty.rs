@@ -66,7 +66,7 @@ fn without_any_data() -> Problem {
         "{MOUNT} If it is lost, stop one data node, and run `walctl restore BACKUP --into DIR` there. \
          Only for a new deployment, run `walctl init DIR` instead. See restore.md."
     );
-    let cause = "These nodes have empty directories, and auto-init is off, so they form no cluster.";
+    let cause = "These nodes have empty directories, so they form no cluster.";
     problem(Critical, Kind::Empty, cause, &next)
 }
 

@@ -42,7 +42,7 @@ fn every_node_leads_to_the_survivor_of_two_lost_disks() {
 
 #[test]
 fn nodes_without_any_data_get_three_ways() {
-    let mut cluster = Cluster::of(Cluster::nodes(&options().option("auto-init", "no")));
+    let mut cluster = Cluster::of(Cluster::nodes(&options().without("auto-init")));
     cluster.nodes.iter_mut().for_each(Node::start);
     let text = wait_for_advice(&cluster[1], "walctl init");
     assert!(

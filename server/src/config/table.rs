@@ -62,13 +62,13 @@ options! {
     }
 
     group "Storage" {
-        /// Data directory; created if missing, and locked while the server runs
+        /// Data directory, which `walctl init` prepares; locked while the server runs
         "dir" "DIR", default "./idem-data", IMMUTABLE
             => dir: PathBuf as Path(not_empty);
 
-        /// Let an empty directory begin a new log. With no, it only joins a cluster or follows a primary, so a volume that is
-        /// not mounted cannot pass for a new deployment; `walctl init` then begins the first log, or prepares a replica
-        "auto-init" "YES|NO", default "yes", IMMUTABLE
+        /// For tests: let an empty directory begin a new log without `walctl init`. A wrong path or a volume that is not
+        /// mounted then lets every operation run again
+        "auto-init" "YES|NO", default "no", IMMUTABLE
             => auto_init: bool as Switch;
 
         /// Size of new log segments, including the header (1mb to 4gb)

@@ -118,7 +118,7 @@ const EXPECTED_NAMES: [&str; 8] = [
 
 /// Warns that the server starts an empty log.
 ///
-/// The cause can be a mistyped path or an unmounted volume. The server still starts, because a first start looks the same.
+/// The cause can be a mistyped path or an unmounted volume. The server still starts, because `auto-init` is on.
 pub(super) fn warn_empty_log(dir: &Path) {
     let names = std::fs::read_dir(dir).into_iter().flatten().filter_map(|entry| {
         let name = entry.ok()?.file_name().to_string_lossy().into_owned();

@@ -63,6 +63,7 @@ impl DevServer {
     pub(super) fn defaults(&self) -> Options {
         Options {
             dir: self.temporary_dir.join("data"),
+            auto_init: true,
             // Many laptops run Redis on 6379.
             port: Some(7379),
             // The largest result fits one segment.

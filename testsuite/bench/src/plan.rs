@@ -39,7 +39,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn full(idemd: &Path, root: &Path, seconds: u32) -> Plan {
-        let idemd = IdemdOptions::unmodified(idemd);
+        let idemd = IdemdOptions::unmodified(idemd).option("auto-init", "yes");
         Plan {
             is_quick: false,
             small_idemd: idemd.clone().spilling().option("wal-segment-bytes", "1mb"),

@@ -13,6 +13,12 @@ serve() {
     wait_until prints PONG redis-cli -p "$1" PING
 }
 
+# serve_new PORT DIR FLAG…: begins a new deployment in DIR, and starts its server.
+serve_new() {
+    walctl init "$2"
+    serve "$1" --dir "${@:2}"
+}
+
 # stopped DIR: waits until no server has the lock of that directory.
 stopped() { flock --shared "$1" true; }
 
@@ -59,7 +65,6 @@ back_up() {
 configure_node() {
     cat >"node$1.toml" <<END
 dir = "node$1"
-auto-init = false
 bind = "10.0.0.$1"
 protected-mode = false
 cluster-name = "payments"

@@ -3,7 +3,7 @@
 
 # The orders 1001 and 1002 are Ada's. The deploy has stored those from 1101 on.
 a_bad_deploy_stores_results() {
-    serve 6379 --dir /var/lib/idemd
+    serve_new 6379 /var/lib/idemd
     mkdir bin
     cat >bin/my-receipt <<'END'
 #!/bin/sh

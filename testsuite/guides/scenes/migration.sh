@@ -1,7 +1,7 @@
 # The scenes of docs/guides/migration.md. test_migration.py runs the page's workers.
 # shellcheck shell=bash
 
-idemd_runs() { serve 7379 --dir /var/lib/idemd; }
+idemd_runs() { serve_new 7379 /var/lib/idemd; }
 
 # Order 1001 is charged, and the worker of order 1002 has died.
 new_workers_have_charged() {

@@ -12,7 +12,7 @@ dies() {
 }
 
 four_workers_die() {
-    serve 6379 --dir /var/lib/idemd
+    serve_new 6379 /var/lib/idemd
     redis-cli HORIZON CLEAR
     for n in 1 2 3 4; do dies "payments:charge:100$n" "$(owner "web-$n:4711")" 1200000; done
     wait_until prints "4 abandoned" idemctl status 127.0.0.1:6379
@@ -47,7 +47,7 @@ the_provider_fails() {
 a_backup_is_restored() {
     redis-cli SHUTDOWN
     wait
-    FAKETIME_DONT_FAKE_MONOTONIC=1 faketime -f -31m idemd --dir lost 2>lost.log &
+    FAKETIME_DONT_FAKE_MONOTONIC=1 faketime -f -31m idemd --dir lost --auto-init yes 2>lost.log &
     wait_until prints PONG redis-cli PING
     redis-cli HORIZON CLEAR
     redis-cli IDEM payments:charge:1003 BEGIN sha256:9f86d081 7c4a1003 $WEEK
@@ -91,7 +91,7 @@ new_pair() {
     stop_servers KILL
     rm -rf a b a.old
     for server in a:7379 b:7380 c:7381; do
-        printf '%s\n' "dir = '${server%:*}'" "port = ${server#*:}" 'auto-init = false' "sync-replicas = ${REPLICAS:-1}" >"${server%:*}.toml"
+        printf '%s\n' "dir = '${server%:*}'" "port = ${server#*:}" "sync-replicas = ${REPLICAS:-1}" >"${server%:*}.toml"
     done
     walctl init a
     walctl init b --replicaof 127.0.0.1:7379
@@ -165,8 +165,8 @@ the_primary_of_two_replicas_dies() {
 shard_is_restored() {
     local lost
     stop_servers KILL
-    serve 7001 --dir living-shard --shard yes
-    serve 6379 --dir lost-shard --shard yes
+    serve_new 7001 living-shard --shard yes
+    serve_new 6379 lost-shard --shard yes
     lost=$!
     idemctl shards create 127.0.0.1:7001 127.0.0.1:6379
     back_up
@@ -236,7 +236,7 @@ the_cluster_has_lost_no_order() {
 
 # configure_server N OPTION…: writes nodeN.toml for a server on 10.0.0.N that belongs to no cluster.
 configure_server() {
-    printf '%s\n' "dir = 'node$1'" 'auto-init = false' "bind = '10.0.0.$1'" 'protected-mode = false' "${@:2}" >"node$1.toml"
+    printf '%s\n' "dir = 'node$1'" "bind = '10.0.0.$1'" 'protected-mode = false' "${@:2}" >"node$1.toml"
 }
 
 # start_empty N FLAG…: runs `walctl init` with these flags, and starts the server on 10.0.0.N.

@@ -4,7 +4,7 @@ idemd() { FAKETIME_DONT_FAKE_MONOTONIC=1 TZ=UTC faketime -f "@$now" "$(type -P i
 
 the_weekend_passes() {
     now="2027-01-29 17:00:00"
-    serve 6379 --dir /var/lib/idemd
+    serve 6379 --dir /var/lib/idemd --auto-init yes
     redis-cli IDEM order:1001 BEGIN sha256:9f86d081 7c4a8d09 604800000
     redis-cli SHUTDOWN
     wait

@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 
 script_deletes_orders() {
-    serve 6379 --dir /var/lib/idemd
+    serve_new 6379 /var/lib/idemd
     ln -s 6379.log idemd.log
     pay_orders 1001 1100
     stands_for 2027-01-04T04:26:00Z "$(date -u +%FT%TZ -d '1 second ago')"
@@ -16,7 +16,7 @@ all_orders_replay() { orders_replay 1001 1100; }
 a_backup_is_restored() {
     stop_servers
     rm -r /var/lib/idemd
-    serve 6379 --dir /var/lib/idemd.old
+    serve_new 6379 /var/lib/idemd.old
     pay_orders 1001 1100
     back_up
     pay_orders 1101 1102
@@ -28,7 +28,7 @@ a_backup_is_restored() {
 database_is_flushed() {
     stop_servers
     rm -r /var/lib/idemd /var/lib/idemd.old /var/backups/idemd
-    serve 6379 --dir /var/lib/idemd
+    serve_new 6379 /var/lib/idemd
     pay_orders 1001 1100
     redis-cli FLUSHALL
     pay_orders 1101 1102

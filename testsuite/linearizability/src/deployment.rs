@@ -15,9 +15,10 @@ pub(crate) const DATA_FOLDER: &str = "data";
 
 pub(crate) const SHARDS: usize = 2;
 
-/// These flags tell a node its place. Any other flag would change a default.
-const ALLOWED_FLAGS: [&str; 7] = [
+/// These flags tell a node its place, and let it begin a log. Any other flag would change how it serves.
+const ALLOWED_FLAGS: [&str; 8] = [
     "--announce",
+    "--auto-init",
     "--shard",
     "--cluster-nodes",
     "--config",
@@ -36,7 +37,9 @@ pub(crate) struct Deployment {
 
 impl Deployment {
     pub(crate) fn start(out: &Path) -> Deployment {
-        let options = IdemdOptions::unmodified(binaries::idemd()).option("shard", "yes");
+        let options = IdemdOptions::unmodified(binaries::idemd())
+            .option("shard", "yes")
+            .option("auto-init", "yes");
         let data = out.join(DATA_FOLDER);
         fs::create_dir(&data).expect("the output directory is writable");
         let new_shard = |_| {

@@ -49,7 +49,7 @@ fn only_the_first_node_of_a_new_cluster_restores_and_only_on_the_date() {
     assert_eq!(walctl::run("fetch", old.address.to_string(), &fetch).code, 0);
 
     let ports = [(); 3].map(|()| reserve_port());
-    let mut nodes = Cluster::nodes(&options().option("auto-init", "no"));
+    let mut nodes = Cluster::nodes(&options().without("auto-init"));
     for (node, (_, address)) in nodes.iter_mut().zip(&ports) {
         node.options = node
             .options
@@ -131,7 +131,7 @@ pub(super) fn bootstrap_alone(
 
 #[test]
 fn a_first_log_begins_only_on_the_date_and_only_in_an_empty_directory() {
-    let mut node = Node::new("first", options().option("auto-init", "no"));
+    let mut node = Node::new("first", options().without("auto-init"));
     let dir = node.data.clone();
     let begin = |days_ago| bootstrap_alone(Command::new(binaries::walctl()), "new", &dir, days_ago);
     assert!(begin(1).stderr.contains("the UTC date is"));

@@ -11,8 +11,7 @@
 //! 4. every other node says that it has neither data nor a cluster.
 //!
 //! A silent node may have a cluster, so the command waits for it. That costs nothing, because a new cluster needs all nodes.
-//! In all other cases, the command succeeds without a change. The server must run with `auto-init` off, so that it then
-//! joins its cluster or waits, and never begins an empty log.
+//! In all other cases, the command succeeds without a change. The server then joins its cluster or waits.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
@@ -38,8 +37,7 @@ use crate::terminal::output::{Output, note};
 const HELP: &str = "\
 The Helm chart runs this command before each start of each node. It restores a backup or begins a first log, but only on the first \
 node, in an empty directory, on the given UTC date, and once all other nodes report on /readyz that they have neither data nor a \
-cluster. Otherwise it exits with 0, and changes nothing. It finishes an interrupted restore on any date. Start the servers with \
---auto-init no.
+cluster. Otherwise it exits with 0, and changes nothing. It finishes an interrupted restore on any date.
 
 Example:
   walctl bootstrap s3://idemd-copies/payments --into /data --date 2026-01-31 \\

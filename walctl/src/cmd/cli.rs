@@ -98,7 +98,7 @@ pub(crate) enum Command {
     Repair(cmd::repair::Args),
     /// Remove the replaced and truncated parts of the log that a stopped server has saved.
     Prune(cmd::prune::Args),
-    /// Begin the log of a new deployment, for a server whose auto-init is off.
+    /// Begin the log of a new deployment, or prepare a replica.
     Init(cmd::init::Args),
     /// Compare the records of two directories.
     Diff(cmd::diff::Args),

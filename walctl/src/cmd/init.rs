@@ -1,4 +1,4 @@
-//! `walctl init`: begins the log of a new deployment or prepares a replica, for servers whose `auto-init` is off.
+//! `walctl init`: begins the log of a new deployment, or prepares a replica.
 
 use std::path::PathBuf;
 
@@ -17,7 +17,7 @@ use crate::write::destination::{Destination, open_params};
 use crate::write::output_guard;
 
 const HELP: &str = "\
-A server whose auto-init is off never begins a log, because its empty directory may be a volume that is not mounted. \
+A server does not begin a log by itself, because its empty directory may be a volume that is not mounted. \
 This command gives an empty directory its role. Run as root, it gives the files to the owner of DIR.
 
 Without --replicaof, the command declares that the deployment is new. Never use that to replace lost data that a replica or a backup \

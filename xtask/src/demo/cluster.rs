@@ -11,6 +11,7 @@ use super::client::{TIMEOUT, address, bulks, expect};
 use super::output::{say, title};
 use super::payment;
 use super::server::{self, connect};
+use super::walctl::Walctl;
 use crate::failure::Failure;
 
 const DAY_MS: &str = "86400000";
@@ -18,11 +19,18 @@ const RECEIPT: &str = r#"{"charge":"ch_77","paid":true}"#;
 const FOUND_RECEIPT: &str = r#"{"charge":"ch_78","paid":true}"#;
 
 struct Cluster<'a> {
+    walctl: Walctl<'a>,
     idemctl: &'a Path,
     root: &'a Path,
 }
 
-pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> Result<(), Failure> {
+pub(super) fn show(
+    idemd: &Path,
+    walctl: &Path,
+    idemctl: &Path,
+    worker: &Path,
+    root: &Path,
+) -> Result<(), Failure> {
     // Small segments save disk space. Long timeouts keep a busy machine from causing a second failover.
     let options = server::options(idemd)
         .option("wal-segment-bytes", "4mb")
@@ -35,13 +43,26 @@ pub(super) fn show(idemd: &Path, idemctl: &Path, worker: &Path, root: &Path) -> 
         node.data = format!("node-{}", node.address.port()).into();
         node.options = node.options.clone().option("cluster-nodes", &entries);
     }
-    let shown = scenes(&Cluster { idemctl, root }, &mut nodes, &entries, worker);
+    let walctl = Walctl { binary: walctl, root };
+    let shown = scenes(
+        &Cluster {
+            walctl,
+            idemctl,
+            root,
+        },
+        &mut nodes,
+        &entries,
+        worker,
+    );
     shown.and(server::save_logs(&nodes))
 }
 
 /// `entries` is the value of `cluster-nodes`.
 fn scenes(cluster: &Cluster<'_>, nodes: &mut [Node; 3], entries: &str, worker: &Path) -> Result<(), Failure> {
     title("5. Three nodes fail over by themselves, and lose no acknowledged write")?;
+    cluster
+        .walctl
+        .show(&format!("init {}", nodes[0].data.display()), 0)?;
     nodes.iter_mut().try_for_each(server::start)?;
     let any = nodes.each_ref().map(|node| node.address.to_string()).join(",");
     say(&format!(

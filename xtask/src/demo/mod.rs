@@ -35,7 +35,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         directory.path().display()
     ))?;
     match pair::show(&idemd, &walctl, directory.path())
-        .and_then(|()| cluster::show(&idemd, &idemctl, &worker, directory.path()))
+        .and_then(|()| cluster::show(&idemd, &walctl, &idemctl, &worker, directory.path()))
     {
         Ok(()) => {
             let seconds = begun.elapsed().as_secs_f64();

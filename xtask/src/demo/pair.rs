@@ -38,6 +38,7 @@ pub(super) fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failu
 
 fn scenes(pair: &Pair<'_>, [primary, replica]: &mut [Node; 2]) -> Result<(), Failure> {
     title("1. A primary and a replica run one operation once")?;
+    pair.walctl.show("init primary", 0)?;
     start(primary, 0, None)?;
     start(replica, 0, Some(primary.address))?;
     wait_for_replica(primary)?;

@@ -17,9 +17,11 @@ pub(super) struct Walctl<'a> {
 impl Walctl<'_> {
     /// Prints the command and its output, and returns that output. Fails unless the command exits with `code`.
     pub(super) fn show(&self, arguments: &str, code: i32) -> Result<String, Failure> {
+        // walctl's notes on stderr must follow the command.
+        say(&format!("$ walctl {arguments}"))?;
         let output = self.run(arguments)?;
         let text = String::from_utf8_lossy(&output.stdout).trim_end().to_owned();
-        say(&format!("$ walctl {arguments}\n{text}"))?;
+        say(&text)?;
         if output.status.code() == Some(code) {
             return Ok(text);
         }

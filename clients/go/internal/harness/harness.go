@@ -150,7 +150,7 @@ func Node(t *testing.T, args ...string) *Process {
 	if file := os.Getenv("IDEM_TEST_CONFIG"); file != "" && !slices.Contains(args, "--config") {
 		args = append([]string{"--config=" + file}, args...)
 	}
-	return Spawn(t, address, "idemd", append([]string{"--dir", dir, "--bind", Host, "--port", Port(address), "--wal-segment-bytes", "1mb"}, args...)...)
+	return Spawn(t, address, "idemd", append([]string{"--dir", dir, "--auto-init", "yes", "--bind", Host, "--port", Port(address), "--wal-segment-bytes", "1mb"}, args...)...)
 }
 
 // Port returns the port of an address.

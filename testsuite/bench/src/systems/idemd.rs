@@ -24,9 +24,10 @@ use crate::usage;
 /// The default hold of our libraries' executors. They shorten it to the retention.
 const HOLD: Duration = Duration::from_secs(60);
 
-/// These flags tell a node its place. Any other flag would change a default.
-const ALLOWED_FLAGS: [&str; 7] = [
+/// These flags tell a node its place, and let it begin a log. Any other flag would change how it serves.
+const ALLOWED_FLAGS: [&str; 8] = [
     "--announce",
+    "--auto-init",
     "--cluster-nodes",
     "--dir",
     "--peer-port",

@@ -62,6 +62,8 @@ impl IdemdOptions {
         let mut options = IdemdOptions::unmodified(binary)
             .timeouts(Timeouts::PATIENT)
             .with_default("scrub-interval-seconds", "0")
+            // This saves each test a `walctl init`. `without("auto-init")` gives the server's default.
+            .with_default("auto-init", "yes")
             // `Node::settle` needs DEBUG.
             .with_default("enable-debug-command", "yes");
         if !crate::env::is_long() {

@@ -18,7 +18,7 @@ pub const WRITE_FAILED: &str = "the log cannot be written";
 ///
 /// A limit would fail those writes too. The server would then refuse commands with MISCONF, and never write its log.
 pub fn wait_for_spares(dir: &Path) {
-    // The server keeps two spares as long as its segments, and one of at least this size for completions.
+    // The server keeps two equal spares, and one of at least this size for completions. Its segment can be shorter, as after `walctl init`.
     const COMPLETION_SPARE_BYTES: u64 = 5 << 20;
     let length = |path: &Path| path.metadata().map_or(0, |metadata| metadata.len());
     wait_until("the server has its spare segments", || {
@@ -26,8 +26,11 @@ pub fn wait_for_spares(dir: &Path) {
         let entries = fs::read_dir(dir.join("wal")).expect("the log exists").flatten();
         let spares = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("spare-"));
         let lengths = Vec::from_iter(spares.map(|entry| length(&entry.path())));
-        let regular = lengths.iter().filter(|bytes| Some(**bytes) == segment_bytes);
-        regular.count() >= 2 && lengths.iter().any(|bytes| *bytes >= COMPLETION_SPARE_BYTES)
+        let has_twin = |bytes: &u64| lengths.iter().filter(|other| *other == bytes).count() >= 2;
+        let has_regular = lengths
+            .iter()
+            .any(|bytes| Some(*bytes) >= segment_bytes && has_twin(bytes));
+        has_regular && lengths.iter().any(|bytes| *bytes >= COMPLETION_SPARE_BYTES)
     });
 }
 

@@ -102,7 +102,7 @@ pub(super) fn print_summary(
 
 fn meaning(report: &LogReport) -> &'static str {
     match report.row {
-        Row::New => "the directory has no log; the server would start an empty one",
+        Row::New => "the directory has no log",
         Row::IntactAfterShutdown => "the log is complete and was shut down cleanly",
         Row::IntactWithoutShutdown if report.live => "the log is valid up to the newest synced mark",
         Row::IntactWithoutShutdown => "the log is valid",

@@ -184,7 +184,7 @@ public final class Idemd implements AutoCloseable {
             Collections.addAll(command, "--bind", HOST, "--port", "" + port, "--wal-segment-bytes", "1mb");
             // The node suspects no other node, so a busy machine cannot move a primary. A kill still causes a failover.
             Collections.addAll(command, "--member-timeout-ms=50000", "--failover-timeout-ms=60000");
-            command.add("--member-lag-ms=0");
+            Collections.addAll(command, "--member-lag-ms=0", "--auto-init=yes");
             command.addAll(options);
             if (System.getenv("IDEM_TEST_CONFIG") != null && !options.contains("--config")) {
                 Collections.addAll(command, "--config", System.getenv("IDEM_TEST_CONFIG"));
