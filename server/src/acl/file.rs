@@ -1,4 +1,6 @@
 //! The users file, in Redis's format: one line `user NAME RULE…` per user. A line that begins with `#` is a comment.
+//!
+//! Unlike in Redis, the user `default` is off unless the file has a line for it.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -12,7 +14,7 @@ use rustix::fs::{Access, access};
 use tempfile::NamedTempFile;
 
 use super::user::User;
-use super::users::{Users, check_exposure};
+use super::users::Users;
 use crate::config::Options;
 
 /// Reads all users, and warns about unprotected ones. The error names the file and its first invalid line.
@@ -42,10 +44,10 @@ pub(crate) fn load_changed(watch: &Watch, current: &Users, options: &Options) ->
     }
     let text = str::from_utf8(watch.bytes()).map_err(|error| format!("{file}: {error}"))?;
     let users = parse_text(path, text, options)?;
-    // A file that is cut before the line of `default` gives that user all rights without a password.
+    // A file that is cut inside the line of `default` can lack its password, or the rules that restrict it.
     if openness(&users) > openness(current) {
         return Err(format!(
-            "{file}: the file would open the user `default` to clients without a password; add `user default off`, or confirm it with ACL LOAD"
+            "{file}: the file would open the user `default` to clients without a password; confirm that with ACL LOAD"
         ));
     }
     warn_if_unprotected(&users);
@@ -60,7 +62,7 @@ fn openness(users: &Users) -> Option<bool> {
 
 fn parse_text(path: &Path, text: &str, options: &Options) -> Result<Users, String> {
     let file = path.display();
-    let mut users = Users::default();
+    let mut users = Users::closed();
     let mut names = BTreeSet::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim_ascii)) {
         if line.is_empty() || line.starts_with('#') {
@@ -73,17 +75,18 @@ fn parse_text(path: &Path, text: &str, options: &Options) -> Result<Users, Strin
         }
         users.insert(user, options).map_err(located)?;
     }
-    // As in Redis, a file that does not mention `default` leaves it open.
-    if let Some(user) = users.automatic() {
-        check_exposure(&user, options).map_err(|error| format!("{file}: {error}"))?;
-    }
     Ok(users)
 }
 
 fn warn_if_unprotected(users: &Users) {
     if users.iter().any(|user| user.is_unprotected_default()) {
         tracing::warn!(
-            "users-file: clients need no password to act as the user `default`; `user default off` prevents that"
+            "users-file: clients need no password to act as the user `default`; remove its line to prevent that"
+        );
+    }
+    if !users.iter().any(|user| user.is_enabled()) {
+        tracing::warn!(
+            "users-file: no user is on, so no client can log in; add a line such as `user NAME on >PASSWORD …`"
         );
     }
     let exposed = users.iter().filter(|user| user.has_placeholder_password());

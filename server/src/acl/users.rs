@@ -9,23 +9,26 @@ use crate::config::Options;
 
 const USERS_MAX: usize = 4096;
 
-/// The users by name. Initially, `default` may do everything without a password.
+/// The users by name. The default value has only `default`, which may do everything without a password.
 #[derive(Clone, Debug)]
 pub struct Users(BTreeMap<String, Rc<User>>);
 
 impl Default for Users {
     fn default() -> Users {
-        Users(
-            [(
-                DEFAULT_USER.to_owned(),
-                Rc::new(User::with_everything(DEFAULT_USER, true)),
-            )]
-            .into(),
-        )
+        Users::only(User::with_everything(DEFAULT_USER, true))
     }
 }
 
 impl Users {
+    /// The users of an empty file: `default` is off, and has no permission.
+    pub(super) fn closed() -> Users {
+        Users::only(User::with_everything(DEFAULT_USER, false))
+    }
+
+    fn only(user: User) -> Users {
+        Users([(user.name().to_owned(), Rc::new(user))].into())
+    }
+
     /// Looks up a user.
     pub fn get(&self, name: &[u8]) -> Option<&Rc<User>> {
         self.0.get(std::str::from_utf8(name).ok()?)
@@ -99,7 +102,7 @@ impl Users {
 }
 
 /// Rejects a user that would open the server to other machines.
-pub(super) fn check_exposure(user: &User, options: &Options) -> Result<(), &'static str> {
+fn check_exposure(user: &User, options: &Options) -> Result<(), &'static str> {
     if user.is_unprotected_default() && options.needs_password() {
         return Err(
             "The user 'default' would need no password, and other machines can reach this server (bind). Switch it off \

@@ -214,7 +214,7 @@ options! {
     }
 
     group "Access" {
-        /// Users, passwords and permissions, in the format of Redis's ACL file. Include the line: user default off
+        /// Users, passwords and permissions, in the format of Redis's ACL file. The user default is off unless the file names it
         "users-file" "FILE", default "", IMMUTABLE
             => users_file: Option<PathBuf> as Or("", Path(not_empty));
 

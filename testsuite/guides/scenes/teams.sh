@@ -7,9 +7,9 @@ begin() { printf 'IDEM mail:%s BEGIN sha256:9f86d081 7c4a8d09 86400000 HOLD 1 KE
 provider_fails() {
     # `idemctl pending` lists the oldest operation first.
     for mail in 17 18; do
-        begin $mail | redis-cli -p 7379
+        begin $mail | redis-cli -p 7379 --user operator
         sleep 0.01
     done
-    begin {19..1016} | redis-cli -p 7379 --pipe
+    begin {19..1016} | redis-cli -p 7379 --user operator --pipe
     sleep 0.01
 }

@@ -21,7 +21,7 @@ const REPLICA_FIELDS: [&str; 3] = ["loading:1", "role:slave", "slave_priority:0"
 fn node_with_login() -> Node {
     let mut node = Node::new("loading", options());
     let users = node.dir.path().join("users.acl");
-    fs::write(&users, "user default off\nuser app on >secret ~* &* +@all\n").unwrap();
+    fs::write(&users, "user app on >secret ~* &* +@all\n").unwrap();
     node.options = node
         .options
         .clone()

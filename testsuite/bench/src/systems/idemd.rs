@@ -84,7 +84,7 @@ impl IdemdDeployment {
         let identity = variant.identity(files.path());
         if let Some(identity) = &identity {
             let users = files.path().join("users.acl");
-            let rules = format!("user default off\nuser {}\n", resp::user_rule());
+            let rules = format!("user {}\n", resp::user_rule());
             std::fs::write(&users, rules).expect("the directory is writable");
             options = options
                 .identity(identity)

@@ -6,7 +6,36 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::wait::wait_until;
 
-use super::support::{USERS, ask, check, log_in, prepare, start, users_file};
+use super::support::{USERS, ask, assert_closed, check, log_in, prepare, start, users_file};
+
+#[test]
+fn the_default_user_is_off_unless_the_file_names_it() {
+    const STRANGER: &str = "GET k; FLUSHALL; IDEMREPL 1; AUTH default x";
+    const REFUSED: &str = "-NOAUTH; -NOAUTH; -NOAUTH; -WRONGPASS";
+    const OPEN: &str = "user default on nopass ~* &* +@all\n";
+    for users in ["", "# no user yet\n", "user app on >CHANGE-app +idem ~*\n"] {
+        check(&mut start(users).client(), STRANGER, REFUSED);
+
+        // A reload closes the user again, and its connections.
+        let node = start(OPEN);
+        let (mut earlier, mut loader) = (node.client(), node.client());
+        check(&mut earlier, "SET k v", "OK");
+        fs::write(users_file(&node), users).unwrap();
+        // The server's own reload can come first, and close this connection too.
+        let _ = loader.call(&[b"ACL", b"LOAD"]);
+        assert_closed(&mut earlier);
+        check(&mut node.client(), STRANGER, REFUSED);
+    }
+
+    let node = start(&format!("{OPEN}{USERS}"));
+    let mut earlier = node.client();
+    check(&mut earlier, "PING", "PONG");
+    fs::write(users_file(&node), USERS).unwrap();
+    node.wait_for_log("reloaded the users");
+    assert_closed(&mut earlier);
+    check(&mut log_in(&node, "admin"), "ACL SAVE; ACL LOAD", "OK; OK");
+    check(&mut node.client(), STRANGER, REFUSED);
+}
 
 #[test]
 fn save_replaces_the_file_and_a_start_reads_the_same_users() {
@@ -52,7 +81,6 @@ fn a_bad_file_stops_a_start_and_changes_no_user() {
         ("user b (+get ~*)", "Selectors are not supported"),
         ("user default on nopass +ping", "--protected-mode no"),
         ("user default on >hunter2 >", "--protected-mode no"),
-        ("", "--protected-mode no"),
         (
             "user ada on >CHANGE-ada",
             "users.acl:2: The user has a placeholder",
@@ -150,7 +178,7 @@ fn a_start_and_a_load_warn_about_unprotected_users() {
     assert!(!node.server().stderr().contains("need no password"));
     fs::write(
         users_file(&node),
-        "user admin on >secret +@all\nuser b on >CHANGE-b",
+        "user default on nopass\nuser admin on >secret +@all\nuser b on >CHANGE-b",
     )
     .unwrap();
     check(&mut log_in(&node, "admin"), "ACL LOAD", "OK");

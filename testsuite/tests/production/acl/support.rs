@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use idem_testsuite::nodes::{Node, options, receive, send};
 use idem_testsuite::process::{Client, ClientError};
 
-pub(super) const USERS: &str = "user default off\nuser admin on >CHANGE-admin ~* &* +@all\n\
+pub(super) const USERS: &str = "user admin on >CHANGE-admin ~* &* +@all\n\
                                 user app on >CHANGE-app +idem ~payments:*\n";
 
 pub(super) fn users_file(node: &Node) -> PathBuf {

@@ -13,7 +13,7 @@ use idem_testsuite::wait::wait_until;
 use super::probe::{Probe, options, with_certificate};
 
 const FAILED: &str = "idem_reload_failed";
-const USERS: &str = "user admin on >admin ~* +@all\nuser default off\n";
+const USERS: &str = "user admin on >admin ~* +@all\n";
 
 /// Replaces the file as the kubelet does: the path stays, and a link to a directory changes. Returns the path.
 fn mount(dir: &Path, contents: &str) -> PathBuf {
@@ -100,7 +100,7 @@ fn a_password_rotates_and_a_cut_users_file_grants_nothing() {
     for (contents, reason) in [
         (String::new(), "is empty"),
         (
-            USERS.replace("user default off\n", ""),
+            format!("{USERS}user default on nopass +ping\n"),
             "would open the user `default`",
         ),
         (format!("{USERS}user app on >new +@all"), "half-written"),

@@ -46,8 +46,7 @@ class RedisStoreTest extends Fixture {
     private static String[] site(Path directory, String address) throws Exception {
         ProgramTest.run(directory, Idemd.REPOSITORY + "/testsuite/clients/make-site", "" + directory, address);
         Path users = directory.resolve("users.acl");
-        String others = Files.readString(users).replaceAll("(?m)^user default .*\n", "");
-        Files.writeString(users, others + "user default on nopass ~* &* +@all\n");
+        Files.writeString(users, Files.readString(users) + "user default on nopass ~* &* +@all\n");
         return new String[] {"--config", directory + "/idemd.toml", "--tls-cert-file", directory + "/node.crt"};
     }
 
