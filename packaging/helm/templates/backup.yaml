@@ -47,7 +47,7 @@ spec:
             - {{ include "idemd.nodes" (list $ $shard 6379) }}
             - --into=/backup/current
             - --renew-after={{ $.Values.backup.renewAfter }}
-            - --metrics-port=9379
+            - "--metrics-port=[::]:9379"
             {{- with get $.Values.backup.newLog (toString $shard) }}
             - --new-log={{ . }}
             {{- end }}

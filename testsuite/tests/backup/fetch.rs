@@ -66,7 +66,7 @@ impl Fetch {
         let log = self.log();
         let port = log
             .lines()
-            .find_map(|line| line.split_once("serving metrics on 0.0.0.0:"));
+            .find_map(|line| line.split_once("serving metrics on 127.0.0.1:"));
         let address = SocketAddr::from(([127, 0, 0, 1], port.unwrap().1.parse().unwrap()));
         let mut connection = Connection::open(address).unwrap();
         connection.write("GET /metrics HTTP/1.0\r\n\r\n").unwrap();

@@ -10,6 +10,7 @@ mod renewal;
 mod status;
 mod uploads;
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -90,9 +91,9 @@ pub(crate) struct Args {
     new_log: Option<LogName>,
     #[command(flatten)]
     upload: UploadArgs,
-    /// Serve /metrics, /healthz and /readyz on this port of all addresses, of IPv4 and IPv6.
-    #[arg(long, value_name = "PORT")]
-    metrics_port: Option<u16>,
+    /// Serve /metrics, /healthz and /readyz on this port of 127.0.0.1, or of the given address. `[::]` means all addresses of IPv4 and IPv6.
+    #[arg(long, value_name = "[IP:]PORT", value_parser = parse::listen_address)]
+    metrics_port: Option<SocketAddr>,
     #[command(flatten, next_help_heading = CONNECTION)]
     connect: ConnectArgs,
 }
@@ -126,8 +127,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     {
         uploads = Some(Uploads::begin(&args.upload, uploader, &path));
     }
-    if let Some(port) = args.metrics_port {
-        Status { login, uploads }.serve(port)?;
+    if let Some(address) = args.metrics_port {
+        Status { login, uploads }.serve(address)?;
     }
     let mut nodes = args.nodes(&dialer);
     let end = loop {

@@ -33,14 +33,13 @@ pub(super) struct Status {
 
 impl Status {
     /// Serves on a thread until the process exits.
-    pub(super) fn serve(self, port: u16) -> Result<()> {
+    pub(super) fn serve(self, address: SocketAddr) -> Result<()> {
         let start = || {
             let runtime = Builder::new_current_thread().enable_all().build()?;
-            let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
-            let address = listener.local_addr()?;
+            let bound = listen(address)?;
+            let address = SocketAddr::new(address.ip(), bound[0].local_addr()?.port());
             let mut listeners = Vec::new();
-            // A machine without IPv6 still gets its probes.
-            for listener in [listener].into_iter().chain(listen_on_ipv6(address.port())) {
+            for listener in bound {
                 listener.set_nonblocking(true)?;
                 listeners.push(runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?);
             }
@@ -53,8 +52,21 @@ impl Status {
                 runtime.block_on(tasks);
             })
         };
-        start().map(drop).context(format_args!("--metrics-port {port}"))
+        start()
+            .map(drop)
+            .context(format_args!("--metrics-port {address}"))
     }
+}
+
+/// Returns at least one listener. All have the same port.
+fn listen(address: SocketAddr) -> io::Result<Vec<TcpListener>> {
+    if address.ip() != Ipv6Addr::UNSPECIFIED {
+        return Ok(vec![TcpListener::bind(address)?]);
+    }
+    // With a socket for each family, a machine without IPv6 still gets its probes.
+    let ipv4 = TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port()))?;
+    let ipv6 = listen_on_ipv6(ipv4.local_addr()?.port());
+    Ok(Vec::from_iter([ipv4].into_iter().chain(ipv6)))
 }
 
 fn listen_on_ipv6(port: u16) -> io::Result<TcpListener> {
