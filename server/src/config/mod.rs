@@ -60,6 +60,7 @@ pub(crate) fn is_error_of_flags(error: &ConfigError, flags: &Flags) -> bool {
 
 fn apply_and_check(flags: &Flags, options: &mut Options) -> Result<(), ConfigError> {
     flags.apply(options)?;
+    validate_tls::close_port_zero(options);
     check(options)?;
     validate::check_start(options)
 }

@@ -56,7 +56,7 @@ options! {
         "bind" "ADDRESS", default "127.0.0.1", IMMUTABLE
             => bind: IpAddr as Text(ip_address);
 
-        /// Plaintext TCP port, or off; 0 picks a free port and prints it in the ready line
+        /// Plaintext TCP port, or off. Beside tls-port, 0 also means off; otherwise it picks a free port, and prints it in the ready line
         "port" "PORT", default "6379", IMMUTABLE
             => port: Option<u16> as Or("off", Number(0, u16::MAX));
     }

@@ -5,8 +5,12 @@ use idem_transport::{ClientAuth, TlsFiles};
 use super::Options;
 use super::error::ConfigError;
 
-const PORT_ZERO: &str =
-    "port 0 opens a plaintext port with a random number, unlike in Redis; set port to off to close it";
+/// Gives `port 0` beside a TLS port the meaning that it has in Redis: no plaintext port.
+pub(super) fn close_port_zero(options: &mut Options) {
+    if options.tls_port.is_some() && options.port == Some(0) {
+        options.port = None;
+    }
+}
 
 pub(super) fn check(options: &Options) -> Result<(), ConfigError> {
     let files = &options.tls_files;
@@ -14,14 +18,12 @@ pub(super) fn check(options: &Options) -> Result<(), ConfigError> {
     let verifies_clients = (listens || options.tls_metrics) && options.tls_auth_clients != ClientAuth::Off;
     let problem = if options.port.is_none() && !listens {
         "port and tls-port are both off; set one of them"
-    } else if listens && options.port == options.tls_port && options.port != Some(0) {
+    } else if listens && options.port == options.tls_port {
         "port and tls-port are equal; change one of them, or set port to off"
     } else if options.metrics_port.is_some_and(|port| port != 0)
         && [options.port, options.tls_port].contains(&options.metrics_port)
     {
         "metrics-port is also a port for clients; choose another one"
-    } else if means_port_off(options) && !options.bind.is_loopback() {
-        PORT_ZERO
     } else if listens && (files.cert.is_none() || files.key.is_none()) {
         "tls-port needs tls-cert-file and tls-key-file; set both, or set tls-port to off"
     } else if options.tls_metrics && options.metrics_port.is_none() {
@@ -41,15 +43,8 @@ pub(super) fn check(options: &Options) -> Result<(), ConfigError> {
 }
 
 pub(super) fn warning(options: &Options) -> Option<&'static str> {
-    if !options.uses_tls() && options.tls_files != TlsFiles::default() {
-        return Some(
-            "the tls-*-file options have no effect without tls-port or tls-replication: nothing is encrypted",
-        );
-    }
-    means_port_off(options).then_some(PORT_ZERO)
-}
-
-/// Whether the ports are written as for a Redis server without a plaintext port.
-fn means_port_off(options: &Options) -> bool {
-    options.port == Some(0) && options.tls_port.is_some_and(|port| port != 0)
+    let has_unused_files = !options.uses_tls() && options.tls_files != TlsFiles::default();
+    has_unused_files.then_some(
+        "the tls-*-file options have no effect without tls-port or tls-replication: nothing is encrypted",
+    )
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use idem_server::config::{self, Flags};
-use idem_testsuite::nodes::Node;
+use idem_testsuite::nodes::{Node, reserve_port, text};
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::wait::wait_until;
 
@@ -20,8 +20,8 @@ fn contradictory_or_exposed_options_are_refused() {
         ("TLS --tls-auth-clients no", "valid []"),
         ("CA", "nothing is encrypted"),
         ("TLS CA --port 7", "are equal"),
-        ("TLS CA --port 0", "valid [\"port 0 opens a plaintext port"),
-        ("TLS CA --port 0 --bind :: --protected-mode no", "refused: port 0"),
+        ("TLS CA --port 0", "valid []"),
+        ("TLS CA --port 0 --bind ::", "valid []"),
         ("TLS CA --bind ::", "refused: bind"),
         (
             "TLS CA --bind :: --port off --tls-auth-clients optional",
@@ -70,6 +70,20 @@ fn port_off_leaves_only_tls_and_a_missing_key_stops_the_start() {
     node.stop();
     fs::remove_file(&setup.server.key).unwrap();
     check_refused(&setup, 2, "server.key: No such file");
+}
+
+#[test]
+fn port_zero_beside_a_tls_port_opens_no_plaintext_port() {
+    let setup = Setup::new();
+    let (_reserved, fixed) = reserve_port();
+    for tls_port in [0, fixed.port()] {
+        let mut node = Node::new("zero", setup.options().option("tls-port", tls_port.to_string()));
+        node.options = node.options.clone().port(0);
+        node.start();
+        // The ready line prefers a plaintext address.
+        assert_eq!(node.server().address(), tls_address(&node));
+        assert_eq!(text(&setup.connect(&node).ask("CONFIG GET port")), "[port off]");
+    }
 }
 
 #[test]
