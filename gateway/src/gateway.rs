@@ -1,6 +1,7 @@
 //! Decides whether a request is covered or passes through.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Request};
@@ -22,6 +23,9 @@ use crate::tls::Certificates;
 use crate::upstream::Upstream;
 use crate::watched::Upload;
 
+/// Any stranger can send a request without a key, and that must not crowd other warnings out of the log.
+const MISSING_KEY_WARNING_EVERY: Duration = Duration::from_secs(60);
+
 pub(crate) struct Gateway {
     pub(crate) covered: Covered,
     passthrough: Passthrough,
@@ -29,6 +33,7 @@ pub(crate) struct Gateway {
     upstream: Arc<Upstream>,
     key_header: HeaderName,
     require_key: bool,
+    missing_key_logged_at: Mutex<Option<Instant>>,
     skipped: SkippedPaths,
     cors_origins: Vec<HeaderValue>,
 }
@@ -48,6 +53,7 @@ impl Gateway {
             upstream,
             key_header: options.key_header.clone(),
             require_key: options.require_key,
+            missing_key_logged_at: Mutex::default(),
             skipped: SkippedPaths::new(&options.skip),
             cors_origins: options.cors_origins.clone(),
         })
@@ -85,6 +91,10 @@ impl Gateway {
         let body = Upload::upload(body, parts.version);
         let request = Request::from_parts(parts, body);
         if is_covered {
+            // A login gets the auth-url's 401 before the layer looks for its key, so the warning cannot wait for that.
+            if !request.headers().contains_key(&self.key_header) {
+                self.warn_of_missing_key();
+            }
             let permit = self.permits.covered(&peer.permits)?;
             let _waiting = peer.permits.awaits_response.try_acquire();
             // Without the box, every request would carry this larger future.
@@ -93,6 +103,21 @@ impl Gateway {
         } else {
             let permit = self.permits.passing(&peer.permits)?;
             self.passthrough.forward(request, websocket, permit).await
+        }
+    }
+
+    fn warn_of_missing_key(&self) {
+        let mut logged_at = self
+            .missing_key_logged_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if logged_at.is_none_or(|at| at.elapsed() >= MISSING_KEY_WARNING_EVERY) {
+            *logged_at = Some(Instant::now());
+            tracing::warn!(
+                "refusing a request without the header {}; if its route needs no key, such as a login, name its path with --skip. \
+                 This line appears at most once a minute",
+                self.key_header
+            );
         }
     }
 

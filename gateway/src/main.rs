@@ -1,7 +1,7 @@
 //! `idem-gateway`: a reverse proxy that gives any backend the contract of the `idem-http` layer.
 //!
 //! ```text
-//! listener ─▶ gateway ─┬─ no key, another method, or skipped ─▶ passthrough ──────────────────▶ upstream
+//! listener ─▶ gateway ─┬─ another method, or a skipped path ──▶ passthrough ──────────────────▶ upstream
 //!             (headers) └─ covered ─▶ caller ─▶ idem-http layer ─▶ covered::forward, at most once ─▶ upstream
 //!                                    (auth-url)      │   └─ abandoned ─▶ resolver (resolve-url)
 //!                                                  idemd

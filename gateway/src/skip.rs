@@ -1,4 +1,4 @@
-//! `--skip`: the paths that pass through even with a key.
+//! `--skip`: the paths that pass through, with or without a key.
 //!
 //! The backend may resolve `/webhooks/../payments` to a path that is not skipped. The gateway does not guess how, and
 //! skips only paths that every backend reads alike.

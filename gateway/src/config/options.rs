@@ -94,11 +94,11 @@ pub(crate) struct Options {
     /// The tenant: host, header=NAME of the auth-url's answer, or fixed=TEXT. With host, a retry under another host name runs again
     #[arg(long, help_heading = KEYS, value_name = "SOURCE", value_parser = values::scope)]
     pub(crate) scope: Scope,
-    /// Reply 400 to a POST, PUT, PATCH or DELETE without a key
-    #[arg(long, help_heading = KEYS, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
+    /// Reply 400 to a POST, PUT, PATCH or DELETE without a key. With no, such a request passes through, and its retry runs again
+    #[arg(long, help_heading = KEYS, value_name = "yes|no", default_value = "yes", action = ArgAction::Set, num_args = 0..=1,
           default_missing_value = "yes", value_parser = values::switch)]
     pub(crate) require_key: bool,
-    /// Pass requests for these paths through, with or without a key. `*` matches any text. A path with dot segments or encoded separators is never skipped. May be repeated
+    /// Pass requests for these paths through, with or without a key, such as a login. `*` matches any text. A path with dot segments or encoded separators is never skipped. May be repeated
     #[arg(long, help_heading = KEYS, value_name = "PATTERN", value_parser = values::pattern)]
     pub(crate) skip: Vec<String>,
     /// The request header that has the key

@@ -49,7 +49,7 @@ fn check(name: &str) {
         second: Gateway::start(
             &store,
             address,
-            &format!("{flags} --wait-ms 60000 --require-key --profile ietf"),
+            &format!("{flags} --wait-ms 60000 --require-key no --profile ietf"),
         ),
         store,
         backend,
@@ -125,7 +125,7 @@ fn invalid_requests_do_not_run(site: &Site) {
             .call(&invalid)
             .assert_problem(400, "missing-or-invalid");
     }
-    site.second
+    site.gateway
         .call(&keyless)
         .assert_problem(400, "missing-or-invalid");
     site.gateway
@@ -135,8 +135,13 @@ fn invalid_requests_do_not_run(site: &Site) {
         .call(&Message::post("/payments", "k", &"x".repeat(65_537)))
         .assert_problem(413, "over the limit");
     assert_eq!(site.backend.runs("invalid"), 0);
-    for uncovered in [&keyless, &keyless, &request("k").method("GET")] {
-        assert_eq!(site.gateway.call(uncovered).status(), 201);
+    let get = request("k").method("GET");
+    for (gateway, uncovered) in [
+        (&site.second, &keyless),
+        (&site.second, &keyless),
+        (&site.gateway, &get),
+    ] {
+        assert_eq!(gateway.call(uncovered).status(), 201);
     }
     assert_eq!(site.backend.runs("invalid"), 3);
 }
@@ -266,7 +271,7 @@ fn only_covered_requests_need_the_store(mut site: Site) {
             .contains(&format!("cannot connect to {}", site.store.address))
     );
     let upload = Message::post("/payments", "", "upload").without("idempotency-key");
-    assert_eq!(site.gateway.call(&upload).status(), 201);
+    assert_eq!(site.second.call(&upload).status(), 201);
     site.store.start();
     assert_eq!(
         (site.gateway.call(&request).status(), site.backend.runs("outage")),

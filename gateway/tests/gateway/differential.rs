@@ -232,7 +232,7 @@ fn compare(name: &str, proxy: Option<Kind>, default_seed: u64) {
         Gateway::start(
             &store,
             upstream,
-            &format!("--principal {source} {}", tls_flags(&site)),
+            &format!("--require-key no --principal {source} {}", tls_flags(&site)),
         )
     });
     for index in 0..quick_or_long(40, 200) {

@@ -9,7 +9,7 @@ use idem_harness::http::Message;
 #[test]
 fn an_ambiguous_request_gets_a_status_and_reaches_no_backend() {
     let (backend, store) = (Scripted::start(), store());
-    let gateway = Gateway::start(&store, backend.address, "");
+    let gateway = Gateway::start(&store, backend.address, "--require-key no");
     for head in [
         Message::post("/", "k", ""),
         Message::post("/", "k", "").without("idempotency-key"),
@@ -147,11 +147,7 @@ fn the_backend_sees_only_end_to_end_headers_and_the_gateways_operation() {
 #[test]
 fn only_a_plain_spelling_of_a_skipped_path_avoids_the_layer() {
     let (backend, store) = (Scripted::start(), store());
-    let gateway = Gateway::start(
-        &store,
-        backend.address,
-        "--require-key yes --skip /hooks/* --skip /upload",
-    );
+    let gateway = Gateway::start(&store, backend.address, "--skip /hooks/* --skip /upload");
     let keyless = |target| Message::post(target, "k", "").without("idempotency-key");
     for skipped in [
         keyless("/hooks/a?b=/../"),
@@ -188,7 +184,9 @@ fn slow_clients_lose_their_connections_and_begin_nothing() {
     let gateway = Gateway::start(
         &store,
         backend.address,
-        &format!("--client-timeout-ms {SHORT_TIMEOUT_MS} --response-timeout-ms {SHORT_TIMEOUT_MS}"),
+        &format!(
+            "--require-key no --client-timeout-ms {SHORT_TIMEOUT_MS} --response-timeout-ms {SHORT_TIMEOUT_MS}"
+        ),
     );
     let open = |bytes: &str| {
         let mut client = gateway.connect();

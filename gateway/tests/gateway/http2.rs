@@ -26,6 +26,7 @@ pub(crate) async fn connect(
     (client.ready().await.unwrap(), tokio::spawn(connection))
 }
 
+/// Passes through a gateway with `--require-key no`.
 pub(crate) fn uncovered() -> Request<()> {
     Request::post("http://shop.example/").body(()).unwrap()
 }
@@ -58,7 +59,7 @@ async fn half_read_bodies_are_limited_and_block_no_other_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_a_finished_upload_ends_at_the_backend() {
     let (backend, store) = (Scripted::start(), store());
-    let gateway = Gateway::start(&store, backend.address, "");
+    let gateway = Gateway::start(&store, backend.address, "--require-key no");
     for round in 0..30 {
         let (mut client, _) = connect(&gateway, 65_535).await;
         let (_response, mut body) = client.send_request(uncovered(), false).unwrap();
@@ -81,7 +82,7 @@ async fn a_client_that_opens_no_window_loses_its_connection() {
     let gateway = Gateway::start(
         &store,
         backend.address,
-        &format!("--client-timeout-ms {SHORT_TIMEOUT_MS}"),
+        &format!("--require-key no --client-timeout-ms {SHORT_TIMEOUT_MS}"),
     );
     let endless = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n";
     let mut open = Vec::new();
@@ -116,7 +117,7 @@ async fn a_stalled_response_does_not_end_the_other_requests_of_its_connection() 
     let gateway = Gateway::start(
         &store,
         backend.address,
-        &format!("--client-timeout-ms {SHORT_TIMEOUT_MS}"),
+        &format!("--require-key no --client-timeout-ms {SHORT_TIMEOUT_MS}"),
     );
     let (mut client, connection) = connect(&gateway, 0).await;
     let mut send = || {

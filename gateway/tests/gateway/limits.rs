@@ -42,7 +42,7 @@ async fn endless_uploads_over_http2_leave_descriptors_for_a_customer() {
     let gateway = Gateway::with_open_files(
         655,
         &format!(
-            "--store redis://{} --upstream http://{backend} --principal auth-url=http://{backend}/whoami --max-connections 100",
+            "--store redis://{} --upstream http://{backend} --principal auth-url=http://{backend}/whoami --require-key no --max-connections 100",
             store.address
         ),
     );
@@ -145,7 +145,7 @@ async fn a_stalled_upload_ends_before_during_and_after_its_response() {
     let gateway = Gateway::start(
         &store,
         backend.address,
-        &format!("--response-timeout-ms {SHORT_TIMEOUT_MS}"),
+        &format!("--require-key no --response-timeout-ms {SHORT_TIMEOUT_MS}"),
     );
     let (client, _) = connect(&gateway, 65_535).await;
     let answer = |bytes: &str| {

@@ -163,11 +163,31 @@ fn a_token_or_a_cookie_cannot_name_the_principal_or_the_scope() {
 }
 
 #[test]
+fn by_default_a_request_without_a_key_is_refused_and_the_log_names_skip() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "");
+    let keyless = || Message::post("/pay", "", "").without("idempotency-key");
+    assert_eq!(gateway.call(&keyless().without("authorization")).status(), 401);
+    gateway.process.logged("--skip");
+    for method in ["POST", "PUT", "PATCH", "DELETE"] {
+        for request in [keyless(), keyless().set("x-idempotency-key", "k")] {
+            gateway
+                .call(&request.method(method))
+                .assert_problem(400, "missing-or-invalid");
+        }
+    }
+    // This is the first request that the backend gets.
+    let (seen, _) = backend.exchange(&gateway, &keyless().method("GET"), &response(200, "", ""));
+    assert!(seen.head().starts_with("GET /pay"), "{seen:?}");
+    assert!(!gateway.log().contains("/pay"));
+}
+
+#[test]
 fn flags_override_the_example_file() {
     let (backend, store) = (Scripted::start(), store());
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/examples/gateway.toml");
     let file = tempfile::NamedTempFile::new().unwrap();
-    let added = "skip = [\"/a\", \"/b\"]\nrequire-key = true\nrelease-status = []\n";
+    let added = "skip = [\"/a\", \"/b\"]\nrelease-status = []\n";
     std::fs::write(file.path(), std::fs::read_to_string(example).unwrap() + added).unwrap();
     let gateway = Gateway::start(
         &store,

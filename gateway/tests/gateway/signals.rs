@@ -35,7 +35,7 @@ fn sigterm_waits_for_no_idle_connection() {
         &[answered.as_bytes(), b"POST / HT"].concat(),
     ];
     for (flags, openings) in [
-        ("--require-key".to_owned(), &plain[..]),
+        (String::new(), &plain[..]),
         (tls_flags(&site), &[b"", b"\x16\x03\x01"]),
     ] {
         let gateway = Gateway::start(&store, backend.address, &flags);
@@ -58,7 +58,7 @@ fn sigterm_waits_for_no_idle_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn sigterm_and_sighup_let_a_slow_http2_client_finish() {
     let (backend, store) = (Scripted::start(), store());
-    let gateway = Gateway::start(&store, backend.address, "");
+    let gateway = Gateway::start(&store, backend.address, "--require-key no");
     let (mut client, _) = crate::http2::connect(&gateway, 2).await;
     let (running, _) = client.send_request(crate::http2::uncovered(), true).unwrap();
     backend.answer(&response(200, "", "paid"));
@@ -78,13 +78,9 @@ async fn sigterm_and_sighup_let_a_slow_http2_client_finish() {
 fn sighup_reloads_the_listeners_certificate_and_the_backends_ca() {
     require::program("curl");
     let (backend, store, site) = (Scripted::start(), store(), Site::create());
-    let server = Gateway::start(
-        &store,
-        backend.address,
-        &format!("--require-key {}", tls_flags(&site)),
-    );
+    let server = Gateway::start(&store, backend.address, &tls_flags(&site));
     let client = Gateway::with_flags(&format!(
-        "--store redis://{} --upstream https://{} --upstream-ca-cert-file {} --upstream-idle-ms 0",
+        "--store redis://{} --upstream https://{} --upstream-ca-cert-file {} --require-key no --upstream-idle-ms 0",
         store.address,
         server.address,
         site.identity.ca.display()

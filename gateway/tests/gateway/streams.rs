@@ -29,7 +29,7 @@ fn transfer(gateway: &Gateway, bytes: u64, from: &mut Connection, to: &mut Conne
 #[ignore = "slow"]
 fn an_upload_of_one_gib_and_a_download_take_flat_memory() {
     let (backend, store) = (Scripted::start(), store());
-    let gateway = Gateway::start(&store, backend.address, "");
+    let gateway = Gateway::start(&store, backend.address, "--require-key no");
     let (mut client, head) = (
         gateway.connect(),
         Message::post("/", "", "").without("idempotency-key").head(),
@@ -89,7 +89,7 @@ fn each_event_arrives_before_the_next_one_is_sent() {
 #[test]
 fn a_chunked_body_passes_with_any_method() {
     let (backend, store) = (Scripted::start(), store());
-    let gateway = Gateway::start(&store, backend.address, "");
+    let gateway = Gateway::start(&store, backend.address, "--require-key no");
     for method in ["GET", "POST"] {
         let (mut client, head) = (
             gateway.connect(),
@@ -164,7 +164,7 @@ fn a_websocket_carries_bytes_both_ways() {
 #[test]
 fn no_other_upgrade_opens_a_tunnel() {
     let (backend, store) = (Scripted::start(), store());
-    let gateway = Gateway::start(&store, backend.address, "");
+    let gateway = Gateway::start(&store, backend.address, "--require-key no");
     for request in [
         upgrade("h2c"),
         upgrade("websocket, h2c"),

@@ -30,10 +30,10 @@ pub(super) const TRANSFERS: &str = "/transfers";
 
 /// The routes, and the gateway's flags for each.
 const ROUTES: [(&str, &str); 4] = [
-    (PAYMENTS, "--require-key yes"),
-    (ORDERS, "--require-key yes --repeatable"),
-    (TIPS, ""),
-    (TRANSFERS, "--require-key yes --hold-ms 3000"),
+    (PAYMENTS, ""),
+    (ORDERS, "--repeatable"),
+    (TIPS, "--require-key no"),
+    (TRANSFERS, "--hold-ms 3000"),
 ];
 
 /// An application under test. Only the cases use its members.
