@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use crate::support::{Client, TIMEOUT, connect, encode, options, start, wait};
 use idem_harness::nodes::Node;
 use idem_harness::process::Probe;
+use idem_harness::wait::wait_until;
 use rustix::process::Signal;
 
 #[test]
@@ -19,9 +20,12 @@ fn a_client_beyond_maxclients_is_rejected() {
     first.check("PING", "+PONG\r\n");
     second.check("PING", "+PONG\r\n");
     let mut third = connect(&server);
+    third.send(b"PING\r\n");
     assert_eq!(third.rest(), b"-ERR max number of clients reached\r\n");
     assert_eq!(first.info("rejected_connections"), "1");
-    assert_eq!(first.info("connected_clients"), "2");
+    wait_until("the third client is gone", || {
+        first.info("connected_clients") == "2"
+    });
     second.check("QUIT", "+OK\r\n");
     assert_eq!(second.rest(), b"");
     // The client cannot see when the server frees the connection slot, so it retries.

@@ -204,9 +204,14 @@ impl User {
         self.may_run(CommandId::Acl, Some("list"))
     }
 
-    /// Whether the user may connect above `maxclients`, because it could raise that limit. Applications share `default`.
+    /// Whether the user is on, and could raise `maxclients`.
+    pub(crate) fn may_configure(&self) -> bool {
+        self.is_enabled && self.may_run(CommandId::Config, Some("set"))
+    }
+
+    /// Whether the user may stay connected above `maxclients`. Applications share `default`.
     pub(crate) fn is_operator(&self) -> bool {
-        self.is_enabled && self.name != DEFAULT_USER && self.may_run(CommandId::Config, Some("set"))
+        self.name != DEFAULT_USER && self.may_configure()
     }
 
     /// Whether the user is on, and has `+idemrepl`.

@@ -46,9 +46,9 @@ pub enum DropReason {
     PrimaryLost,
     /// The client keeps getting `MOVED` or `READONLY`.
     Redirected,
-    /// The client did not log in within ten seconds.
+    /// The client did not log in within ten seconds, or has been a guest for that long.
     NoLogin,
-    /// The client had not logged in when a new connection arrived at `maxclients`.
+    /// The client had not logged in, or was a guest, when a new connection arrived at `maxclients`.
     Displaced,
     /// The client's user was deleted, was switched off, or lost a subscribed channel.
     Revoked,
@@ -77,8 +77,8 @@ impl fmt::Display for DropReason {
             DropReason::Redirected => {
                 "it got only MOVED or READONLY for 3 seconds; its next connection may reach the right node"
             }
-            DropReason::NoLogin => "no login within 10 seconds",
-            DropReason::Displaced => "maxclients is reached, and this client had not logged in",
+            DropReason::NoLogin => "no login within 10 seconds, or 10 seconds above maxclients",
+            DropReason::Displaced => "maxclients is reached, and this client had not logged in, or was above that limit",
             DropReason::Revoked => "the client's user was deleted, was switched off, or lost a subscribed channel",
             DropReason::Killed => "killed by CLIENT KILL",
             DropReason::Stopping => "the last replies were not read before the shutdown deadline",

@@ -1,4 +1,7 @@
-//! The user of a connection, and the connections that have no user yet.
+//! The user of a connection, and the connections that cannot stay as they are.
+//!
+//! A login is *pending* while the client has no user, or is a *guest*: a client above `maxclients` that has no operator's seat.
+//! A pending client has [`LOGIN_TIMEOUT`], and makes room for new connections, so no number of them locks the others out.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -19,7 +22,7 @@ pub(crate) const LOGIN_LIMITS: Limits = Limits {
     inline_bytes: 16 << 10,
 };
 
-/// A client that must log in is dropped after this time.
+/// A client whose login is pending is dropped after this time.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// At `maxclients`, a client has this long to log in before a new connection displaces it.
@@ -28,7 +31,7 @@ const GRACE: Duration = Duration::from_secs(1);
 /// With this many pending logins, the oldest gets no [`GRACE`]. A fast flood could otherwise hold every permit.
 const FLOOD_COUNT: usize = 32;
 
-/// The operators that may stay above `maxclients`. The other reserved permits remain free for refusals.
+/// The operators that may stay above `maxclients`. The other reserved permits remain for guests.
 const RESERVED_LOGINS_MAX: usize = SMALL_POOL_MAX / 2;
 
 /// The user of one client. Initially there is no user, and the client can only log in.
@@ -37,9 +40,9 @@ pub struct Login {
     user: RefCell<Option<Rc<User>>>,
     /// Cached, because every command reads it.
     is_unrestricted: Cell<bool>,
-    /// Set while the client must log in.
+    /// Set while the client must log in, or is a guest.
     pending_since: Cell<Option<Instant>>,
-    /// The client has arrived above `maxclients`, so it must log in as an operator.
+    /// The client has arrived above `maxclients`.
     is_reserved: Cell<bool>,
 }
 
@@ -66,8 +69,17 @@ impl Login {
         self.is_reserved.get()
     }
 
-    pub(crate) fn is_pending(&self) -> bool {
+    fn is_pending(&self) -> bool {
         self.pending_since.get().is_some()
+    }
+
+    pub(crate) fn is_guest(&self) -> bool {
+        self.is_reserved() && self.is_pending()
+    }
+
+    /// Whether the client must log in before any other command.
+    pub(crate) fn is_required(&self) -> bool {
+        self.is_pending() && self.user.borrow().is_none()
     }
 
     pub(crate) fn is_overdue(&self, now: Instant) -> bool {
@@ -77,7 +89,7 @@ impl Login {
     }
 }
 
-/// The clients that must still log in, oldest first, and those above `maxclients`.
+/// The clients whose logins are pending, oldest first, and those above `maxclients`.
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
     pending: BTreeSet<(Instant, u64)>,
@@ -87,21 +99,25 @@ pub(crate) struct Logins {
 }
 
 impl Logins {
-    /// Marks a new client as one above `maxclients`.
-    pub(crate) fn reserve(&mut self, login: &Login) {
+    /// Makes a new client a guest.
+    pub(crate) fn reserve(&mut self, id: u64, login: &Login) {
         assert!(!login.is_pending(), "the client is in no set yet");
         login.is_reserved.set(true);
         self.reserved += 1;
+        self.set_user(id, login, None);
     }
 
-    /// Whether one more operator may log in above `maxclients`.
-    pub(crate) fn has_reserve(&self) -> bool {
-        self.reserved - self.pending_reserved.len() < RESERVED_LOGINS_MAX
+    /// Whether `user` may stay on this connection. Above `maxclients`, only a limited number of operators may.
+    fn may_stay(&self, login: &Login, user: &User) -> bool {
+        let has_seat =
+            !login.is_pending() || self.reserved - self.pending_reserved.len() < RESERVED_LOGINS_MAX;
+        !login.is_reserved() || user.is_operator() && has_seat
     }
 
-    /// Sets the user of client `id`. A repeated `None` does not restart the timeout, so RESET cannot extend it.
+    /// Sets the user of client `id`. A login that stays pending keeps its timeout, so neither RESET nor AUTH can extend it.
     pub(crate) fn set_user(&mut self, id: u64, login: &Login, user: Option<Rc<User>>) {
-        if user.is_some() {
+        let may_stay = user.as_deref().is_some_and(|user| self.may_stay(login, user));
+        if may_stay {
             self.end_pending(id, login);
         } else if !login.is_pending() {
             let now = Instant::now();
@@ -110,7 +126,7 @@ impl Logins {
         }
         login
             .is_unrestricted
-            .set(user.as_deref().is_some_and(User::is_unrestricted));
+            .set(may_stay && user.as_deref().is_some_and(User::is_unrestricted));
         login.user.replace(user);
     }
 
@@ -133,12 +149,12 @@ impl Logins {
         }
     }
 
-    /// Whether a client above `maxclients` has yet to log in. Its permit then becomes free within [`GRACE`].
+    /// Whether there is a guest. Its permit then becomes free within [`GRACE`].
     pub(crate) fn has_pending_reserved(&self) -> bool {
         !self.pending_reserved.is_empty()
     }
 
-    /// The client that must give up its reserved permit. Without the grace, an application that reconnects in a loop would
+    /// The guest that must give up its reserved permit. Without the grace, an application that reconnects in a loop would
     /// displace each operator in the middle of its TLS handshake.
     pub(crate) fn displaceable_reserved(&self) -> Option<u64> {
         let (since, id) = self.pending_reserved.first()?;

@@ -14,8 +14,9 @@
 //! A limit also lets one party lock out the others, and `place` in `conn/listener.rs` prevents two cases of that. Strangers
 //! can fill the served pool with connections that never log in, so a new connection displaces the oldest of those
 //! (`login.rs`). An application can fill it by leaking connections, so a connection above `maxclients` takes a reserved permit.
-//! Only an operator, who can end the leak, may stay on it, and any other client gets an error. Operators get at most
-//! `RESERVED_LOGINS_MAX` of these permits, so that the server can still send that error.
+//! It is then a guest: it may start a link, which returns the permit, or look for the leak and end it. Any other command gets an
+//! error. A guest loses its permit to a new connection, or after a timeout. Only a named operator may stay, and operators get at
+//! most `RESERVED_LOGINS_MAX` of these permits, so that the rest is always left for guests.
 
 use std::cell::Cell;
 use std::rc::Rc;

@@ -10,7 +10,7 @@ use idem_protocol::command::{CommandId, Flags};
 use super::client_list::describe;
 use super::context::Context;
 use crate::acl::{Denial, Reason, User};
-use crate::clients::{Client, DropReason};
+use crate::clients::{Client, DropReason, Login};
 use crate::core::{ServerAction, State};
 use crate::pubsub::Topic;
 
@@ -45,7 +45,7 @@ fn check_restricted(
     moment: Moment,
 ) -> Result<(), Text> {
     let login = &context.client.login;
-    if login.is_pending() && login.is_reserved() && !has_credentials(request) {
+    if login.is_guest() && !is_for_guests(request, login) {
         return Err(refuse(context));
     }
     if request.route.flags().contains(Flags::NO_AUTH) {
@@ -76,11 +76,15 @@ fn check_restricted(
     .into())
 }
 
-/// Whether the command is AUTH, or a HELLO with that option.
-fn has_credentials(request: Request<'_>) -> bool {
+/// Whether a guest may send the command: a login, the start of a link, or a command that finds or ends a leak of connections.
+///
+/// PING is refused, so that a health check notices the limit. `redis-cli` begins with COMMAND.
+fn is_for_guests(request: Request<'_>, login: &Login) -> bool {
+    use CommandId::{Auth, Client, Command, Config, Hello, Idemrepl, Info};
     match request.route.spec.id {
-        CommandId::Auth => request.args.len() == 3,
-        CommandId::Hello => request.args.iter().any(|word| is(word, "AUTH")),
+        Auth => true,
+        Hello => request.args.iter().any(|word| is(word, "AUTH")),
+        Idemrepl | Info | Client | Config | Command => !login.is_required(),
         _ => false,
     }
 }
@@ -124,9 +128,8 @@ pub(super) fn log_in(
         context.state.client_log.login_failed(context.client.address);
         return Err("WRONGPASS invalid username-password pair or user is disabled.".into());
     };
-    if context.client.login.is_reserved()
-        && !(user.is_operator() && context.state.clients.logins.has_reserve())
-    {
+    // An application gets the error at once, while its library is still connecting.
+    if context.client.login.is_reserved() && !user.may_configure() && !user.may_link() {
         return Err(refuse(context));
     }
     assign(context.client, Some(user), context.state, Some(context.client));

@@ -263,7 +263,7 @@ options! {
     }
 
     group "Clients" {
-        /// Maximum number of connected clients; beyond it, only operators can connect
+        /// Maximum number of connected clients; beyond it, only operators, replicas and backups can connect
         "maxclients" "COUNT", default "10000", MUTABLE
             => maxclients: usize as Number(1, 1_000_000);
 

@@ -76,11 +76,11 @@ impl ClientLimits {
     /// length stays valid.
     #[inline(always)]
     pub(super) fn refresh(&mut self, options: &Rc<Options>, login: &Login, between_commands: bool) {
-        if Rc::ptr_eq(options, &self.options) && self.is_before_login == login.is_pending() {
+        if Rc::ptr_eq(options, &self.options) && self.is_before_login == login.is_required() {
             return;
         }
         if between_commands {
-            *self = ClientLimits::new(Rc::clone(options), login.is_pending());
+            *self = ClientLimits::new(Rc::clone(options), login.is_required());
         } else if !self.is_before_login {
             self.output_bytes = options.client_output_buffer_limit;
         }

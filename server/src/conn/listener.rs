@@ -12,7 +12,7 @@ use idem_transport::{AsyncStream, Tls};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpListener;
 
-use super::{socket, tls};
+use super::tls;
 use crate::clients;
 use crate::clients::{DropReason, Endpoint};
 use crate::core::{Shared, State};
@@ -111,21 +111,10 @@ async fn place(shared: &Rc<Shared>, stream: AsyncStream, address: SocketAddr) {
         Ok(socket) => return admit(shared, socket, address, Pool::Served),
         Err(stream) => stream,
     };
-    let has_operator = shared
-        .core
-        .borrow()
-        .state
-        .acl
-        .users
-        .iter()
-        .any(|user| user.is_operator());
     match shared.permits.reserve(stream) {
-        Some(socket) if has_operator => return admit(shared, socket, address, Pool::Reserved),
-        // No login could keep the connection, so the error need not wait for one.
-        Some(socket) => shared.tasks.spawn(socket::refuse(socket)),
-        None => {}
+        Some(socket) => admit(shared, socket, address, Pool::Reserved),
+        None => shared.core.borrow_mut().state.note_refused(address),
     }
-    shared.core.borrow_mut().state.note_refused(address);
 }
 
 /// Closes the chosen client, and waits for its permit.
@@ -159,7 +148,7 @@ fn admit(shared: &Rc<Shared>, socket: clients::Socket, address: SocketAddr, pool
     };
     let client = core.state.clients.add(endpoint, Instant::now());
     if pool == Pool::Reserved {
-        core.state.clients.logins.reserve(&client.login);
+        core.state.clients.logins.reserve(client.id, &client.login);
     }
     let run = Rc::clone(shared);
     if socket.stream.is_tls() {

@@ -108,7 +108,7 @@ struct Connection {
 /// Serves one connection until it ends.
 async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
     let options = Rc::clone(shared.core.borrow().state.config.options());
-    let limits = ClientLimits::new(options, client.login.is_pending());
+    let limits = ClientLimits::new(options, client.login.is_required());
     let mut connection = Connection {
         shared,
         socket,

@@ -3,12 +3,10 @@
 //! Only [`send`] and [`probe`] write to a socket. They take an [`OutputBuffer`], so no byte can bypass the barrier.
 //! With TLS, a byte stays in that buffer until the kernel has its ciphertext.
 
-use std::future::poll_fn;
 use std::io;
 use std::net::Shutdown;
 use std::time::Duration;
 
-use idem_protocol::command::errors::MAX_CLIENTS;
 use idem_protocol::lsn::Lsn;
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
@@ -26,9 +24,6 @@ const LINGER: Duration = Duration::from_millis(500);
 
 /// Maximum bytes discarded while lingering.
 const LINGER_BYTES_MAX: usize = 4 << 20;
-
-/// The time for a TLS handshake above `maxclients`, where permits are few.
-const SHORT_HANDSHAKE: Duration = Duration::from_secs(1);
 
 /// Writes as many released bytes as the socket accepts, and returns their count.
 pub(super) fn send(stream: &mut AsyncStream, output: &mut OutputBuffer) -> io::Result<usize> {
@@ -95,25 +90,6 @@ pub(super) fn append(output: &mut OutputBuffer, protocol: Protocol, reply: &Repl
 /// An error reply: `ERR`, then the text.
 pub(super) fn append_error(output: &mut OutputBuffer, protocol: Protocol, text: &str) {
     append(output, protocol, &Reply::Error(format!("ERR {text}").into()));
-}
-
-/// Sends a short reply on a new connection, whose send buffer is still empty.
-async fn send_first(stream: &mut AsyncStream, reply: &Reply<'_>) -> io::Result<usize> {
-    let mut output = OutputBuffer::default();
-    append(&mut output, Protocol::Resp2, reply);
-    output.release(Lsn::ZERO);
-    poll_fn(|context| stream.poll_write_ready(context)).await?;
-    send(stream, &mut output)
-}
-
-/// Sends the `maxclients` error and closes the socket.
-pub(super) async fn refuse(socket: Socket) {
-    let error = Reply::error(MAX_CLIENTS);
-    if let Ok((mut socket, Ok(()))) = tokio::time::timeout(SHORT_HANDSHAKE, socket.handshake()).await
-        && send_first(&mut socket.stream, &error).await.is_ok()
-    {
-        linger(socket.end_tls()).await;
-    }
 }
 
 /// Closes the sending side, then briefly discards input until the client closes too.

@@ -162,7 +162,7 @@ impl State {
 
     /// Gives a new or reset client the user `default`, if that needs no password. Otherwise the client must log in.
     pub(crate) fn log_in_automatically(&mut self, client: &Client) {
-        let user = self.acl.users.automatic().filter(|_| !client.login.is_reserved());
+        let user = self.acl.users.automatic();
         self.clients.set_user(client, user);
     }
 

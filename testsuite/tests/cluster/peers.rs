@@ -396,10 +396,7 @@ fn strangers_garbage_and_other_versions_do_not_disturb_the_nodes() {
     let _silent: Vec<_> = (0..100).map(|_| connect()).collect();
     let mut only_client = cluster[primary].client();
     assert_eq!(text(&only_client.ask("CONFIG SET maxclients 1")), "OK");
-    assert_eq!(
-        cluster[primary].ask("IDEMREPL 1"),
-        "-ERR max number of clients reached"
-    );
+    assert_eq!(cluster[primary].ask("PING"), "-ERR max number of clients reached");
     let [member, _] = cluster.others(primary);
     cluster[member].kill_and_start();
     cluster[member].wait_for("cluster_state", "ok");

@@ -15,8 +15,10 @@ fn maxclients_applies_to_new_connections() {
     second.ask("PING");
     third.ask("PING");
     let assert_refused = || {
-        let reply = node.client().receive().expect("the server replies");
-        assert_eq!(text(&reply), "ERR max number of clients reached");
+        assert_eq!(
+            text(&node.client().ask("PING")),
+            "ERR max number of clients reached"
+        );
     };
     assert_refused();
     must_set(&mut first, &[("maxclients", "4")]);

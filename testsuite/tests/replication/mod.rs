@@ -15,6 +15,7 @@ pub(crate) mod fixture;
 mod kills;
 mod lasting_pair;
 mod loading;
+mod maxclients;
 mod outages;
 mod payments;
 mod power_loss;

@@ -98,8 +98,6 @@ fn an_operator_connects_while_one_user_holds_all_connections() {
     for first in [
         "AUTH mail CHANGE-mail",
         "HELLO 2 AUTH mail CHANGE-mail",
-        "AUTH default x",
-        "AUTH x",
         "HELLO 3",
         "RESET",
         "PING",
@@ -112,7 +110,16 @@ fn an_operator_connects_while_one_user_holds_all_connections() {
     for operator in &mut operators {
         check(operator, "AUTH admin CHANGE-admin; PING", "OK; PONG");
     }
-    check(&mut connect(), "AUTH admin CHANGE-admin", refusal);
+    // Further operators, and the user that applications share, can only repair the cause.
+    for login in ["AUTH admin CHANGE-admin", "AUTH default x"] {
+        let mut guest = connect();
+        check(
+            &mut guest,
+            &format!("{login}; CLIENT KILL ID 9999; PING"),
+            &format!("OK; :0; {refusal}"),
+        );
+        assert_closed(&mut guest);
+    }
     pay(&mut app, 1);
 
     check(&mut operators[0], "ACL SETUSER mail off", "OK");
