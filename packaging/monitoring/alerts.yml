@@ -485,7 +485,7 @@ groups:
             The server never lets its own time run backwards, and its machine's clock now shows an earlier time. Either that clock is
             behind, or a clock was ahead earlier.
           risk: |
-            No record expires early while the server runs. But a clock that jumps ahead while the server is stopped does expire records
+            No record expires early while the server runs. But a clock that jumps ahead while the machine reboots does expire records
             early, and their operations can then run again.
           action: |
             Check the time synchronization on every node, and correct a wrong clock while its server is running:

@@ -22,8 +22,10 @@
 //! | 8 | [`Control::expired_until`] |
 //! | 4, … | the number of [`Control::ancestors`], and 16 bytes for each |
 //! | 1, 1 | from format 7 on: [`Control::sync_replicas`], [`Control::is_counted`] |
+//! | 1, … | from format 7 on: [`Control::boot_mark`]: 0 none; 1, boot id (16), uptime in milliseconds (8), time (8) |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
 
+use crate::clock::{BootId, BootMark};
 use crate::cursor::{Cursor, put_ancestors, put_epoch, put_string, read_ancestors, u32_at};
 use crate::horizon::HorizonCause;
 use crate::snapshot::{put_history, read_history};
@@ -38,6 +40,8 @@ pub const SLOT_BYTES: usize = 64 << 10;
 const PREFIX_BYTES: usize = 16;
 /// The first format that stores [`Control::sync_replicas`] and [`Control::is_counted`].
 const SYNC_REPLICAS_FORMAT: u32 = 7;
+/// The first format that stores [`Control::boot_mark`].
+const BOOT_MARK_FORMAT: u32 = 7;
 
 /// A change of several steps that has begun and is not finished.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -186,6 +190,8 @@ pub struct Control {
     pub sync_replicas: u8,
     /// The primary has told this replica that it has every record that a client has seen, and that all further replies wait for it.
     pub is_counted: bool,
+    /// The server's clock in terms of the boot clock, with which a start within the same boot measures its downtime.
+    pub boot_mark: Option<BootMark>,
 }
 
 /// One of the two copies in the file.
@@ -265,6 +271,9 @@ impl ControlCopy {
         if self.format >= SYNC_REPLICAS_FORMAT {
             body.extend_from_slice(&[control.sync_replicas, control.is_counted.into()]);
         }
+        if self.format >= BOOT_MARK_FORMAT {
+            put_boot_mark(&mut body, control.boot_mark);
+        }
 
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&self.format.to_le_bytes());
@@ -317,6 +326,7 @@ impl ControlCopy {
             ancestors: read_ancestors(&mut cursor)?,
             sync_replicas: 0,
             is_counted: false,
+            boot_mark: None,
         };
         if format >= SYNC_REPLICAS_FORMAT {
             control.sync_replicas = cursor.u8()?;
@@ -325,6 +335,9 @@ impl ControlCopy {
                 1 => true,
                 other => return Err(BodyError::Reason(other)),
             };
+        }
+        if format >= BOOT_MARK_FORMAT {
+            control.boot_mark = read_boot_mark(&mut cursor)?;
         }
         if cursor.is_at_end() {
             Ok(ControlCopy {
@@ -335,6 +348,27 @@ impl ControlCopy {
         } else {
             Err(BodyError::TrailingBytes)
         }
+    }
+}
+
+fn put_boot_mark(out: &mut Vec<u8>, mark: Option<BootMark>) {
+    out.push(mark.is_some().into());
+    if let Some(mark) = mark {
+        out.extend_from_slice(&mark.boot.0);
+        out.extend_from_slice(&mark.uptime_ms.to_le_bytes());
+        out.extend_from_slice(&mark.time.get().to_le_bytes());
+    }
+}
+
+fn read_boot_mark(cursor: &mut Cursor<'_>) -> Result<Option<BootMark>, BodyError> {
+    match cursor.u8()? {
+        0 => Ok(None),
+        1 => Ok(Some(BootMark {
+            boot: BootId(cursor.array()?),
+            uptime_ms: cursor.u64()?,
+            time: read_time(cursor)?,
+        })),
+        other => Err(BodyError::Reason(other)),
     }
 }
 

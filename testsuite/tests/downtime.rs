@@ -1,11 +1,13 @@
-//! Outside a cluster, a clock that is far ahead of the log expires no IDEM record until the operator confirms the date.
+//! Within one boot, a start ignores a clock that has jumped ahead. After a reboot, and outside a cluster, a clock that is far ahead
+//! of the log expires no IDEM record until the operator confirms the date.
 
 use std::fs;
 use std::process::Command;
+use std::time::Instant;
 
 use idem_protocol::control::Control;
 use idem_testsuite::cluster::Cluster;
-use idem_testsuite::nodes::{Node, options, seconds_ahead, with_shifted_clock};
+use idem_testsuite::nodes::{Node, options, reboot, seconds_ahead, with_shifted_clock};
 use idem_testsuite::process::{Daemon, IdemdOptions, binaries};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
@@ -40,7 +42,7 @@ impl Calendar {
         with_shifted_clock(options.clone(), &format!("{offset_seconds:+}"))
     }
 
-    /// A server that has run `commands` on day 0, and was killed.
+    /// A server that has run `commands` on day 0, until a reboot killed it.
     fn killed_after(self, commands: &str) -> Node {
         self.killed_with(&options(), commands)
     }
@@ -55,10 +57,12 @@ impl Calendar {
             }
         }
         node.kill();
+        reboot(&node);
         node
     }
 
     fn start_on(self, day: i64, node: &mut Node) {
+        reboot(node);
         node.options = self.clock(day, &node.options);
         node.start();
     }
@@ -75,6 +79,90 @@ fn refusal(node: &Node, options: &IdemdOptions) -> String {
         "the refusal has changed a file"
     );
     failure.stderr
+}
+
+const HELD_AND_COMPLETED: &str =
+    "IDEM held BEGIN f o 86400000 HOLD 300000 KEEP; IDEM op BEGIN f o 3600000; IDEM op COMPLETE f o receipt";
+
+/// Starts a stopped node on a machine whose clock is `seconds` ahead.
+fn start_ahead(node: &mut Node, seconds: i64) {
+    node.options = with_shifted_clock(node.options.clone(), &format!("{seconds:+}"));
+    node.start();
+}
+
+/// Asserts that the server has ignored a wall clock that is `seconds` ahead, and has kept [`HELD_AND_COMPLETED`].
+#[track_caller]
+fn assert_jump_is_ignored(node: &Node, seconds: i64) {
+    let replies = node.ask(&format!(
+        "IDEM held BEGIN f other 86400000 HOLD 300000 KEEP; {RETRY}"
+    ));
+    assert_eq!(replies, "[pending]; [completed receipt]");
+    assert!((-60..=1).contains(&seconds_ahead(node)));
+    let offset_ms: i64 = node.info("clock_offset_ms").parse().unwrap();
+    assert!((offset_ms / 1000 + seconds).abs() < 60, "faketime has no effect");
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_jump_during_a_restart_ends_no_hold_and_expires_no_result() {
+    for stop in [Node::stop, Node::kill] {
+        let mut node = Node::primary(options());
+        node.ask(HELD_AND_COMPLETED);
+        for seconds in [600, 11 * 3600, 400 * 86_400] {
+            stop(&node);
+            start_ahead(&mut node, seconds);
+            assert_jump_is_ignored(&node, seconds);
+            node.wait_for_log("stepped ahead while the server was down");
+        }
+        // The jump has become the stored offset.
+        stop(&node);
+        reboot(&node);
+        node.start();
+        assert_jump_is_ignored(&node, 400 * 86_400);
+    }
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn the_measured_downtime_counts() {
+    let mut node = Node::primary(options());
+    let before_us = node.number("server_time_usec");
+    let stopped = Instant::now();
+    node.kill();
+    wait_until("the server has been down for a while", || {
+        stopped.elapsed().as_secs() >= 2
+    });
+    let down_us = u64::try_from(stopped.elapsed().as_micros()).unwrap();
+    start_ahead(&mut node, 600);
+    // The server rounds its readings to milliseconds.
+    assert!(node.number("server_time_usec") + 10_000 >= before_us + down_us);
+    assert!(seconds_ahead(&node) <= 1);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_replica_that_is_promoted_after_a_jump_keeps_the_time_of_its_primary() {
+    let primary = Node::primary(options());
+    let mut replica = Node::replica(primary.address, options());
+    primary.ask(HELD_AND_COMPLETED);
+    replica.catch_up(&primary);
+    primary.kill();
+    replica.kill();
+    start_ahead(&mut replica, 11 * 3600);
+    replica.promote();
+    assert_jump_is_ignored(&replica, 11 * 3600);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_cluster_whose_clocks_all_jump_during_its_restart_keeps_its_time() {
+    let mut cluster = Cluster::with_witness(&options());
+    cluster[cluster.wait_until_whole()].ask(HELD_AND_COMPLETED);
+    cluster.kill_together(0..3);
+    for node in &mut cluster.nodes {
+        start_ahead(node, 11 * 3600);
+    }
+    assert_jump_is_ignored(&cluster[cluster.wait_until_whole()], 11 * 3600);
 }
 
 #[test]
@@ -193,7 +281,9 @@ fn a_clock_that_is_corrected_while_the_server_runs_does_not_jump_at_its_restart(
     set_clock("+0");
     node.ask("IDEM op BEGIN f o 3600000 HOLD 60000 KEEP AGE 0; IDEM op COMPLETE f o receipt");
     for _ in 0..2 {
-        node.kill_and_start();
+        node.kill();
+        reboot(&node);
+        node.start();
         let retry = "IDEM op BEGIN f other 3600000 HOLD 60000 KEEP AGE 5000";
         assert_eq!(node.ask(retry), "[completed receipt]");
     }
@@ -219,7 +309,9 @@ fn a_backup_and_a_replica_keep_their_offsets_current() {
     };
     wait_for_offsets(-7200);
     primary.options = with_shifted_clock(primary.options.clone(), "+0");
-    primary.kill_and_start();
+    primary.kill();
+    reboot(&primary);
+    primary.start();
     wait_for_offsets(0);
 }
 

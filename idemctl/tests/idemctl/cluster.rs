@@ -250,8 +250,10 @@ fn a_slow_clock_that_wins_a_vote_is_blamed_and_its_correction_repeats_no_operati
     let two_days_behind = with_shifted_clock(options(), "-172800");
     let mut cluster = Cluster::three(&two_days_behind);
     cluster.kill_together(0..3);
-    let correct =
-        |node: &mut idem_harness::nodes::Node| node.options = with_shifted_clock(node.options.clone(), "+0");
+    let correct = |node: &mut idem_harness::nodes::Node| {
+        idem_harness::nodes::reboot(node);
+        node.options = with_shifted_clock(node.options.clone(), "+0");
+    };
     cluster.nodes[1..].iter_mut().for_each(correct);
     cluster[0].start();
     cluster[1].start();

@@ -12,11 +12,14 @@
 //! The server's clock minus the wall clock is the *offset*. It changes when the wall clock is corrected, so each node keeps
 //! it current in its control file ([`is_offset_outdated`]). The next start would otherwise jump by that correction.
 //!
-//! # At a start, only wall clocks know the downtime
+//! # At a start, a node takes the earliest time that it can justify
 //!
 //! The stored offset is wrong if the wall clock was corrected while the node was down. The node cannot tell, so it assumes
-//! the earlier of both times ([`after_start`]), and at least the log's time. That time can still be far ahead, so the node
-//! expires nothing by it until one of these has confirmed it:
+//! the earlier of both times ([`after_start`]), and at least the log's time. Within one boot, it also measures its downtime
+//! ([`BootMark`]), and ignores a jump ahead as it does while it runs.
+//!
+//! After a reboot, only wall clocks know the downtime. The time can then be far ahead, so a node expires nothing by the time of
+//! its start until one of these has confirmed it:
 //!
 //! | node | confirmation | if the downtime [is long](is_long_downtime) |
 //! |---|---|---|
@@ -34,21 +37,23 @@
 //!
 //! # What remains
 //!
-//! A jump below `max-downtime-seconds` passes as downtime, and so does a wrong date that the operator confirms. A BEGIN with
-//! AGE tolerates a jump of a tenth of its retention ([`crate::idem::keep`]).
+//! Across a reboot, a jump below `max-downtime-seconds` passes as downtime, and so does a wrong date that the operator confirms.
+//! A BEGIN with AGE tolerates a jump of a tenth of its retention ([`crate::idem::keep`]).
 //!
 //! The functions here take clock readings as arguments. The server reads the clocks.
 
+mod boot;
 mod lead;
 mod vote;
 
 use std::time::Duration;
 
+pub use self::boot::{BootId, BootMark};
 pub use self::lead::Lead;
 pub use self::vote::{agree, differ, majority_clock, median};
 use crate::UnixMs;
 
-/// A node stores its offset again when it has changed by this much.
+/// A node stores its offset or its boot mark again when that has changed by this much.
 const OFFSET_STEP_MS: u64 = 1000;
 
 /// An idle primary logs the time this often within `max-downtime-seconds`.

@@ -222,6 +222,7 @@ impl Serving<'_> {
             self.read_links();
             self.tick_role();
         }
+        self.state.store_boot_mark();
         self.advance_shard();
         self.advance_store();
         let backend = &mut *self.backend;

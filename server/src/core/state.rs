@@ -166,6 +166,13 @@ impl State {
         self.clients.set_user(client, user);
     }
 
+    /// Keeps the stored boot mark current. A clock that is in doubt must not bind the next start.
+    pub(crate) fn store_boot_mark(&mut self) {
+        if !self.role.doubts_clock() {
+            self.control.store_boot_mark(&self.clock);
+        }
+    }
+
     /// Counts and logs a client that `maxclients` keeps out.
     pub(crate) fn note_refused(&mut self, address: SocketAddr) {
         self.stats.count_rejected();

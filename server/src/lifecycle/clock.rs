@@ -1,6 +1,7 @@
 //! Starts the server's clock, and refuses a start as a primary if that clock is implausible. [`crate::os::clock`] says why.
 
-use idem_protocol::control::{PendingChange, Role};
+use idem_protocol::clock::BootMark;
+use idem_protocol::control::{Control, PendingChange, Role};
 use idem_wal::recovery::LogReport;
 use idem_wal::storage::DiskStorage;
 
@@ -8,6 +9,7 @@ use super::error::StartError;
 use super::recover::Rebuild;
 use crate::config::Options;
 use crate::core::{LongDowntime, utc_date};
+use crate::os::boot::boot_id;
 use crate::os::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
 use crate::os::exit::Exit;
 
@@ -63,13 +65,29 @@ pub(super) fn start(
     })
 }
 
+/// The stored mark, unless the machine has rebooted since.
+pub(super) fn mark_of_this_boot(control: &Control) -> Option<BootMark> {
+    control.boot_mark.filter(|mark| Some(mark.boot) == boot_id())
+}
+
+/// The stored offset, or a lower one if the wall clock has jumped ahead since the last run.
+pub(super) fn offset_at_start(control: &Control) -> i64 {
+    let stored_ms = control.clock_offset_ms;
+    let measure = |mark: BootMark| mark.offset_after_jump(boot_time(), wall_time(), stored_ms);
+    let Some(offset_ms) = mark_of_this_boot(control).and_then(measure) else {
+        return stored_ms;
+    };
+    tracing::warn!(
+        "the wall clock was stepped ahead while the server was down; deadlines follow the server's own clock, which is {} ms behind it",
+        offset_ms.unsigned_abs()
+    );
+    offset_ms
+}
+
 fn resume(report: &LogReport) -> Clock {
+    let offset_ms = report.control.as_ref().map_or(0, offset_at_start);
     let wall = wall_time();
     let log_time = report.log_time;
-    let offset_ms = report
-        .control
-        .as_ref()
-        .map_or(0, |control| control.clock_offset_ms);
     let clock = Clock::resume(wall, offset_ms, log_time, boot_time());
     if log_time.get()
         > wall

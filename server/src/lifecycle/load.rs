@@ -257,11 +257,16 @@ impl Loader {
         };
         let checked = checked.map_err(|(_, refusal)| refusal);
         match found.judge() {
-            Judgement::DamagedDataNode => Ok(Recovery::NeedsCopy(Source::Cluster(Box::new(DamagedLog {
-                control: report.control.expect("the row needs a control file"),
-                end: report.end_lsn,
-                refusal: checked.err().expect("the row needs a fault"),
-            })))),
+            Judgement::DamagedDataNode => {
+                let mut control = report.control.expect("the row needs a control file");
+                // The node votes on the time with this offset while it waits for its copy.
+                control.clock_offset_ms = clock::offset_at_start(&control);
+                Ok(Recovery::NeedsCopy(Source::Cluster(Box::new(DamagedLog {
+                    control,
+                    end: report.end_lsn,
+                    refusal: checked.err().expect("the row needs a fault"),
+                }))))
+            }
             Judgement::FailedCheck => Err(checked.err().expect("the row needs a fault")),
             Judgement::ShardWithoutOption => Err(stored_role::refuse_shard_without_option(options)),
             Judgement::ReplicaAsShard => Err(stored_role::refuse_replica_as_shard(options)),

@@ -27,6 +27,7 @@ use idem_protocol::control::{self, Control};
 use idem_transport::NodeAddress;
 use tokio::sync::oneshot;
 
+use super::clock::mark_of_this_boot;
 use super::error::StartError;
 use super::load::{Loaded, Loader, OpenLog, Recovery, node_config};
 use super::ready::Ready;
@@ -172,6 +173,7 @@ impl Process {
         let mut role = RoleMachine::new(&control, cluster, boot_time()).map_err(|error| {
             StartError::usage(format!("cannot use the role that is stored in {dir}: {error}"))
         })?;
+        role.set_boot_mark(mark_of_this_boot(&control));
         stored_role::warn_of_other_primary(&role, &options);
         if let Ok(address) = core.state.config.pair_address() {
             role.enable_discovery(address.clone());
@@ -194,6 +196,7 @@ impl Process {
         state.role = role;
         state.control = ControlStore::new(opened.control.clone());
         state.clock = clock;
+        state.store_boot_mark();
         state.snapshots = Snapshots::new();
         state.store = idem_store::Store::new(found);
         state.index = Some(results.reader());

@@ -18,9 +18,12 @@
 //!
 //! # At a start
 //!
-//! Only the wall clock knows how long the server was down. [`Clock::resume`] takes the wall clock, adds the stored offset
-//! only if that gives an earlier time, and never starts before the log's time. The result can still be days ahead, and a
-//! jump looks just like a long downtime. The next step depends on whether another node can give a second opinion:
+//! [`Clock::resume`] takes the wall clock, adds the stored offset only if that gives an earlier time, and never starts before
+//! the log's time. The control file also has a [`BootMark`]. Within the same boot, that reveals a jump of the wall clock, which
+//! then only lowers the offset (`lifecycle/clock.rs`).
+//!
+//! After a reboot, only the wall clock knows how long the server was down. The result can then be days ahead, and a jump looks
+//! just like a long downtime. The next step depends on whether another node can give a second opinion:
 //!
 //! * **A single primary** has none. If its clock is more than `max-downtime-seconds` past the log's time, and the log has a
 //!   live IDEM record, it refuses to start until the operator confirms the date (`lifecycle/clock.rs`, `core/downtime.rs`).
@@ -44,13 +47,13 @@
 //!
 //! # The cost
 //!
-//! A single server needs an operator after a long outage, and a jump below `max-downtime-seconds` passes as downtime.
+//! A single server needs an operator after a long outage. Across a reboot, a jump below `max-downtime-seconds` passes as downtime.
 //! After a step, the server's clock differs from the wall clock, and INFO shows that as `clock_offset_ms`. A restart ends
 //! that difference only if the server's clock was ahead.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use idem_protocol::clock::after_start;
+use idem_protocol::clock::{BootId, BootMark, after_start};
 use idem_protocol::time::UnixMs;
 
 use super::platform::BOOT_CLOCK;
@@ -125,6 +128,11 @@ impl Clock {
     pub fn at(&self, boot: Duration) -> UnixMs {
         let passed = u64::try_from(boot.saturating_sub(self.origin).as_millis()).unwrap_or(u64::MAX);
         clamped(self.base_ms.saturating_add(passed))
+    }
+
+    /// The clock's starting point, for a machine whose boot is `boot`.
+    pub(crate) fn mark(&self, boot: BootId) -> BootMark {
+        BootMark::new(boot, self.origin, clamped(self.base_ms))
     }
 
     /// The time now.

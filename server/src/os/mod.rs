@@ -1,5 +1,6 @@
 //! The server's use of the operating system and of the async runtime. Nothing here knows the server's state.
 
+pub(crate) mod boot;
 pub(crate) mod cgroup;
 pub mod clock;
 pub(crate) mod disk;

@@ -8,5 +8,8 @@ the_weekend_passes() {
     redis-cli IDEM order:1001 BEGIN sha256:9f86d081 7c4a8d09 604800000
     redis-cli SHUTDOWN
     wait
+    # The machine is off meanwhile, so the server cannot measure its downtime.
+    cat /proc/sys/kernel/random/uuid >boot_id
+    mount --bind boot_id /proc/sys/kernel/random/boot_id
     now="2027-02-01 09:00:00"
 }

@@ -7,7 +7,7 @@ use idem_testsuite::cluster::{Cluster, WITNESS};
 use idem_testsuite::env::quick_or_long;
 use idem_testsuite::files;
 use idem_testsuite::ledger::Ledger;
-use idem_testsuite::nodes::{Node, options, seconds_ahead, send, with_shifted_clock};
+use idem_testsuite::nodes::{Node, options, reboot, seconds_ahead, send, with_shifted_clock};
 use idem_testsuite::process::Timeouts;
 use idem_testsuite::wait::wait_until;
 
@@ -18,8 +18,9 @@ const ERRORS: [i64; 6] = [HOUR, -HOUR, 2 * DAY, -2 * DAY, 365 * DAY, -365 * DAY]
 /// The node that the tests make the primary.
 const ELECTED: usize = 0;
 
-/// Sets the error of the machine's clock, from the node's next start on.
+/// Reboots the machine of a stopped node with this error of its clock.
 fn set_clock(node: &mut Node, error_seconds: i64) {
+    reboot(node);
     node.options = with_shifted_clock(node.options.clone(), &format!("{error_seconds:+}"));
 }
 

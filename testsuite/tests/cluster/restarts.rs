@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use idem_testsuite::cluster::{Cluster, WITNESS};
-use idem_testsuite::nodes::{Node, options, seconds_ahead, with_shifted_clock};
+use idem_testsuite::nodes::{Node, options, reboot, seconds_ahead, with_shifted_clock};
 use idem_testsuite::process::program;
 use idem_testsuite::wait::wait_until;
 
@@ -16,7 +16,9 @@ fn a_primary_that_restarts_with_a_fast_clock_expires_nothing() {
         let old = cluster.wait_until_whole();
         let options = with_shifted_clock(cluster[old].options.clone(), &format!("+{hours}h"));
         cluster[old].options = options;
-        cluster[old].kill_and_start();
+        cluster[old].kill();
+        reboot(&cluster[old]);
+        cluster[old].start();
         let new = &cluster[cluster.wait_until_whole()];
         assert_eq!(new.ask("ONCE key 1800000"), ":0");
         assert!(seconds_ahead(new) <= 1);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use idem_testsuite::ledger::Ledger;
+use idem_testsuite::nodes::reboot;
 use idem_testsuite::wait::{wait_until, with_enough_time};
 use idem_testsuite::walctl;
 
@@ -30,7 +31,9 @@ fn a_promoted_replica_with_a_fast_clock_ends_no_record_early() {
         old.kill();
         let old_digest = digest(&old.data, old_lsn);
         if restarts_before_promotion {
-            new.kill_and_start();
+            new.kill();
+            reboot(&new);
+            new.start();
         }
         new.promote();
         new.remove_replicaof();

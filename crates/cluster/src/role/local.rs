@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use idem_protocol::clock::BootMark;
 use idem_protocol::control::Control;
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs, clock};
@@ -30,6 +31,8 @@ pub(super) struct Local {
     pub(super) horizon_due: Option<HorizonCause>,
     /// The node has neither followed nor been a primary since its start, so its clock rests on this machine alone.
     pub(super) doubts_clock: bool,
+    /// The stored mark at the start, if it is of the boot that [`Inputs::now`] counts.
+    pub(super) boot_mark: Option<BootMark>,
     pub(super) floor: Floor,
     /// The last [`Effect::LimitWrites`].
     limits_writes: bool,
@@ -81,7 +84,11 @@ impl Local {
         let time_ms = self.inputs.time.get();
         let wall_ms = time_ms.saturating_add_signed(self.inputs.clock_offset_ms.saturating_neg());
         if self.doubts_clock {
-            return ClockReport::after_start(UnixMs::new(wall_ms), self.clock_offset_ms);
+            let (wall, stored_ms) = (UnixMs::new(wall_ms), self.clock_offset_ms);
+            let measured_ms = self
+                .boot_mark
+                .and_then(|mark| mark.offset_after_jump(self.inputs.now, wall, stored_ms));
+            return ClockReport::after_start(wall, measured_ms.unwrap_or(stored_ms));
         }
         ClockReport {
             vote_ms: time_ms,

@@ -37,6 +37,7 @@ mod upstream;
 use std::time::Duration;
 
 use idem_link::{LinkEvent, NodeList, Progress, SourceRole};
+use idem_protocol::clock::BootMark;
 use idem_protocol::control::{self, Control, PendingChange};
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::{Address, Lsn, NodeId};
@@ -178,6 +179,11 @@ impl RoleMachine {
             }
         }
         self.note_disconnects();
+    }
+
+    /// Gives the machine the stored mark, if that is of the present boot. Its vote on the time then ignores a jump since the mark.
+    pub fn set_boot_mark(&mut self, mark: Option<BootMark>) {
+        self.local.boot_mark = mark;
     }
 
     /// The next effect that the driver must perform.

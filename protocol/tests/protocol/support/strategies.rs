@@ -1,6 +1,7 @@
 //! Proptest strategies for every format, biased towards boundary values.
 
 use super::owned::{Owned, OwnedIdem};
+use idem_protocol::clock::{BootId, BootMark};
 use idem_protocol::control::{Control, PendingChange, Rewind, Role};
 use idem_protocol::horizon::{Horizon, HorizonCause, Loss};
 use idem_protocol::idem::{IdemState, Kept, Origin, TOKEN_BYTES_MAX};
@@ -211,26 +212,34 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
         (pending_change(), position()),
         (cause(), time(), prop::collection::vec(cluster(), 0..3)),
         any::<(u8, bool)>(),
+        prop::option::of((any::<[u8; 16]>(), any::<u64>(), time())),
     )
-        .prop_map(|(names, epochs, positions, pending, losses, sync)| Control {
-            node: names.0,
-            cluster: names.1,
-            role: names.2,
-            primary_address: names.3,
-            newest_epoch: epochs.0,
-            clock_offset_ms: epochs.1,
-            history: epochs.2,
-            newest_snapshot: positions.0,
-            newest_segment: positions.1,
-            clean_end: positions.2,
-            pending_change: pending.0,
-            committed: pending.1.unwrap_or_default(),
-            horizon_due: losses.0,
-            expired_until: losses.1,
-            ancestors: losses.2,
-            sync_replicas: sync.0,
-            is_counted: sync.1,
-        })
+        .prop_map(
+            |(names, epochs, positions, pending, losses, sync, mark)| Control {
+                node: names.0,
+                cluster: names.1,
+                role: names.2,
+                primary_address: names.3,
+                newest_epoch: epochs.0,
+                clock_offset_ms: epochs.1,
+                history: epochs.2,
+                newest_snapshot: positions.0,
+                newest_segment: positions.1,
+                clean_end: positions.2,
+                pending_change: pending.0,
+                committed: pending.1.unwrap_or_default(),
+                horizon_due: losses.0,
+                expired_until: losses.1,
+                ancestors: losses.2,
+                sync_replicas: sync.0,
+                is_counted: sync.1,
+                boot_mark: mark.map(|(id, uptime_ms, time)| BootMark {
+                    boot: BootId(id),
+                    uptime_ms,
+                    time,
+                }),
+            },
+        )
 }
 
 /// One message of each type.

@@ -3,6 +3,7 @@
 use super::owned::{Owned, OwnedIdem};
 use super::records::{hash_put, string_put};
 use super::snapshot::SnapshotFile;
+use idem_protocol::clock::{BootId, BootMark};
 use idem_protocol::control::{Control, ControlCopy, PendingChange, Rewind, Role};
 use idem_protocol::horizon::HorizonCause;
 use idem_protocol::idem::IdemState;
@@ -224,6 +225,11 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
         ancestors: ancestors(),
         sync_replicas: 2,
         is_counted: true,
+        boot_mark: Some(BootMark {
+            boot: BootId(*b"`abcdefghijklmno"),
+            uptime_ms: 90_000,
+            time: UnixMs::new(TIME),
+        }),
         ..Control::default()
     };
     let cluster_node = Control {

@@ -1,6 +1,9 @@
 //! Machines with a wrong wall clock.
 
+use std::fs;
 use std::process::Command;
+
+use idem_protocol::control::Control;
 
 use super::node::Node;
 use super::replies::text;
@@ -20,6 +23,20 @@ pub fn with_shifted_clock(options: IdemdOptions, offset: &str) -> IdemdOptions {
         .env("LD_PRELOAD", library.trim())
         .env("FAKETIME", offset)
         .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+}
+
+/// Makes the next start of a stopped node find that its machine has rebooted. Only the wall clock then knows the downtime.
+#[track_caller]
+pub fn reboot(node: &Node) {
+    assert!(!node.is_running(), "a reboot stops the server");
+    let path = node.data.join("control");
+    // A node that has never run has no mark of its boot.
+    let Ok(bytes) = fs::read(&path) else { return };
+    let mut control = Control::decode(&bytes).expect("the control file is intact");
+    if let Some(mark) = &mut control.boot_mark {
+        mark.boot.0 = [0; 16];
+        fs::write(path, control.encode()).expect("a directory of the test is writable");
+    }
 }
 
 /// The difference between the server's clock and the real time.

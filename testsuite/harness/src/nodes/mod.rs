@@ -7,7 +7,7 @@ mod node;
 mod replies;
 mod settle;
 
-pub use clock::{seconds_ahead, with_shifted_clock};
+pub use clock::{reboot, seconds_ahead, with_shifted_clock};
 pub(crate) use compare::assert_same_contents;
 pub use compare::{assert_same_directories, contents, digest, stop_and_compare};
 pub use load::{Load, leave_behind, outrun_the_log, write_kib};
