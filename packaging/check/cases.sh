@@ -31,7 +31,9 @@ hardening() {
     # The unit forbids netlink sockets, which glibc's resolver tries to open.
     on 1 "echo '10.0.0.2 primary.test' >>/etc/hosts; redis-cli -e REPLICAOF primary.test 1"
     wait_until prints "Connection refused" on 1 redis-cli INFO replication
-    on 1 redis-cli -e REPLICAOF NO ONE
+    on 1 redis-cli -e REPLICAOF NO ONE FORCE
+    wait_until prints role:master on 1 redis-cli INFO replication
+    on 1 redis-cli -e REPLICAOF NO ONE SINGLE
 }
 
 # The server's metrics port is the backend. It rejects a POST, and the gateway replays that response. curl acts as the trusted proxy.

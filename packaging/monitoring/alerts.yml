@@ -214,7 +214,7 @@ groups:
           <<: &IdemNoPrimary
             description: |
               No server accepts writes, either for all keys or for those of one shard. A cluster has lost two of its three nodes, a
-              primary is down, or a primary is missing a replica that its option `sync-replicas` requires.
+              primary is down, or a pair's primary is missing its replica.
             risk: |
               Workers get errors, and begin no work. Payments are delayed but not repeated. Do not restart the workers, because one that has
               already charged a card keeps trying to store its result.
@@ -251,8 +251,8 @@ groups:
           summary: "{{ $labels.job }} has several primaries, so operations can run twice."
           condition: More than one node of the job is a primary that accepts writes.
           description: |
-            Two servers both accept writes. If you have promoted a replica, even days ago, the old primary has come back, for example
-            because its machine was rebooted. Unaware of the promotion, it serves its old data to every client that still has its address.
+            Two servers both accept writes. If you have promoted a replica, even days ago, an old primary that waits for no replica has
+            come back, for example after a reboot. Unaware of the promotion, it serves its old data to every client that still has its address.
             The alert also fires if one Prometheus job lists unrelated servers, which then only need separate jobs.
           risk: |
             Both servers can let a worker charge the same order, and each may have records that the other is missing. **Do not delete either
@@ -265,8 +265,7 @@ groups:
             idemctl status 10.0.0.1:6379,10.0.0.2:6379
             ```
           procedure: |
-            [Two primaries](docs/guides/runbook.md#two-primaries) shows those steps with their output. With the option
-            [`sync-replicas`](docs/guides/replication.md#choose-sync-replicas), an old primary that returns cannot serve.
+            [Two primaries](docs/guides/runbook.md#two-primaries) shows those steps with their output.
           docs: docs/guides/alerts.md#idemtwoprimaries
 
       - alert: IdemReplicaAhead
@@ -279,7 +278,7 @@ groups:
             A replica has stopped following, to keep records that its primary is missing. Either the primary has started on an empty
             directory or on an old copy, or the replica is itself an old primary that a promotion has replaced.
           risk: |
-            Without `sync-replicas`, the primary keeps serving, and lets those operations run again. Do not delete the replica's data
+            A primary that waits for no replica keeps serving, and lets those operations run again. Do not delete the replica's data
             directory, which may have their only copy.
           action: |
             Ask both servers before you promote or stop either. idemctl compares their logs, and its line `Next:` names the steps:

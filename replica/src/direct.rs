@@ -29,6 +29,8 @@ impl DirectSender {
     /// Sends a heartbeat if one is due, and the unsent records, as far as the socket accepts them.
     pub fn send(&mut self, backlog: &Backlog, time: UnixMs) -> io::Result<WaitsFor> {
         let (position, now) = (self.link.handle.send_limit(), self.began.elapsed());
+        let is_counted = self.link.handle.is_counted();
+        self.stream.queue_counted(&mut self.link, is_counted);
         self.stream
             .send_from_backlog(&mut self.link, backlog, position, now, time)
     }

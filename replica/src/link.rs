@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use idem_link::{LinkError, Progress, Refusal};
@@ -20,6 +20,10 @@ use crate::platform::Wakeup;
 /// The minimum free space for one read.
 const READ_BYTES: usize = 256 << 10;
 
+const UNDECIDED: u8 = 0;
+const NOT_COUNTED: u8 = 1;
+const COUNTED: u8 = 2;
+
 /// Connects a link's thread with its owner. Clones share the state, and no method blocks.
 #[derive(Clone, Debug)]
 pub struct LinkHandle(Arc<Shared>);
@@ -29,6 +33,8 @@ struct Shared {
     position: AtomicU64,
     read_index: AtomicU64,
     lacks_space: AtomicBool,
+    /// One of the three verdicts above.
+    is_counted: AtomicU8,
     stopped: AtomicBool,
     /// The event is signalled. This saves a system call per commit while the thread is busy.
     woken: AtomicBool,
@@ -42,6 +48,7 @@ impl LinkHandle {
             position: AtomicU64::new(0),
             read_index: AtomicU64::new(0),
             lacks_space: AtomicBool::new(false),
+            is_counted: AtomicU8::new(UNDECIDED),
             stopped: AtomicBool::new(false),
             woken: AtomicBool::new(false),
             event: Wakeup::new()?,
@@ -77,6 +84,18 @@ impl LinkHandle {
 
     pub(crate) fn lacks_space(&self) -> bool {
         self.0.lacks_space.load(SeqCst)
+    }
+
+    /// Makes a primary tell its replica whether it counts.
+    pub fn tell_counted(&self, is_counted: bool) {
+        let verdict = if is_counted { COUNTED } else { NOT_COUNTED };
+        self.0.is_counted.store(verdict, SeqCst);
+        self.wake();
+    }
+
+    pub(crate) fn is_counted(&self) -> Option<bool> {
+        let verdict = self.0.is_counted.load(SeqCst);
+        (verdict != UNDECIDED).then_some(verdict == COUNTED)
     }
 
     /// Ends the link with [`LinkError::Stopped`].

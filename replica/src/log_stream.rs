@@ -54,6 +54,8 @@ pub struct LogStream<S: Storage> {
     chunk_bytes: usize,
     is_within_cluster: bool,
     has_acknowledged: bool,
+    /// The last [`Message::Counted`].
+    told: Option<bool>,
     is_lent: bool,
     lend_at: Duration,
 }
@@ -68,6 +70,7 @@ impl<S: Storage> LogStream<S> {
             chunk_bytes,
             is_within_cluster: *role == SourceRole::ClusterPrimary,
             has_acknowledged: false,
+            told: None,
             is_lent: false,
             lend_at: now,
         }
@@ -113,6 +116,15 @@ impl<S: Storage> LogStream<S> {
         };
         if let Some(heartbeat) = heartbeat {
             socket.queue(&heartbeat);
+        }
+    }
+
+    /// Queues whether the replica counts, if that has changed. `None` means that the primary has not decided yet.
+    pub fn queue_counted(&mut self, socket: &mut impl Socket, is_counted: Option<bool>) {
+        if let Some(is_counted) = is_counted
+            && self.told.replace(is_counted) != Some(is_counted)
+        {
+            socket.queue(&Message::Counted(is_counted));
         }
     }
 

@@ -255,7 +255,7 @@ fn help_version_and_generated_files() {
     let short = run(&["-h"]).stdout;
     assert!(short.contains("--dir"), "{short}");
     assert!(
-        short.contains("--replicaof") && short.matches("\n      --").count() == 14,
+        short.contains("--replicaof") && short.matches("\n      --").count() == 13,
         "{short}"
     );
     let version = run(&["--version"]);

@@ -117,7 +117,11 @@ fn a_full_server_answers_oom_and_restarts_with_every_key() {
 
     // A full server still takes results, also during a snapshot and a copy.
     assert!(!node.ask("BGSAVE").starts_with('-'));
-    let mut replica = start_on_disk(cgroups[1].options().option("replicaof", node.address.to_string()));
+    // The start includes a copy of about 460 MB, which can take longer than an ordinary start beside other tests.
+    let copying = cgroups[1]
+        .options()
+        .start_timeout(std::time::Duration::from_secs(150));
+    let mut replica = start_on_disk(copying.option("replicaof", node.address.to_string()));
     for first in (first_pending..first_pending + 6000).step_by(200) {
         assert_eq!(complete(&mut client, first), DEPTH);
     }

@@ -149,7 +149,7 @@ fn a_replica_that_is_promoted_after_a_jump_keeps_the_time_of_its_primary() {
     primary.kill();
     replica.kill();
     start_ahead(&mut replica, 11 * 3600);
-    replica.promote();
+    replica.promote_to_single();
     assert_jump_is_ignored(&replica, 11 * 3600);
 }
 
@@ -347,7 +347,7 @@ fn a_replica_that_has_heard_no_primary_refuses_a_promotion_with_a_clock_that_is_
         replica.ask(&format!("CONFIG SET confirm-date {}", calendar.date(2))),
         "OK"
     );
-    replica.promote();
+    replica.promote_to_single();
     assert_eq!(replica.ask(RETRY), "[acquired]");
 }
 
@@ -363,12 +363,12 @@ fn an_offset_that_would_move_the_clock_ahead_is_dropped() {
         node.catch_up(&primary);
         primary.kill();
         if is_promoted_before {
-            node.promote();
+            node.promote_to_single();
             node.remove_replicaof();
         }
         node.kill();
         calendar.start_on(0, &mut node);
-        node.promote();
+        node.promote_to_single();
         node.remove_replicaof();
         assert_eq!(node.ask(RETRY), "[completed receipt]");
         node.kill_and_start();

@@ -90,13 +90,14 @@ fn the_promotion_of_a_replica_sets_the_horizon() {
     assert_eq!(new.ask("HORIZON"), "nil");
     assert!(new.ask("HORIZON CLEAR").starts_with("-READONLY"));
     new.promote();
-    assert_recent_horizon(&new, "promotion", "k");
     old.follow(new.address);
     old.catch_up(&new);
+    assert_recent_horizon(&new, "promotion", "k");
     let promoted = horizon(&new);
     assert_eq!(horizon(&old), promoted);
     new.remove_replicaof();
     new.kill_and_start();
+    old.catch_up(&new);
     assert_eq!(horizon(&new), promoted);
 }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use idem_protocol::control::Control;
 use idem_protocol::wal::{FrameHeader, SEGMENT_HEADER_BYTES, SegmentHeader};
-use idem_testsuite::nodes::{Node, options, stop_and_compare};
+use idem_testsuite::nodes::{Node, asynchronous, options, stop_and_compare};
 use idem_testsuite::process::{IdemdOptions, tear};
 use idem_testsuite::{files, walctl};
 
@@ -125,8 +125,8 @@ fn a_primary_and_a_replica_refuse_every_cut_below_their_last_record() {
 #[test]
 fn a_repair_takes_every_record_of_a_replica_and_sets_the_horizon() {
     for (damage, verdict) in DAMAGES {
-        let mut primary = Node::primary(options().fixed_layout());
-        let replica = Node::replica(primary.address, options().fixed_layout());
+        let mut primary = Node::primary(asynchronous().fixed_layout());
+        let replica = Node::replica(primary.address, asynchronous().fixed_layout());
         pay(&primary, 0..ORDERS);
         replica.catch_up(&primary);
         let deployment = primary.info("deployment_id");
@@ -155,8 +155,8 @@ fn a_repair_takes_every_record_of_a_replica_and_sets_the_horizon() {
 #[test]
 fn a_known_loss_needs_a_new_log_with_all_that_the_source_has() {
     for has_source in [false, true] {
-        let mut primary = Node::primary(options().fixed_layout());
-        let replica = Node::replica(primary.address, options().fixed_layout());
+        let mut primary = Node::primary(asynchronous().fixed_layout());
+        let replica = Node::replica(primary.address, asynchronous().fixed_layout());
         pay(&primary, 0..ORDERS - 5);
         replica.catch_up(&primary);
         replica.stop();
@@ -177,8 +177,8 @@ fn a_known_loss_needs_a_new_log_with_all_that_the_source_has() {
 
 #[test]
 fn a_clean_mark_proves_the_end_so_its_repair_sets_no_horizon() {
-    let mut primary = Node::primary(options().fixed_layout());
-    let replica = Node::replica(primary.address, options().fixed_layout());
+    let mut primary = Node::primary(asynchronous().fixed_layout());
+    let replica = Node::replica(primary.address, asynchronous().fixed_layout());
     pay(&primary, 0..ORDERS);
     replica.catch_up(&primary);
     primary.stop();
@@ -193,8 +193,8 @@ fn a_clean_mark_proves_the_end_so_its_repair_sets_no_horizon() {
 /// A replica writes nothing at its start, so nothing but the start itself can give the segment its room back.
 #[test]
 fn a_log_that_is_cut_at_its_clean_mark_starts_now_and_after_a_crash() {
-    let primary = Node::primary(options());
-    let mut replica = Node::replica(primary.address, options());
+    let primary = Node::primary(asynchronous());
+    let mut replica = Node::replica(primary.address, asynchronous());
     pay(&primary, 0..ORDERS);
     replica.catch_up(&primary);
     replica.stop();
@@ -226,8 +226,8 @@ fn a_start_stores_the_floor_before_it_serves() {
 /// A new log would make the replica useless, although it has every record.
 #[test]
 fn a_repair_of_an_old_copy_leaves_the_next_step_to_status() {
-    let mut primary = Node::primary(options());
-    let replica = Node::replica(primary.address, options());
+    let mut primary = Node::primary(asynchronous());
+    let replica = Node::replica(primary.address, asynchronous());
     primary.stop();
     let old_copy = files::tree(&primary.data);
     primary.start();

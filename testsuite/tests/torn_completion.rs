@@ -138,7 +138,11 @@ fn tear_completions(
     victim: Victim,
     has_keep: bool,
 ) -> Result<(usize, walctl::Output), String> {
-    let options = options.clone().option("wal-segment-bytes", "1mb");
+    let mut options = options.clone().option("wal-segment-bytes", "1mb");
+    if victim == Victim::Replica {
+        // The test writes to the primary, and reads it, while the replica is down.
+        options = options.option("sync-replicas", "0");
+    }
     let primary = Node::primary(options.clone());
     let replica = (victim == Victim::Replica).then(|| Node::replica(primary.address, options));
     let step = quick_or_long(7, 1);

@@ -206,6 +206,27 @@ fn gate_a_pair_upgrades_in_the_documented_order() {
 
 #[test]
 #[ignore = "needs the previous release"]
+fn gate_an_asynchronous_pair_becomes_synchronous() {
+    let mut primary = Node::new("a", previous());
+    assert_eq!(previous_walctl("init", &primary, &[]).code, Some(0));
+    primary.start();
+    let mut pair = [Node::replica(primary.address, previous()), primary];
+    let writers = Writers::on(&pair, Writers::KEYS);
+    let [replica, primary] = &mut pair;
+    upgrade(replica);
+    writers.advance();
+    assert!(replica.ask("REPLICAOF NO ONE").contains("FORCE"));
+    upgrade(primary);
+    replica.wait_for("replica_is_counted", "1");
+    replica.kill();
+    primary.kill_and_start();
+    assert_eq!(primary.info("sync_replicas_missing"), "1");
+    replica.start();
+    finish_pair(writers, primary, replica);
+}
+
+#[test]
+#[ignore = "needs the previous release"]
 fn gate_the_upgraded_replica_of_a_pair_replaces_a_dead_primary() {
     let mut pair = previous_pair();
     let writers = Writers::on(&pair, Writers::KEYS);

@@ -119,8 +119,8 @@ async fn ask(wanted: Wanted<'_>, node: &Client) -> Result<Primary, Error> {
         .arg(&["persistence", "replication"])
         .query_async(&mut connection)
         .await?;
-    // A loading node reports no cluster fields yet.
-    if info.get("loading") == Some(1) {
+    // Neither a loading node nor the first server of a new pair reports a name yet.
+    if info.get("loading") == Some(1) || info.get("awaits_first_replica") == Some(1) {
         return Ok(Primary::Unknown);
     }
     // Independent servers would each admit the same operation.

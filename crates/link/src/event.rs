@@ -45,6 +45,8 @@ pub enum LinkEvent {
     },
     /// On the replica: a heartbeat with the primary's clock.
     Heartbeat(UnixMs),
+    /// On the replica: whether the primary counts it.
+    Counted(bool),
     /// On the replica: a full copy has begun, for this reason.
     Copying(String),
     /// On the replica: the copy is complete and can be committed.

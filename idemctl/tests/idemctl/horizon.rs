@@ -136,7 +136,7 @@ fn after_each_kind_of_loss_the_horizon_is_cleared_only_by_force() {
     let promoted = Node::replica(old.address, options());
     promoted.catch_up(&old);
     old.kill();
-    promoted.promote();
+    promoted.promote_to_single();
     assert_needs_force(&promoted, "ADDR", "cause promotion");
 
     let mut restored = Node::new("restored", options());

@@ -5,7 +5,7 @@
 
 use std::process::Command;
 
-use idem_harness::nodes::{Node, options};
+use idem_harness::nodes::{Node, asynchronous, options};
 use idem_harness::process::program::Output;
 use idem_harness::process::{Daemon, IdemdOptions};
 use idem_harness::site::Site;
@@ -235,7 +235,7 @@ fn a_second_run_finishes_after_the_replica_is_killed_at_any_step() {
 
 #[test]
 fn a_pause_that_ends_early_loses_no_write() {
-    let mut servers = Servers::start();
+    let mut servers = Servers::with(asynchronous());
     let (tool, fate) = servers.stop_at(Step::Demotion, Moment::Before);
     // The replica cannot get the writes that follow the position in the stopped command.
     servers.nodes[servers.new].pause();
@@ -314,13 +314,16 @@ fn a_switch_that_cannot_succeed_changes_no_role() {
         2,
         "is a primary, and --to does not name its replica",
     );
-    assert_eq!(primary.ask("SET k v"), "OK");
+    assert_eq!(
+        [primary.info("role"), primary.info("paused_actions")],
+        ["master", "none"]
+    );
 }
 
 #[test]
 fn a_replica_is_not_promoted_after_a_demotion_by_hand_that_has_cut_off_a_write() {
-    let primary = Node::primary(options());
-    let mut replica = Node::replica(primary.address, options());
+    let primary = Node::primary(asynchronous());
+    let mut replica = Node::replica(primary.address, asynchronous());
     replica.catch_up(&primary);
     replica.stop();
     assert_eq!(primary.ask("SET k v"), "OK");
@@ -333,8 +336,8 @@ fn a_replica_is_not_promoted_after_a_demotion_by_hand_that_has_cut_off_a_write()
 
 #[test]
 fn a_replica_with_the_node_id_of_its_primary_is_refused_before_the_demotion() {
-    let mut primary = Node::primary(options());
-    let mut twin = Node::new("copy", options());
+    let mut primary = Node::primary(asynchronous());
+    let mut twin = Node::new("copy", asynchronous());
     // A copy with the role of a primary would begin an epoch, and its full resync would give it a new id.
     primary.follow(twin.address);
     primary.stop();

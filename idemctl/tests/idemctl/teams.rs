@@ -59,7 +59,7 @@ fn a_team_at_its_limit_stops_only_itself_also_after_a_restart() {
         node.ask("CONFIG SET key-prefixes mail:")
             .contains("only the limits")
     );
-    let raised = line_after("$ redis-cli -p 7379 CONFIG SET ").replace('\'', "");
+    let raised = line_after("$ redis-cli -p 7379 --user operator CONFIG SET ").replace('\'', "");
     assert_eq!(node.ask(&format!("CONFIG SET {raised}")), "OK");
     assert!(begin(&node, "mail:new").contains("acquired"));
     check(&idemctl(&node, "status ADDR --nodes-only"), 0, "healthy");
@@ -117,7 +117,13 @@ fn the_limit_holds_per_shard_and_the_count_follows_a_move() {
 fn a_team_lists_and_resolves_only_its_own_operations() {
     let shards = Shards::created(&[3, 1], &options().option("key-prefixes", prefixes()));
     for node in shards[0].nodes().iter().chain(shards[1].nodes()) {
-        assert_eq!(node.ask(&block("acl").replacen("user", "ACL SETUSER", 1)), "OK");
+        assert_eq!(
+            node.ask(&format!(
+                "ACL SETUSER mail-oncall {}",
+                line_after("user mail-oncall ")
+            )),
+            "OK"
+        );
     }
     shards[0].cluster().wait_until_whole();
     let mut router = shards.router();

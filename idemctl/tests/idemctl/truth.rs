@@ -30,6 +30,7 @@ fn the_cron_job_of_the_guide_fails_after_a_deletion_also_on_a_replica_and_after_
     ] {
         let mut node = Node::primary(options());
         let replica = Node::replica(node.address, options());
+        replica.catch_up(&node);
         node.ask("IDEM pending BEGIN f o 600000; IDEM done BEGIN f o 600000; IDEM done COMPLETE f o r");
         node.ask("IDEM aborted BEGIN f o 600000; IDEM aborted ABORT f o; SET text v; DEL text");
         check(&idemctl(&node, "status ADDR --nodes-only"), 0, "healthy");

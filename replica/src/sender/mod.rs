@@ -277,6 +277,8 @@ impl Sender<'_> {
             let now = self.began.elapsed();
             let time = (self.source.clock)();
             let position = self.link.handle.send_limit();
+            let is_counted = self.link.handle.is_counted();
+            self.stream.queue_counted(&mut self.link, is_counted);
             let storage = &self.source.storage;
             let read = self
                 .stream

@@ -40,7 +40,11 @@ const VOTER_OPTIONS: [&str; 4] = [
 pub(super) fn page(context: &Context<'_>) -> Page {
     let mut page = Page::for_info();
     let state = &*context.state;
-    let options = state.config.options();
+    // CONFIG SET changes the number of the present primary, which a failover does not carry over.
+    let options = &Options {
+        sync_replicas: state.config.sync_replicas_at_start(),
+        ..Options::clone(state.config.options())
+    };
     let users = &state.acl.users;
     for (prefix, names) in [
         ("data_option", &DATA_OPTIONS[..]),

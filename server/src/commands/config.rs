@@ -1,7 +1,8 @@
-//! `CONFIG GET`, `SET` and `RESETSTAT`. SET lasts until the process exits.
+//! `CONFIG GET`, `SET` and `RESETSTAT`. SET lasts until the process exits, but the directory stores a `sync-replicas` of 1 or more.
 
 use std::rc::Rc;
 
+use idem_cluster::role::SyncChange;
 use idem_engine::{Request, limits};
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::args::Glob;
@@ -19,12 +20,21 @@ use crate::core::ServerAction;
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
     let args = limits::names(request.args.tail(2))?;
     match request.subcommand() {
-        Some(SubcommandId::ConfigGet) => return Ok(get(args, context.state.config.options())),
+        Some(SubcommandId::ConfigGet) => return Ok(get(args, &options_in_effect(context))),
         Some(SubcommandId::ConfigSet) => set(args, context)?,
         Some(SubcommandId::ConfigResetstat) => context.defer(ServerAction::ResetStats),
         _ => return Err(errors::syntax()),
     }
     Ok(Reply::Ok)
+}
+
+/// A replica that catches up can have raised the number that CONFIG SET has given `sync-replicas`.
+fn options_in_effect(context: &Context<'_>) -> Options {
+    let mut options = Options::clone(context.state.config.options());
+    if options.sync_replicas.is_some() && !context.state.phase.is_loading() {
+        options.sync_replicas = Some(context.state.role.required_replicas());
+    }
+    options
 }
 
 /// Sets all the options or none.
@@ -33,6 +43,14 @@ fn set(args: Args<'_>, context: &mut Context<'_>) -> Result<(), Text> {
         return Err(errors::syntax());
     }
     let pairs: Vec<_> = args.iter().zip(args.iter().skip(1)).step_by(2).collect();
+    let sets_sync_replicas = pairs
+        .iter()
+        .any(|(name, _)| name.eq_ignore_ascii_case(b"sync-replicas"));
+    if sets_sync_replicas && context.state.phase.is_loading() {
+        return Err(
+            "ERR sync-replicas cannot change while the server loads its data; retry afterwards".into(),
+        );
+    }
     let old = Rc::clone(context.state.config.options());
     let rows = context.state.config.set(&pairs, &|options| {
         let possible = clients_possible(options);
@@ -50,6 +68,10 @@ fn set(args: Args<'_>, context: &mut Context<'_>) -> Result<(), Text> {
         users_changed(context);
     }
     context.defer(ServerAction::Configure(old));
+    if sets_sync_replicas {
+        let change = new.sync_replicas.map_or(SyncChange::Restore, SyncChange::Set);
+        context.defer(ServerAction::SyncReplicas(change));
+    }
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! `REPLICAOF`, `ROLE`, `REPLICAS` and `IDEMREPL`.
 
-use idem_cluster::role::{ConnectedReplica, ControlChange, LinkState, RoleMachine, Upstream};
+use idem_cluster::role::{ConnectedReplica, ControlChange, LinkState, RoleMachine, SyncChange, Upstream};
 use idem_engine::{Node, Request};
 use idem_protocol::command::args::is;
 use idem_protocol::command::errors;
@@ -16,6 +16,10 @@ use crate::replication::is_own_address;
 
 const MANAGED_BY_CLUSTER: &str = "ERR REPLICAOF and SLAVEOF are not allowed on a cluster node. The cluster elects its own \
     primary, and a real Sentinel must not manage a cluster. FAILOVER moves the primary.";
+
+const NOT_COUNTED: &str = "ERR The replica was not promoted: its primary does not count it, so it may be missing records that clients \
+    have seen, and their operations would run again. `idemctl status` with the addresses of all servers names the next step. \
+    REPLICAOF NO ONE FORCE accepts the risk.";
 
 /// Stores the role before the reply.
 pub(super) fn replicaof<'a>(
@@ -45,7 +49,10 @@ pub(super) fn replicaof<'a>(
         Some(address)
     };
     let is_switch = match request.args.len() {
+        3 if primary.is_none() && context.state.role.is_promotion_risky() => return Err(NOT_COUNTED.into()),
         3 => false,
+        4 if primary.is_none() && is(request.arg(3), "FORCE") => false,
+        4 if primary.is_none() && is(request.arg(3), "SINGLE") => return become_single(context, node),
         5 if is(request.arg(3), "AT") => true,
         _ => return Err(errors::syntax()),
     };
@@ -72,6 +79,27 @@ pub(super) fn replicaof<'a>(
         format!("ERR cannot store the role: {error}; repeat the command before the next restart")
     })?;
     context.defer(action);
+    Ok(Reply::Ok)
+}
+
+/// Makes a primary forget that it belongs to a pair.
+fn become_single<'a>(context: &mut Context<'_>, node: &Node) -> CommandResult<'a> {
+    if node.is_replica() {
+        return Err("ERR Only a primary can become a single server; promote this replica first".into());
+    }
+    if let Some(number @ 1..) = context.state.config.sync_replicas_at_start() {
+        return Err(format!(
+            "ERR The server was started with sync-replicas {number}; remove that option, restart the server, and repeat the command"
+        )
+        .into());
+    }
+    // Such a replica would raise the number again when it next catches up.
+    if !context.state.role.live_replicas().is_empty() {
+        return Err(
+            "ERR A replica still follows this primary; stop it for good, and repeat the command".into(),
+        );
+    }
+    context.defer(ServerAction::SyncReplicas(SyncChange::Single));
     Ok(Reply::Ok)
 }
 

@@ -72,8 +72,11 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
 
 fn listing(context: &Context<'_>) -> Result<Listing, String> {
     context.state.role.listing().ok_or_else(|| {
-        let reason = context.state.config.pair_address().err();
-        let reason = reason.unwrap_or("it is loading its data");
+        let reason = match context.state.config.pair_address() {
+            Err(reason) => reason,
+            Ok(_) if context.state.phase.is_loading() => "it is loading its data",
+            Ok(_) => "it belongs to no cluster and to no pair",
+        };
         format!("ERR This server does not name a primary: {reason}")
     })
 }

@@ -22,7 +22,6 @@ const ESSENTIAL: &[&str] = &[
     "dir",
     "maxmemory",
     "replicaof",
-    "sync-replicas",
     "cluster-nodes",
     "cluster-name",
     "announce",

@@ -18,6 +18,9 @@ pub(crate) fn is_loopback(address: &Address) -> bool {
         || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
+/// The reason why a shard or a cluster node has no address of a pair.
+pub(super) const NO_PAIR: &str = "it is not a server of a pair";
+
 impl Options {
     /// The times after which a cluster acts on a silent or slow node.
     pub fn cluster_timeouts(&self) -> Timeouts {
@@ -73,8 +76,10 @@ impl Options {
     /// See [`Configuration::pair_address`](super::Configuration::pair_address). The server listens on `port`.
     pub(super) fn pair_address(&self, port: u16) -> Result<Address, &'static str> {
         let address = self.own_address(port);
-        if self.sync_replicas == 0 {
-            Err("it is not a cluster node, and was started without sync-replicas")
+        if self.shard || !self.cluster_nodes.is_empty() {
+            Err(NO_PAIR)
+        } else if self.sync_replicas == Some(0) {
+            Err("it is not a cluster node, and was started with sync-replicas 0")
         } else if address.is_unspecified() {
             Err("it listens on all addresses, so it needs the option announce")
         } else if self.given_cluster_name.is_empty() && !is_loopback(&address) {
@@ -82,6 +87,12 @@ impl Options {
         } else {
             Ok(address)
         }
+    }
+
+    /// Whether the operator has set an option that only a pair needs outside a cluster.
+    pub fn is_meant_for_pair(&self) -> bool {
+        let is_named = !self.given_cluster_name.is_empty() && self.cluster_nodes.is_empty() && !self.shard;
+        is_named || self.sync_replicas > Some(0)
     }
 
     /// The peer port to listen on, for the node that announces `own`. Behind a proxy, that address has other ports.
@@ -177,7 +188,7 @@ pub(super) fn check_shard(options: &Options) -> Result<(), ConfigError> {
 pub fn check_cluster_node(options: &Options) -> Result<(), ConfigError> {
     let problem = if options.replicaof.is_some() {
         "replicaof is not allowed on a cluster node, because the cluster chooses the primary; remove the option"
-    } else if options.sync_replicas > 0 {
+    } else if options.sync_replicas > Some(0) {
         "sync-replicas is not allowed on a cluster node, because a cluster chooses the members that replies wait for; remove the option"
     } else if options.port.is_none() && !options.tls_replication {
         "a cluster node with port off needs tls-replication, or the nodes would exchange the data in clear text"

@@ -11,7 +11,7 @@ use idem_protocol::command::errors::Text;
 use idem_transport::{Address, Dialer, Tls};
 
 use super::Options;
-use super::cluster::check_cluster_node;
+use super::cluster::{NO_PAIR, check_cluster_node};
 use super::error::ConfigError;
 use super::settings::fixed_option;
 use super::table::{OptionRow, option, suggestion};
@@ -32,6 +32,7 @@ pub struct Configuration {
     is_cluster_node: bool,
     /// The options at the start decide this, so CONFIG SET does not change it.
     pair_address: Result<Address, &'static str>,
+    sync_replicas_at_start: Option<u8>,
     tls: Option<Tls>,
     dialer: Dialer,
 }
@@ -42,6 +43,8 @@ impl Configuration {
         Configuration {
             dialer: Dialer::new(None, options.link_login()),
             pair_address: options.pair_address(options.cluster_port()),
+            // A shard's replicas are the nodes of its cluster.
+            sync_replicas_at_start: options.sync_replicas.or(options.shard.then_some(0)),
             options: Rc::new(options),
             file,
             is_cluster_node: false,
@@ -72,6 +75,11 @@ impl Configuration {
         self.pair_address.as_ref().map_err(|reason| *reason)
     }
 
+    /// The option `sync-replicas` at the start. `None` is `auto`. The role state machine has the number that is in effect.
+    pub fn sync_replicas_at_start(&self) -> Option<u8> {
+        self.sync_replicas_at_start
+    }
+
     /// The certificates, if the server uses TLS.
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
@@ -85,6 +93,7 @@ impl Configuration {
     /// Makes CONFIG SET reject the values that a cluster does not allow.
     pub fn restrict_to_cluster(&mut self) {
         self.is_cluster_node = true;
+        self.pair_address = Err(NO_PAIR);
     }
 
     /// Whether any process that reaches the peer port can act as a node.
@@ -150,6 +159,13 @@ impl Configuration {
             let reason = "only the limits can change at run time; list the same prefixes as CONFIG GET does, or restart the server \
                           with the new list";
             return Err(failed("key-prefixes", reason));
+        }
+        if options.sync_replicas.is_none()
+            && self.options.sync_replicas.is_some()
+            && self.sync_replicas_at_start.is_some()
+        {
+            let reason = "auto needs a restart, because the server was started with a number";
+            return Err(failed("sync-replicas", reason));
         }
         let for_role = if self.is_cluster_node {
             check_cluster_node(&options)

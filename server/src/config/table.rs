@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use idem_cluster::role::LINKS_MAX;
+use idem_cluster::role::REPLICAS_MAX;
 use idem_engine::EvictionPolicy;
 use idem_engine::prefixes::KeyPrefixes;
 use idem_protocol::idem::TTL_MS_CEILING;
@@ -189,11 +189,11 @@ options! {
         "replicaof" "HOST:PORT", default "", IMMUTABLE
             => replicaof: Option<Address> as Or("", Text(address));
 
-        /// On a primary, each reply waits until this many replicas have synced what it reveals (0 to 10). With fewer,
-        /// data commands get NOREPLICAS. Give all servers the number of replicas. A server that starts with it also
-        /// names the primary to clients, as a cluster does
-        "sync-replicas" "COUNT", default "0", MUTABLE
-            => sync_replicas: usize as Number(0, LINKS_MAX);
+        /// On a primary, each reply waits until this many replicas have synced what it reveals (0 to 10). With fewer, data
+        /// commands get NOREPLICAS. With auto, the number rises when a replica has caught up, and the directory stores it.
+        /// With 0, replicas are asynchronous, and a promotion can lose the last records
+        "sync-replicas" "COUNT", default "auto", MUTABLE
+            => sync_replicas: Option<u8> as Or("auto", Number(0, REPLICAS_MAX));
 
         /// User for a replica's link to its primary; it needs +idemrepl. Without it, the link uses the default user
         "primaryuser" "NAME", default "", MUTABLE

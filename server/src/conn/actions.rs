@@ -61,6 +61,7 @@ impl Connection {
                     core.serving().drive(RoleEvent::LosslessPromotion);
                     core.serving().tick_role();
                 }
+                ServerAction::SyncReplicas(change) => core.serving().drive(RoleEvent::SyncReplicas(change)),
                 ServerAction::StartLink => {
                     self.becomes_link = true;
                     result = Err(Stopped::Closing);

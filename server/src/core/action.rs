@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use idem_cluster::role::Change;
+use idem_cluster::role::{Change, SyncChange};
 use idem_replica::Address;
 
 use crate::config::Options;
@@ -34,6 +34,8 @@ pub enum ServerAction {
     SetPrimary(Option<Address>),
     /// Become the primary, and keep the horizon.
     PromoteWithoutLoss,
+    /// Change the number of replicas that replies wait for, also those that are not released yet.
+    SyncReplicas(SyncChange),
     /// Change the primary or the voters of the cluster, and reply with the outcome.
     ChangeCluster(Change),
     /// Change this shard's slots or its layout, and reply with the outcome.

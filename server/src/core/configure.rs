@@ -3,7 +3,6 @@
 //! | option | takes effect |
 //! |---|---|
 //! | `maxmemory`, `-policy`, `idem-evictable` | with the next write |
-//! | `sync-replicas` | for all replies that are not released yet |
 //! | `proto-max-bulk-len`, `client-query-buffer-limit`, `idem-max-ttl-ms`, `key-prefixes` | with each client's next command |
 //! | `client-output-buffer-limit` | immediately |
 //! | `client-buffers-total` | immediately; clients over the limit are dropped |
@@ -56,9 +55,6 @@ impl Serving<'_> {
         }
         if new.wal_segment_bytes != old.wal_segment_bytes {
             self.log.set_segment_bytes(new.wal_segment_bytes);
-        }
-        if new.sync_replicas != old.sync_replicas {
-            self.drive(RoleEvent::SyncReplicasChanged);
         }
         if new.link_login() != old.link_login() {
             self.drive(RoleEvent::LoginChanged);

@@ -90,7 +90,7 @@ impl Serving<'_> {
             barrier: node.barrier(),
             inbox_bytes: self.backend.links.inbox().map_or(0, Inbox::bytes),
             timeouts: options.cluster_timeouts(),
-            sync_replicas: options.sync_replicas,
+            sync_replicas: self.state.config.sync_replicas_at_start(),
             max_downtime: options.max_downtime,
         }
     }
@@ -136,6 +136,7 @@ impl Serving<'_> {
             Effect::Serve { link, role, cluster } => return self.serve(link, role, cluster),
             Effect::Advance(link, position) => self.backend.links.advance(link, position),
             Effect::ReportSpace(link, lacks_space) => self.backend.links.report_space(link, lacks_space),
+            Effect::TellCounted(link, is_counted) => self.backend.links.tell_counted(link, is_counted),
             Effect::Close(link) => self.backend.links.close(link),
 
             Effect::HoldReplies => self.node.await_replicas(),

@@ -89,7 +89,7 @@ pub async fn run(mut options: Options, settings: Settings) -> Result<Exit, Start
         .with_tls(tls)
         .with_port(identity.tcp_port);
     if let Err(reason) = config.pair_address()
-        && config.options().sync_replicas > 0
+        && config.options().is_meant_for_pair()
     {
         tracing::warn!("clients cannot ask this server for the primary: {reason}");
     }

@@ -176,7 +176,7 @@ impl Process {
         role.set_boot_mark(mark_of_this_boot(&control));
         stored_role::warn_of_other_primary(&role, &options);
         if let Ok(address) = core.state.config.pair_address() {
-            role.enable_discovery(address.clone());
+            role.enable_discovery(address.clone(), options.is_meant_for_pair());
         }
         let ready = Ready {
             address: self.addresses.first(),

@@ -4,7 +4,7 @@
 //! primary's directory with the option has two possible histories. The server may be a promoted replica whose configuration
 //! is old. Or it may be the replaced primary, which an operator wants to return as a replica. In the first case, following
 //! would leave the pair without a primary; in the second, serving would run operations twice. The disk cannot tell, so the
-//! server refuses. A start with `sync-replicas 1` is safe in both cases, and lets `idemctl status` compare the two logs.
+//! server refuses. A start that waits for a replica is safe in both cases, and lets `idemctl status` compare the two logs.
 
 use idem_cluster::role::RoleMachine;
 use idem_protocol::Address;
@@ -43,12 +43,16 @@ pub(super) fn refuse_primary_with_replicaof(control: &Control, options: &Options
         // A restore gives the directory a new node id too.
         (true, false) => "was promoted, or comes from a restore or a repair",
     };
+    let safely = match options.sync_replicas.unwrap_or(control.sync_replicas) {
+        0 => " and with sync-replicas 1",
+        _ => "",
+    };
     StartError {
         exit: Exit::Refused,
         message: format!(
             "refused: {dir} belongs to a primary, but replicaof is set; nothing was changed. \
              This directory {past}. It cannot tell whether another server was promoted later, so keep it as it is.\n\
-             Next: start the server without replicaof and with sync-replicas 1. It then serves only if a replica follows it. \
+             Next: start the server without replicaof{safely}. It then serves only if a replica follows it. \
              Then run this command, which names any further step:\n  \
              idemctl status THIS_SERVER,{other}"
         ),

@@ -37,7 +37,7 @@ pub(super) fn readiness(core: &Core) -> Readiness {
         check_cluster(cluster.state(), cluster.refuses_outdated_reads())?;
     }
     if core.state.role.missing_replicas() > 0 {
-        return Err("noreplicas: fewer replicas follow this primary than sync-replicas requires");
+        return Err("noreplicas: fewer replicas follow this primary than it waits for");
     }
     let role = role(&core.state, &core.node);
     if role == ShownRole::Replica {

@@ -64,6 +64,7 @@ impl DirectLink {
             End::Receiving(receiver) => receiver.take_steps(|step| match step {
                 FollowerStep::Records(records) => report(Report::Records(records)),
                 FollowerStep::Time(time) => report(Report::Event(LinkEvent::Heartbeat(time))),
+                FollowerStep::Counted(is_counted) => report(Report::Event(LinkEvent::Counted(is_counted))),
                 _ => unreachable!("a stream has no other steps"),
             }),
         }

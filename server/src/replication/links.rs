@@ -151,6 +151,13 @@ impl Links {
         }
     }
 
+    /// Takes effect with the next [`Links::send`].
+    pub(crate) fn tell_counted(&self, link: LinkId, is_counted: bool) {
+        if let Some((handle, _)) = self.open.get(&link) {
+            handle.tell_counted(is_counted);
+        }
+    }
+
     /// Keeps a primary's group before its write. The current nodes of a cluster get it at once, and other replicas once their
     /// position has passed it.
     pub(crate) fn send_group(&mut self, group: &mut Group, written: Lsn, time: UnixMs) {

@@ -36,7 +36,7 @@ class Machine:
         self._process = None
         shared = os.environ.get("IDEM_TEST_CONFIG")
         options = tomllib.loads(Path(shared).read_text()) if shared else {}
-        options |= {"dir": name, "port": self._port, "sync-replicas": 1, "wal-segment-bytes": "1mb"}
+        options |= {"dir": name, "port": self._port, "cluster-name": "idem", "wal-segment-bytes": "1mb"}
         self.config.write_text("".join(f"{option} = {json.dumps(value)}\n" for option, value in options.items()))
 
     @property

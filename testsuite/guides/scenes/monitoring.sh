@@ -10,3 +10,8 @@ the_replica_dies() {
     kill -9 "$replica"
     wait_until prints connected_slaves:0 redis-cli -p 7379 INFO replication
 }
+
+the_replica_returns() {
+    idemd --dir b --port 7380 --metrics-port 9380 --replicaof 127.0.0.1:7379 2>b.log &
+    idemctl status 127.0.0.1:7379,127.0.0.1:7380 --wait
+}

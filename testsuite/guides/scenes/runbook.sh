@@ -91,16 +91,12 @@ new_pair() {
     stop_servers KILL
     rm -rf a b a.old
     for server in a:7379 b:7380 c:7381; do
-        printf '%s\n' "dir = '${server%:*}'" "port = ${server#*:}" "sync-replicas = ${REPLICAS:-1}" >"${server%:*}.toml"
+        printf '%s\n' "dir = '${server%:*}'" "port = ${server#*:}" >"${server%:*}.toml"
     done
     walctl init a
     walctl init b --replicaof 127.0.0.1:7379
     start a 7379
     start b 7380
-    if [ "${REPLICAS:-1}" = 2 ]; then
-        walctl init c --replicaof 127.0.0.1:7379
-        start c 7381
-    fi
     pair_is_healthy
     pay 7379 1001
 }
@@ -112,7 +108,8 @@ the_replica_dies() {
 
 the_replica_returns() {
     start b 7380
-    wait_until prints master_link_status:up redis-cli -p 7380 INFO
+    pair_is_healthy
+    prints sync_replicas:1 redis-cli -p 7379 INFO
 }
 
 the_old_primary_returns() {
@@ -158,7 +155,10 @@ b_starts_empty() {
 }
 
 the_primary_of_two_replicas_dies() {
-    REPLICAS=2 new_pair
+    new_pair
+    walctl init c --replicaof 127.0.0.1:7379
+    start c 7381
+    idemctl status $PAIR,127.0.0.1:7381 --wait
     stop a 7379
 }
 
@@ -246,14 +246,9 @@ start_empty() {
     wait_until prints PONG redis-cli -h "10.0.0.$1" PING
 }
 
-# has_no_lag N…: status shows the replica on the last of these machines without lag.
-has_no_lag() {
-    idemctl status "$(printf '10.0.0.%s:6379\n' "$@" | paste -sd,)" --nodes-only | grep -E "^10.0.0.${*: -1}:6379 +replica +ok +0 B"
-}
-
 a_pair_runs_on_the_old_machines() {
     empty_all_machines
-    for n in 1 2 4 5; do configure_server $n 'sync-replicas = 1' "cluster-name = 'payments'"; done
+    for n in 1 2 4 5; do configure_server $n "cluster-name = 'payments'"; done
     start_empty 1
     start_empty 2 --replicaof 10.0.0.1:6379
     idemctl status 10.0.0.1:6379,10.0.0.2:6379 --wait
@@ -261,8 +256,6 @@ a_pair_runs_on_the_old_machines() {
     SERVER_HOST=10.0.0.1 back_up
     note_the_deployment 5d0e7b91c2a84f63b7e1409a8c3f62d5
 }
-
-the_new_replica_has_caught_up() { wait_until has_no_lag 1 2 4; }
 
 # The clients still have the old addresses, and the new replica alone confirms their writes.
 the_old_replica_is_retired() {
@@ -272,7 +265,8 @@ the_old_replica_is_retired() {
 
 the_other_server_moves() {
     start_empty 5 --replicaof 10.0.0.4:6379
-    wait_until has_no_lag 4 1 5
+    idemctl status 10.0.0.4:6379,10.0.0.1:6379,10.0.0.5:6379 --wait --nodes-only
+    redis-cli -h 10.0.0.4 CONFIG SET sync-replicas 1
     retire 1
     worker_delivers second 1 4
 }
@@ -290,9 +284,12 @@ a_server_runs_on_the_old_machine() {
     SERVER_HOST=10.0.0.1 back_up
 }
 
-only_the_new_server_runs() {
+the_old_server_is_retired() {
     prints READONLY redis-cli -h 10.0.0.1 IDEM order:1101 BEGIN sha256:9f86d081 7c4a8d09 86400000
     retire 1
+}
+
+only_the_new_server_runs() {
     the_orders_have_arrived
     idemctl status 10.0.0.4:6379 --wait --nodes-only
 }

@@ -1,4 +1,4 @@
-//! A lasting pair: two servers with `sync-replicas 1` whose options never change.
+//! A lasting pair: two servers whose options never change.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -20,7 +20,7 @@ impl Pair {
     /// Prepares both directories with `walctl init`, and returns when the primary serves.
     #[track_caller]
     pub fn start(options: IdemdOptions) -> Pair {
-        let options = options.option("sync-replicas", "1").option("auto-init", "no");
+        let options = options.without("auto-init");
         let [mut primary, mut replica] = ["a", "b"].map(|name| Node::new(name, options.clone()));
         assert_eq!(walctl::run("init", &primary.data, &[]).code, 0);
         primary.start();

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use idem_harness::nodes::{Node, options};
+use idem_harness::nodes::{Node, asynchronous, options};
 use idem_harness::process::Strace;
 use idem_harness::process::binaries::sabotaged_idemd;
 use idem_harness::testdir::TestDir;
@@ -50,8 +50,8 @@ fn default_shards_are_linearizable_under_each_kind_of_fault() {
 #[ignore = "needs Go"]
 fn the_promotion_of_an_outdated_replica_fails() {
     let out = directory_on_disk();
-    let primary = Node::primary(options());
-    let mut replica = Node::replica(primary.address, options());
+    let primary = Node::primary(asynchronous());
+    let mut replica = Node::replica(primary.address, asynchronous());
     let workload = start_workload(&[&primary, &replica], &out);
     replica.catch_up(&primary);
     replica.kill();

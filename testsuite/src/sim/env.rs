@@ -134,8 +134,8 @@ pub(super) struct Env<'a> {
     pub(super) without: Option<Rule>,
     /// The cluster's index, if it is a shard.
     pub(super) shard: Option<usize>,
-    /// The option `sync-replicas`, if the nodes are a pair instead of a cluster.
-    pub(super) pair: Option<usize>,
+    /// The option `sync-replicas`, if the nodes are a pair instead of a cluster. The inner `None` is `auto`.
+    pub(super) pair: Option<Option<u8>>,
     /// The rule that a pair runs without.
     pub(super) pair_without: Option<PairRule>,
     /// The machine whose next start draws its nonce from this seed. Two starts of one copy then write into the same epoch.

@@ -613,7 +613,9 @@ fn a_restore_does_not_choose_between_two_histories() {
     let replica = Node::replica(site.primary.address, options());
     site.upload("common");
     replica.catch_up(&site.primary);
-    replica.promote();
+    replica.promote_to_single();
+    site.primary.wait_for("connected_slaves", "0");
+    assert_eq!(site.primary.ask("REPLICAOF NO ONE SINGLE"), "OK");
     complete(&mut replica.client(), 100..110, HOUR_MS);
     let end = site.try_upload(&replica, "promoted").last()["lsn"]
         .as_u64()

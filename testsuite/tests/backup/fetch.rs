@@ -8,7 +8,9 @@ use std::process::{Command, Stdio};
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::files;
 use idem_testsuite::http::Connection;
-use idem_testsuite::nodes::{Node, assert_same_directories, digest, options, outrun_the_log, write_kib};
+use idem_testsuite::nodes::{
+    Node, assert_same_directories, asynchronous, digest, options, outrun_the_log, write_kib,
+};
 use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::log_queue::read_flushed;
 use idem_testsuite::process::{IoBytes, binaries, program};
@@ -166,8 +168,8 @@ fn a_backup_follows_its_cluster_and_no_other() {
 
 #[test]
 fn silence_ends_a_backup_only_before_any_node_has_answered() {
-    let mut primary = Node::primary(options());
-    let replica = Node::replica(primary.address, options());
+    let mut primary = Node::primary(asynchronous());
+    let replica = Node::replica(primary.address, asynchronous());
     replica.catch_up(&primary);
     primary.stop();
     let dir = primary.dir.path().join("backup");
@@ -362,7 +364,7 @@ fn a_backup_after_a_failover_copies_only_new_files() {
     let before = inodes(&fetched);
     new.catch_up(&old);
     old.kill();
-    new.promote();
+    new.promote_to_single();
 
     add_file(&new, 1200..1210);
     add_file(&new, 1210..1220);

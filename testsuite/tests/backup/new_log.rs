@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use idem_testsuite::cluster::Cluster;
-use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::nodes::{Node, asynchronous, options};
 use idem_testsuite::process::{Strace, binaries, program};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
@@ -44,7 +44,7 @@ pub(super) fn has_key(backup: &Path, key: &str) -> bool {
 }
 
 fn server_with(key: &str) -> Node {
-    let node = Node::primary(options());
+    let node = Node::primary(asynchronous());
     assert_eq!(node.ask(&format!("SET {key} 1")), "OK");
     node
 }
@@ -115,10 +115,10 @@ fn the_backup_follows_a_restored_cluster_and_none_of_its_empty_nodes() {
 #[test]
 fn the_backup_follows_each_promotion_that_loses_records() {
     let mut primary = server_with("first");
-    let home = Node::new("backup", options());
+    let home = Node::new("backup", asynchronous());
     let dir = home.dir.path().join("current");
     for round in 1..=2 {
-        let mut replica = Node::replica(primary.address, options());
+        let mut replica = Node::replica(primary.address, asynchronous());
         replica.catch_up(&primary);
         replica.stop();
         let lost = format!("lost-{round}");
@@ -157,7 +157,7 @@ fn a_primary_on_an_old_copy_stops_the_backup_and_each_such_loss_needs_its_own_fl
         files::restore(&primary.data, &copy);
         primary.start();
 
-        let promoted = Node::replica(primary.address, options());
+        let promoted = Node::replica(primary.address, asynchronous());
         promoted.catch_up(&primary);
         promoted.promote();
         Fetch::start(&[promoted.address], &dir, &flag).assert_exits(7, "keep this backup");
@@ -197,7 +197,7 @@ fn a_restore_from_before_the_newest_epoch_stops_the_backup() {
 fn a_replaced_primary_gets_no_flag() {
     let old = server_with("first");
     let (new, dir) = (
-        Node::replica(old.address, options()),
+        Node::replica(old.address, asynchronous()),
         old.dir.path().join("current"),
     );
     new.catch_up(&old);
@@ -261,7 +261,7 @@ fn a_kill_before_any_rename_loses_no_generation() {
 #[test]
 fn a_backup_that_has_followed_a_replaced_primary_gives_way_to_the_promoted_one() {
     let mut old = server_with("first");
-    let new = Node::replica(old.address, options());
+    let new = Node::replica(old.address, asynchronous());
     new.catch_up(&old);
     new.promote();
     old.kill_and_start();
@@ -276,14 +276,14 @@ fn a_backup_that_has_followed_a_replaced_primary_gives_way_to_the_promoted_one()
 fn a_backup_that_has_only_the_start_of_an_outdated_primary_gives_way() {
     let mut primary = server_with("first");
     primary.stop();
-    let mut outdated = Node::new("outdated", options());
+    let mut outdated = Node::new("outdated", asynchronous());
     files::copy(&primary.data, &outdated.data);
     primary.start();
     assert_eq!(primary.ask("SET later 1"), "OK");
     let dir = primary.dir.path().join("current");
     outdated.start();
     assert_eq!(fetch(&outdated, &dir, "").code, 0);
-    let promoted = Node::replica(primary.address, options());
+    let promoted = Node::replica(primary.address, asynchronous());
     promoted.catch_up(&primary);
     promoted.promote();
     Fetch::start(&[promoted.address], &dir, "").assert_follows(&promoted);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use idem_testsuite::nodes::{Node, options, write_kib};
+use idem_testsuite::nodes::{Node, asynchronous, options, write_kib};
 use idem_testsuite::{files, walctl};
 
 use super::machines::{Machines, block};
@@ -181,8 +181,8 @@ fn a_backup_whose_later_records_are_corrupt_still_shows_an_old_copy() {
 
 #[test]
 fn a_promoted_replica_is_not_an_old_copy() {
-    let old = Node::primary(options());
-    let mut new = Node::replica(old.address, options());
+    let old = Node::primary(asynchronous());
+    let mut new = Node::replica(old.address, asynchronous());
     complete(&mut old.client(), 0..10, HOUR_MS);
     new.catch_up(&old);
     new.stop();

@@ -80,7 +80,9 @@ fn an_archived_copy_of_another_history_is_left_to_the_operator() {
     let site = Site::new();
     let replica = Node::replica(site.primary.address, options());
     replica.catch_up(&site.primary);
-    replica.promote();
+    replica.promote_to_single();
+    site.primary.wait_for("connected_slaves", "0");
+    assert_eq!(site.primary.ask("REPLICAOF NO ONE SINGLE"), "OK");
     complete(&mut replica.client(), 100..120, HOUR_MS);
     let (promoted, _) = upload_generation(&site, &replica, "promoted");
     site.write(200..201);

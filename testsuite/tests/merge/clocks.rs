@@ -12,7 +12,7 @@ fn with_offset(offset: &str) -> Node {
     let node = Node::replica(wrong.address, options());
     node.catch_up(&wrong);
     wrong.stop();
-    node.promote();
+    node.promote_to_single();
     node
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::nodes::{Node, asynchronous, options};
 use idem_testsuite::shards::Shards;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
@@ -46,7 +46,7 @@ fn every_ancestor_is_accepted_also_by_a_promoted_replica_and_a_drill_or_staging_
     let (drill, third) = (restored(&second.data), restored(&second.data));
     let replica = Node::replica(third.address, options());
     replica.catch_up(&third);
-    replica.promote();
+    replica.promote_to_single();
     let staging = Node::primary(options());
     for (node, orders) in [(&first, 10..20), (&second, 20..30), (&drill, 30..40)] {
         fill(node, orders);
@@ -89,7 +89,7 @@ fn a_drill_of_a_shard_is_refused_although_it_has_the_deployment_id() {
 
 /// Loses the `lost` orders in a promotion, and returns the new primary. A backup in `folder` has them if `is_backed_up`.
 fn promote_without(primary: &Node, lost: std::ops::Range<u32>, folder: &Path, is_backed_up: bool) -> Node {
-    let mut replica = Node::replica(primary.address, options());
+    let mut replica = Node::replica(primary.address, asynchronous());
     replica.catch_up(primary);
     replica.stop();
     let backup = Backup::start_in(folder, std::slice::from_ref(primary), "");
@@ -110,7 +110,7 @@ fn earlier_logs(folder: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn a_folder_supplies_its_earlier_logs_and_they_hide_no_later_loss() {
-    let first = Node::primary(options());
+    let first = Node::primary(asynchronous());
     let folder = first.dir.path().join("backup");
     fill(&first, 0..10);
     let mut second = promote_without(&first, 10..20, &folder, true);
@@ -184,7 +184,7 @@ fn a_backup_that_is_older_than_the_listed_epochs_gives_no_all_clear() {
 
 #[test]
 fn an_old_primary_gives_no_all_clear_for_a_deletion_on_the_new_one_however_often_it_is_merged() {
-    let old = Node::primary(options());
+    let old = Node::primary(asynchronous());
     fill(&old, 0..10);
     let since = undelete_from_now(&old);
     old.ask("DEL op:0");
@@ -259,8 +259,8 @@ fn a_repair_in_an_earlier_epoch_stops_the_backup_and_its_merge_still_works() {
 
 #[test]
 fn a_promotion_that_loses_the_undo_of_an_expire_gets_the_deadlines_from_the_old_primary() {
-    let old = Node::primary(options());
-    let mut replica = Node::replica(old.address, options());
+    let old = Node::primary(asynchronous());
+    let mut replica = Node::replica(old.address, asynchronous());
     fill(&old, 0..1);
     old.ask("IDEM running BEGIN f a 600000; IDEM kept BEGIN f a 600000 HOLD 600000 KEEP");
     let deadlines = |node: &Node| node.ask("PEXPIRETIME op:0; PEXPIRETIME running; PEXPIRETIME kept");

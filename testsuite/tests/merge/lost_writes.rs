@@ -2,7 +2,7 @@
 //!
 //! Method: a replica stops, its primary writes and dies, and the replica is promoted. The old primary's directory is then merged.
 
-use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::nodes::{Node, asynchronous, options};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
@@ -13,7 +13,6 @@ use crate::results::support::fill;
 
 /// Both servers get the commands `kept`, and only the old primary runs `lose`. Returns that primary and the new one.
 fn promotion_after(kept: &str, lose: impl FnOnce(&Node)) -> (Node, Node) {
-    let asynchronous = || options().option("sync-replicas", "0");
     let old = Node::primary(asynchronous());
     let mut new = Node::replica(old.address, asynchronous());
     old.ask(kept);

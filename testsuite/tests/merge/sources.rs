@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use idem_testsuite::nodes::{Node, contents, options, outrun_the_log, write_kib};
+use idem_testsuite::nodes::{Node, asynchronous, contents, options, outrun_the_log, write_kib};
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::{files, walctl};
 
@@ -68,8 +68,8 @@ fn an_older_copy_of_the_same_history_sets_no_horizon() {
 
 #[test]
 fn the_log_that_a_promotion_has_dropped_is_merged_from_the_old_directory() {
-    let mut old = Node::primary(options());
-    let mut new = Node::replica(old.address, options());
+    let mut old = Node::primary(asynchronous());
+    let mut new = Node::replica(old.address, asynchronous());
     fill(&old, 0..20);
     old.ask("IDEM late BEGIN f a 600000 HOLD 600000 KEEP");
     new.catch_up(&old);

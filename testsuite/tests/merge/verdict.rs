@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use idem_testsuite::nodes::{Node, options, outrun_the_log};
+use idem_testsuite::nodes::{Node, asynchronous, options, outrun_the_log};
 use idem_testsuite::process::{binaries, program};
 use idem_testsuite::shards::{Shard, Shards, key_in};
 use idem_testsuite::{files, walctl};
@@ -35,7 +35,7 @@ struct Copies {
 impl Copies {
     /// The primary still runs, and has also paid the orders `late`.
     fn new(late: Range<u32>) -> Copies {
-        let mut primary = Node::primary(options());
+        let mut primary = Node::primary(asynchronous());
         fill(&primary, 0..5);
         primary.stop();
         let early_copy = primary.dir.path().join("early");
@@ -43,7 +43,7 @@ impl Copies {
         primary.start();
         let backup = Backup::start(std::slice::from_ref(&primary), "");
         let [first_replica, second_replica] = [5..10, 10..20].map(|orders| {
-            let replica = Node::replica(primary.address, options());
+            let replica = Node::replica(primary.address, asynchronous());
             fill(&primary, orders);
             replica.catch_up(&primary);
             replica.stop();
@@ -182,7 +182,7 @@ fn promotion_without_loss(before: impl FnOnce(&Node)) -> (Node, Node) {
     old.settle();
     new.catch_up(&old);
     old.kill();
-    new.promote();
+    new.promote_to_single();
     (old, new)
 }
 
@@ -300,8 +300,8 @@ fn a_deletion_that_has_left_the_log_gives_no_all_clear_while_the_server_remember
 /// The guide lists the provider's charges from the time up to which walctl has seen the lost log.
 #[test]
 fn a_backup_that_has_followed_the_new_primary_does_not_hide_the_time_of_the_loss() {
-    let old = Node::primary(options());
-    let mut new = Node::replica(old.address, options());
+    let old = Node::primary(asynchronous());
+    let mut new = Node::replica(old.address, asynchronous());
     fill(&old, 0..10);
     new.catch_up(&old);
     new.stop();

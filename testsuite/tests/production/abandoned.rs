@@ -24,6 +24,7 @@ fn the_figures_follow_the_state_on_every_node_and_after_a_restart() {
         assert_eq!(node.info("idem_abandoned_nearest_deadline_ms"), deadline);
     }
     primary.kill_and_start();
+    replica.catch_up(&primary);
     primary.settle();
     assert_eq!(primary.number("idem_abandoned_records"), 2);
     primary.ask("IDEM late COMPLETE f o r; MULTI; SELECT 3; IDEM soon ABORT f o; EXEC");

@@ -11,11 +11,13 @@ use idem_testsuite::{files, walctl};
 use idem_wal::recovery::{self, NullSink, OpenParams, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
-use crate::replication::fixture::{Node, Report, options, outrun_the_log, pair, stop_and_compare};
+use crate::replication::fixture::{
+    Node, Report, asynchronous, options, outrun_the_log, pair, pair_with, stop_and_compare,
+};
 
 /// A primary that runs on a copy without the key `late`, and its replica, which has that key.
 fn pair_on_an_old_copy(is_live_copy: bool) -> (Node, Node) {
-    let (mut primary, replica) = pair();
+    let (mut primary, replica) = pair_with(asynchronous());
     assert_eq!(primary.ask("SET early v"), "OK");
     replica.catch_up(&primary);
     // A live copy ends inside the replica's epoch. Any other copy lacks that epoch.
@@ -99,7 +101,7 @@ fn no_command_and_no_restart_makes_a_replica_that_is_ahead_discard_its_records()
 ///
 /// A virtual machine that is reverted with its memory leaves this state. A test cannot revert a process, so it extends the replica's log.
 fn pair_after_a_revert() -> (Node, Node) {
-    let (primary, replica) = pair();
+    let (primary, replica) = pair_with(asynchronous());
     assert_eq!(primary.ask("SET early v"), "OK");
     replica.catch_up(&primary);
     replica.stop();
@@ -160,7 +162,7 @@ fn a_replica_finds_that_the_logs_differ_although_it_has_never_been_ahead() {
 
 #[test]
 fn a_replica_that_was_ahead_follows_the_right_volume_and_can_then_resync_again() {
-    let (mut primary, mut replica) = pair();
+    let (mut primary, mut replica) = pair_with(asynchronous());
     primary.stop();
     let wrong = files::tree(&primary.data);
     primary.start();
@@ -263,7 +265,7 @@ fn the_directory_of_a_primary_never_starts_with_replicaof() {
         assert_eq!(refusal.code(), 3, "{}", refusal.stderr);
         for words in [
             past,
-            "without replicaof and with sync-replicas 1",
+            "without replicaof. It then serves only if",
             "idemctl status",
         ] {
             assert!(refusal.stderr.contains(words), "{}", refusal.stderr);
@@ -273,7 +275,8 @@ fn the_directory_of_a_primary_never_starts_with_replicaof() {
     }
     new.remove_replicaof();
     new.start();
-    assert_eq!(Report::of([&new]).code, 0);
     old.start_empty(new.address);
+    old.catch_up(&new);
+    assert_eq!(Report::of([&new]).code, 0);
     stop_and_compare(&new, &old);
 }

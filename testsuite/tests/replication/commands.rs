@@ -4,7 +4,9 @@ use idem_protocol::resp::value::Value;
 use idem_testsuite::wait::wait_until;
 use rustix::process::Signal;
 
-use crate::replication::fixture::{Node, options, pair, proxied_pair, stop_and_compare, text};
+use crate::replication::fixture::{
+    Node, asynchronous, options, pair, proxied_pair, proxied_pair_with, stop_and_compare, text,
+};
 
 #[test]
 fn role_and_info_describe_both_sides() {
@@ -67,7 +69,7 @@ fn info_shows_the_announced_address() {
 
 #[test]
 fn replicas_reports_the_lag() {
-    let (primary, proxy, replica) = proxied_pair();
+    let (primary, proxy, replica) = proxied_pair_with(asynchronous());
     let durable = primary.number("wal_lsn");
     proxy.pause();
     primary.ask("SET k v");

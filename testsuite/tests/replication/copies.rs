@@ -11,8 +11,8 @@ use idem_testsuite::process::{Client, ClientError, IdemdOptions, Strace};
 use idem_testsuite::wait::wait_until;
 
 use crate::replication::fixture::{
-    Load, Node, Proxy, contents, options, outrun_the_log, pair, proxied_pair_with, quick_or_long,
-    stop_and_compare, text, write_kib,
+    Load, Node, Proxy, asynchronous, contents, options, outrun_the_log, pair_with, proxied_pair_with,
+    quick_or_long, stop_and_compare, text, write_kib,
 };
 
 /// With a fixed layout, a copy is slightly larger: a snapshot of 256 KiB, and 256 KiB of log.
@@ -159,29 +159,29 @@ impl Scenario {
 
 #[test]
 fn the_first_copy_survives_kills_during_the_transfer() {
-    Scenario::first_copy(options().fixed_layout()).kill_during_the_transfer();
+    Scenario::first_copy(asynchronous().fixed_layout()).kill_during_the_transfer();
 }
 
 #[test]
 fn full_resync_survives_kills_during_the_transfer() {
-    Scenario::full_resync(options().fixed_layout()).kill_during_the_transfer();
+    Scenario::full_resync(asynchronous().fixed_layout()).kill_during_the_transfer();
 }
 
 #[test]
 #[ignore = "needs strace"]
 fn the_first_copy_survives_a_kill_at_every_step() {
-    Scenario::first_copy(options().spilling()).kill_at_every_step();
+    Scenario::first_copy(asynchronous().spilling()).kill_at_every_step();
 }
 
 #[test]
 #[ignore = "needs strace"]
 fn full_resync_survives_a_kill_at_every_step() {
-    Scenario::full_resync(options().spilling()).kill_at_every_step();
+    Scenario::full_resync(asynchronous().spilling()).kill_at_every_step();
 }
 
 #[test]
 fn a_replica_that_was_away_too_long_resyncs_and_keeps_no_second_copy() {
-    let mut scenario = Scenario::full_resync(options());
+    let mut scenario = Scenario::full_resync(asynchronous());
     scenario.proxy.allow(COPY_BYTES / 4);
     scenario.replica.start();
     let Scenario {
@@ -217,7 +217,7 @@ fn a_promotion_abandons_an_unfinished_copy() {
         proxy,
         mut replica,
         ..
-    } = Scenario::full_resync(options().fixed_layout());
+    } = Scenario::full_resync(asynchronous().fixed_layout());
     proxy.allow(COPY_BYTES);
     replica.start();
     proxy.wait_until_paused();
@@ -227,12 +227,13 @@ fn a_promotion_abandons_an_unfinished_copy() {
     replica.remove_replicaof();
     replica.kill_and_start();
     assert_eq!(replica.ask("MGET version promoted"), "[old 1]");
-    stop_and_compare(&replica, &Node::replica(replica.address, options()));
+    stop_and_compare(&replica, &Node::replica(replica.address, asynchronous()));
 }
 
 #[test]
 fn a_copy_of_a_snapshot_under_load_is_exact() {
-    let primary = Node::primary(options().busy().option("snapshot-wal-bytes", "512kb"));
+    // The primary begins to wait for the replica under this load. With real timeouts, a stall would close the load's connections.
+    let primary = Node::primary(options().spilling().option("snapshot-wal-bytes", "512kb"));
     let load = Load::start(&primary);
     wait_until("the primary has a snapshot", || {
         primary.number("wal_last_snapshot_lsn") > 0
@@ -250,6 +251,7 @@ fn a_copy_of_a_snapshot_without_later_records_can_continue() {
     assert_eq!(primary.ask("SELECT 5; SET a 1; SAVE"), "OK; OK; OK");
     let mut replica = Node::replica(primary.address, options());
     replica.kill_and_start();
+    replica.catch_up(&primary);
     primary.ask("SELECT 5; SET b 1");
     stop_and_compare(&primary, &replica);
     assert!(replica.diverged().is_empty());
@@ -259,7 +261,7 @@ fn a_copy_of_a_snapshot_without_later_records_can_continue() {
 #[test]
 fn a_replica_continues_exactly_if_the_primary_has_its_next_record() {
     for (records, copies) in [(1, 2), (2, 1), (3, 1)] {
-        let (primary, mut replica) = pair();
+        let (primary, mut replica) = pair_with(asynchronous());
         assert_eq!(primary.ask("CONFIG SET wal-keep-bytes 0"), "OK");
         let first_segment = files::segments(&primary.data).remove(0);
         // Two of these records fit into a segment.

@@ -4,12 +4,14 @@ use idem_protocol::{Epoch, Lsn};
 use idem_testsuite::invariants::completed_has_deadline;
 use idem_testsuite::walctl;
 
-use crate::replication::fixture::{Chunk, Node, options, proxied_pair_with, quick_or_long, stop_and_compare};
+use crate::replication::fixture::{
+    Chunk, Node, asynchronous, proxied_pair_with, quick_or_long, stop_and_compare,
+};
 
 /// Cuts one COMPLETE after each number of bytes, from none to all. `prefix` makes the bytes that the replica receives.
 fn cut_at_every_byte(header_bytes: usize, prefix: fn(Chunk, usize) -> Vec<u8>) {
     // No Seal may follow the completion.
-    let (primary, proxy, mut replica) = proxied_pair_with(options().fixed_layout());
+    let (primary, proxy, mut replica) = proxied_pair_with(asynchronous().fixed_layout());
     for passed in 0.. {
         let idem = |action: &str| format!("IDEM {passed:03} {action}");
         // With KEEP, the completion also replaces the deadline.
@@ -77,20 +79,20 @@ fn a_completion_is_whole_or_absent_after_a_cut_between_its_messages() {
 fn a_replica_that_is_promoted_inside_a_transaction_has_none_of_it() {
     // The record has 76 bytes, and its first write ends at byte 52.
     for passed in quick_or_long(vec![1, 52, 75], (0..76).collect()) {
-        let (primary, proxy, replica) = proxied_pair_with(options().busy());
+        let (primary, proxy, replica) = proxied_pair_with(asynchronous().busy());
         let write = || assert!(primary.ask("MULTI; SET a 1; SET b 1; EXEC").ends_with("[OK OK]"));
         proxy.cut(write, move |chunk| record_prefix(chunk, passed));
         assert_eq!(primary.number("wal_lsn") - replica.number("wal_lsn"), 76);
         primary.kill();
         replica.promote();
         assert_eq!(replica.ask("MGET a b; SET c 1"), "[nil nil]; OK");
-        stop_and_compare(&replica, &Node::replica(replica.address, options()));
+        stop_and_compare(&replica, &Node::replica(replica.address, asynchronous()));
     }
 }
 
 #[test]
 fn damaged_log_data_ends_the_link_with_a_reason() {
-    let (primary, proxy, replica) = proxied_pair_with(options().busy());
+    let (primary, proxy, replica) = proxied_pair_with(asynchronous().busy());
     let check = |reason: &str, damage: fn(&mut Chunk)| {
         let before = replica.ask("GET count");
         proxy.cut(

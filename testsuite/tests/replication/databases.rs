@@ -14,6 +14,7 @@ fn a_replica_with_fewer_databases_keeps_all_of_them_across_restarts() {
     let mut replica = Node::replica(primary.address, options().option("databases", "2"));
     // The first restart loads the primary's snapshot. The second loads the replica's own.
     for round in 1..=2 {
+        replica.catch_up(&primary);
         primary.ask("MULTI; INCR n; SELECT 15; INCR n; EXEC");
         replica.catch_up(&primary);
         replica.kill_and_start();
@@ -39,7 +40,7 @@ fn a_promoted_replica_restarts_only_with_enough_databases() {
     let mut new = Node::replica(old.address, options().option("databases", "2"));
     assert_eq!(old.ask("SELECT 9; SET k v"), "OK; OK");
     new.catch_up(&old);
-    new.promote();
+    new.promote_to_single();
     assert_eq!(
         new.ask("SET after 1; SELECT 9"),
         "OK; -ERR DB index is out of range"

@@ -3,11 +3,11 @@
 use idem_testsuite::files;
 use idem_testsuite::wait::wait_until;
 
-use crate::replication::fixture::{pair, stop_and_compare, write_kib};
+use crate::replication::fixture::{asynchronous, pair_with, stop_and_compare, write_kib};
 
 #[test]
 fn a_replica_knows_a_received_epoch_after_its_record_is_removed() {
-    let (mut primary, mut replica) = pair();
+    let (mut primary, mut replica) = pair_with(asynchronous());
     assert_eq!(replica.ask("CONFIG SET wal-keep-bytes 0"), "OK");
     primary.kill_and_start();
     let first_segment = files::segments(&replica.data).remove(0);

@@ -116,6 +116,7 @@ fn fetch_follows_a_switch() {
     new.catch_up(&old);
     old.follow(new.address);
     new.promote();
+    old.catch_up(&new);
     write(&new);
 }
 

@@ -4,11 +4,11 @@ use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::rng::Rng;
 use idem_testsuite::walctl;
 
-use crate::replication::fixture::{Load, Node, options, quick_or_long, stop_and_compare};
+use crate::replication::fixture::{Load, Node, asynchronous, quick_or_long, stop_and_compare};
 
 /// Frequent snapshots let kills hit them too.
 fn with_snapshots() -> IdemdOptions {
-    options().busy().option("snapshot-wal-bytes", "512kb")
+    asynchronous().busy().option("snapshot-wal-bytes", "512kb")
 }
 
 fn stop_load_and_check(load: Load, primary: &Node, replica: &Node) {
@@ -72,9 +72,9 @@ fn a_replica_follows_a_killed_primary_across_epochs() {
 
 #[test]
 fn a_replica_starts_without_its_primary_and_catches_up_over_several_epochs() {
-    let mut primary = Node::primary(options().busy());
+    let mut primary = Node::primary(asynchronous().busy());
     primary.ask("SELECT 9; SET k old");
-    let mut replica = Node::replica(primary.address, options().busy());
+    let mut replica = Node::replica(primary.address, asynchronous().busy());
     let lsn = primary.number("wal_lsn");
     replica.stop();
     for _ in 0..3 {

@@ -7,7 +7,9 @@ use idem_testsuite::process::{ClientError, Timeouts, binaries};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::replication::fixture::{Node, Proxy, Report, options, receive, stop_and_compare, text};
+use crate::replication::fixture::{
+    Node, Proxy, Report, asynchronous, options, receive, stop_and_compare, text,
+};
 use crate::replication::sync_replicas::synchronous;
 use crate::results::support::shrink_disk;
 
@@ -71,7 +73,15 @@ fn a_server_without_its_volume_starts_nothing_and_status_says_how_it_returns() {
     pair.primary.wait_for("sync_replicas_missing", "1");
     let init = format!("walctl init DIR --replicaof {}", pair.primary.address);
     // The primary could be an outdated one, and the lost disk may have had more.
-    let steps = ["mounted", "Pause the workers", "empty", "backup", &init];
+    let steps = [
+        "mounted",
+        "served clients without",
+        "If it has,",
+        "empty",
+        "If it has not",
+        "no better source",
+        &init,
+    ];
     Report::of([&pair.replica, &pair.primary]).assert_steps("down", &steps);
     let alone = Report::of([&pair.primary]);
     alone.assert_steps("noreplicas", &["addresses of all servers"]);
@@ -101,7 +111,7 @@ fn a_primary_names_itself_only_while_it_can_serve_and_a_replica_only_the_primary
 }
 
 #[test]
-fn a_server_answers_discovery_only_with_sync_replicas_at_its_start_an_address_and_a_name() {
+fn a_server_answers_discovery_only_with_an_address_and_a_name_and_not_if_it_is_asynchronous() {
     let everywhere = || {
         synchronous()
             .option("bind", "0.0.0.0")
@@ -109,7 +119,7 @@ fn a_server_answers_discovery_only_with_sync_replicas_at_its_start_an_address_an
     };
     let elsewhere = || everywhere().option("announce", "a.example:7379");
     for (options, missing) in [
-        (options(), "without sync-replicas"),
+        (asynchronous(), "with sync-replicas 0"),
         (everywhere().option("cluster-name", "idem"), "announce"),
         (
             everywhere()
@@ -159,26 +169,22 @@ fn subscribers_learn_of_a_switch_and_the_clients_of_a_replaced_primary_lose_thei
 
 #[test]
 fn status_warns_while_more_replicas_follow_than_the_option_counts() {
-    let pair = Pair::start(options());
+    let pair = Pair::start(synchronous());
     assert_eq!(Report::of([&pair.primary, &pair.replica]).code, 0);
     let extra = Node::replica(pair.primary.address, synchronous());
     extra.catch_up(&pair.primary);
     let status = Report::of([&pair.primary, &pair.replica]);
     status.assert_steps("extra-replica", &["sync-replicas to 2"]);
     assert_eq!(status.code, 2);
-    for count in [2, 0] {
-        for node in [&pair.primary, &pair.replica, &extra] {
-            assert_eq!(node.ask(&format!("CONFIG SET sync-replicas {count}")), "OK");
-        }
-        pair.wait_until_whole();
-        assert_eq!(Report::of([&pair.primary, &pair.replica]).code, 0);
-    }
+    assert_eq!(pair.primary.ask("CONFIG SET sync-replicas 2"), "OK");
+    pair.wait_until_whole();
+    assert_eq!(Report::of([&pair.primary, &pair.replica]).code, 0);
 }
 
 #[test]
 fn a_copy_of_the_replica_is_refused_until_the_replica_stops_acknowledging() {
     let mut pair = Pair::start(options());
-    let mut copy = Node::new("copy", synchronous());
+    let mut copy = Node::new("copy", options());
     pair.replica.stop();
     files::copy(&pair.replica.data, &copy.data);
     pair.replica.start();
@@ -277,7 +283,7 @@ fn a_replica_stops_new_grants_before_its_disk_is_full_so_that_running_operations
 fn status_warns_and_a_switch_is_refused_if_clients_would_not_find_the_other_server() {
     let primary = Node::primary(synchronous());
     for (options, reason) in [
-        (options(), "does not name"),
+        (asynchronous(), "does not name"),
         (synchronous().option("cluster-name", "other"), "cluster-name"),
         (
             synchronous().option("announce", primary.address.to_string()),

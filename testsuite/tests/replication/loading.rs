@@ -12,7 +12,7 @@ use idem_testsuite::wait::{TIMEOUT, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::replication::fixture::{
-    Node, is_loading, leave_behind, options, quick_or_long, receive, send, text,
+    Node, asynchronous, is_loading, leave_behind, options, quick_or_long, receive, send, text,
 };
 
 const REPLICA_FIELDS: [&str; 3] = ["loading:1", "role:slave", "slave_priority:0"];
@@ -183,7 +183,7 @@ fn a_replica_replies_loading_during_its_first_copy() {
 #[test]
 #[ignore = "needs strace"]
 fn a_replica_replies_loading_during_a_restart_inside_the_process() {
-    let primary = Node::primary(options());
+    let primary = Node::primary(asynchronous());
     let mut replica = node_with_login();
     replica.options = replica
         .options
@@ -240,9 +240,9 @@ fn write_mib(primary: &Node, mib: u64) {
 #[ignore = "needs strace"]
 fn ten_full_resyncs_leave_the_resident_memory_flat() {
     let mib = quick_or_long(6, 200);
-    let primary = &Node::primary(options());
+    let primary = &Node::primary(asynchronous());
     write_mib(primary, mib);
-    let replica = Node::replica(primary.address, options());
+    let replica = Node::replica(primary.address, asynchronous());
     let mut series = vec![replica.number("used_memory_rss") >> 20];
     for _ in 0..10 {
         leave_behind(&replica, primary);

@@ -6,6 +6,7 @@
 mod ahead;
 mod commands;
 mod copies;
+mod counting;
 mod cuts;
 mod databases;
 mod direct;

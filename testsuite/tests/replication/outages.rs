@@ -10,7 +10,7 @@ use idem_testsuite::wait::wait_until;
 use rustix::process::Signal;
 
 use crate::replication::fixture::{
-    Load, Node, options, pair_with, proxied_pair_with, quick_or_long, stop_and_compare, write_kib,
+    Load, Node, asynchronous, pair_with, proxied_pair_with, quick_or_long, stop_and_compare, write_kib,
 };
 
 /// Far more than the socket buffers hold.
@@ -45,7 +45,7 @@ fn assert_continues(primary: &Node, replica: &Node) {
 
 #[test]
 fn a_stopped_replica_catches_up() {
-    let (primary, replica) = pair_with(options().busy());
+    let (primary, replica) = pair_with(asynchronous().busy());
     replica.server().signal(Signal::STOP);
     write_backlog(&primary, || {});
     if quick_or_long(false, true) {
@@ -63,7 +63,7 @@ fn a_stopped_replica_catches_up() {
 #[test]
 #[ignore = "slow"]
 fn a_replica_replaces_a_half_open_link() {
-    let (primary, proxy, replica) = proxied_pair_with(options().busy());
+    let (primary, proxy, replica) = proxied_pair_with(asynchronous().busy());
     let links = proxy.links();
     proxy.silence();
     proxy.pause();
@@ -76,7 +76,7 @@ fn a_replica_replaces_a_half_open_link() {
 
 #[test]
 fn a_replica_at_a_tenth_of_the_write_rate_keeps_its_link_and_catches_up() {
-    let (primary, proxy, replica) = proxied_pair_with(options().busy());
+    let (primary, proxy, replica) = proxied_pair_with(asynchronous().busy());
     let links = proxy.links();
     proxy.pause();
     write_backlog(&primary, || proxy.allow((1 << 20) / 10));
@@ -91,9 +91,9 @@ fn a_replica_at_a_tenth_of_the_write_rate_keeps_its_link_and_catches_up() {
 fn a_replica_with_a_full_disk_serves_reads_and_catches_up() {
     let dir = TestDir::new("replica-full-disk", 1);
     let disk = SmallDisk::mount(dir.path(), 96 << 20).unwrap();
-    let primary = Node::primary(options().busy());
+    let primary = Node::primary(asynchronous().busy());
     primary.ask("SET k v");
-    let on_disk = options().busy().through(disk.enter());
+    let on_disk = asynchronous().busy().through(disk.enter());
     let mut replica = Node::new(
         "replica",
         on_disk.option("replicaof", primary.address.to_string()),
@@ -118,7 +118,7 @@ fn a_replica_with_a_full_disk_serves_reads_and_catches_up() {
 
 #[test]
 fn a_flapping_link_leaks_no_descriptors() {
-    let (primary, proxy, replica) = proxied_pair_with(options().busy());
+    let (primary, proxy, replica) = proxied_pair_with(asynchronous().busy());
     let probes = [&primary, &replica].map(|node| Probe::new(node.server().pid()));
     let before = probes.map(|probe| probe.descriptors());
     let load = Load::start(&primary);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use idem_testsuite::nodes::{Node, options, send, stop_and_compare};
+use idem_testsuite::nodes::{Node, asynchronous, options, send, stop_and_compare};
 use idem_testsuite::pair::Pair;
 use idem_testsuite::process::tear;
 use idem_testsuite::{files, walctl};
@@ -58,7 +58,7 @@ fn complete(order: usize) -> String {
 /// Starts the stopped server `old` empty, and merges its directory into `primary`. The merge must give exactly these reasons why records can still be missing.
 fn return_as_replica(old: &mut Node, primary: &Node, expected: &[&str]) {
     let saved = old.start_empty(primary.address);
-    primary.wait_for("sync_replicas_missing", "0");
+    old.catch_up(primary);
     let merged = walctl::run(
         "merge",
         saved,
@@ -68,12 +68,12 @@ fn return_as_replica(old: &mut Node, primary: &Node, expected: &[&str]) {
 }
 
 #[test]
-fn a_synchronous_pair_charges_no_order_twice() {
+fn a_default_pair_charges_no_order_twice() {
     let mut shop = Shop::default();
     let Pair {
         primary: mut a,
         replica: mut b,
-    } = Pair::start(options().spilling());
+    } = Pair::start(options().spilling().option("cluster-name", "idem"));
     shop.work(&a);
 
     println!("the primary is killed in a write");
@@ -140,7 +140,10 @@ fn a_synchronous_pair_charges_no_order_twice() {
     // The first address decides which server idemctl takes for the foreign one.
     Report::of([&a, &b]).assert_steps("ahead", &["has begun a new log", "stop that server"]);
     Report::of([&b, &a]).assert_steps("foreign", &["has begun a new log", "stop that server"]);
-    shop.deliver_again(&b);
+    // The new log serves, but no client with both addresses is led to it.
+    for node in [&a, &b] {
+        assert_eq!(node.ask("SENTINEL GET-MASTER-ADDR-BY-NAME idem"), "nil");
+    }
     b.stop();
     Report::of([&a, &b]).assert_steps("no-primary", &[&promote]);
     a.promote();
@@ -161,7 +164,7 @@ fn a_synchronous_pair_charges_no_order_twice() {
 #[test]
 fn an_asynchronous_replica_keeps_what_it_had_and_a_merge_returns_it() {
     let mut shop = Shop::default();
-    let (mut primary, mut replica) = pair_with(options().spilling());
+    let (mut primary, mut replica) = pair_with(asynchronous().spilling());
     shop.work(&primary);
     primary.pause();
     let old_copy = files::tree(&primary.data);

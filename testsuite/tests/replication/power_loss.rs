@@ -13,7 +13,7 @@ use idem_testsuite::rng::Rng;
 use idem_testsuite::walctl;
 
 use crate::replication::copies::Scenario;
-use crate::replication::fixture::{Load, Node, Proxy, options, quick_or_long, stop_and_compare};
+use crate::replication::fixture::{Load, Node, Proxy, asynchronous, quick_or_long, stop_and_compare};
 
 /// Gives a stopped node an empty directory on a new disk.
 fn mount_disk(node: &mut Node) -> LossyDisk {
@@ -49,9 +49,9 @@ fn count_during(primary: &Node, cut: impl FnOnce()) -> i64 {
 #[test]
 #[ignore = "needs root"]
 fn a_replica_keeps_what_it_acknowledged_and_needs_no_second_copy() {
-    let primary = Node::primary(options().busy());
+    let primary = Node::primary(asynchronous().busy());
     let proxy = Proxy::to(primary.address);
-    let following = options()
+    let following = asynchronous()
         .busy()
         .option("snapshot-wal-bytes", "512kb")
         .option("replicaof", proxy.address.to_string());
@@ -138,13 +138,13 @@ fn cut_before_every_sync(mut scenario: Scenario) -> BTreeSet<[bool; 2]> {
 #[test]
 #[ignore = "needs strace"]
 fn the_first_copy_survives_a_power_loss_at_every_sync() {
-    let stages = cut_before_every_sync(Scenario::first_copy(options().spilling()));
+    let stages = cut_before_every_sync(Scenario::first_copy(asynchronous().spilling()));
     assert_eq!(stages.len(), 2, "the cuts missed a stage: {stages:?}");
 }
 
 #[test]
 #[ignore = "needs strace"]
 fn full_resync_survives_a_power_loss_at_every_sync() {
-    let stages = cut_before_every_sync(Scenario::full_resync(options().spilling()));
+    let stages = cut_before_every_sync(Scenario::full_resync(asynchronous().spilling()));
     assert_eq!(stages.len(), 4, "the cuts missed a stage: {stages:?}");
 }

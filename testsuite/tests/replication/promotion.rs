@@ -8,20 +8,20 @@ use idem_testsuite::wait::{wait_until, with_enough_time};
 use idem_testsuite::walctl;
 
 use crate::replication::fixture::{
-    Node, Proxy, digest, options, pair, pair_with, quick_or_long, receive, seconds_ahead, send,
+    Node, Proxy, asynchronous, digest, options, pair, pair_with, quick_or_long, receive, seconds_ahead, send,
     stop_and_compare, text, with_shifted_clock,
 };
 
 #[test]
 #[ignore = "needs faketime"]
 fn a_promoted_replica_with_a_fast_clock_ends_no_record_early() {
-    let fast = with_shifted_clock(options(), "+1h");
+    let fast = with_shifted_clock(asynchronous(), "+1h");
     assert!(
         seconds_ahead(&Node::primary(fast.clone())) > 3500,
         "faketime has no effect"
     );
     for restarts_before_promotion in [false, true] {
-        let mut old = Node::primary(options());
+        let mut old = Node::primary(asynchronous());
         old.ask("IDEM done BEGIN f o 600000; IDEM done COMPLETE f o r; IDEM open BEGIN f o 600000");
         let proxy = Proxy::to(old.address);
         let mut new = Node::replica(proxy.address, fast.clone());
@@ -70,10 +70,10 @@ fn swapping_roles_needs_no_full_copy() {
         primary.follow(replica.address);
         assert_eq!(primary.ask("CLIENT UNPAUSE"), "OK");
         std::mem::swap(&mut primary, &mut replica);
+        replica.catch_up(&primary);
         assert_eq!(primary.number("wal_epoch"), swap + 2);
         assert!(primary.number("master_repl_offset") > offset);
     }
-    replica.catch_up(&primary);
     ledger.check(&mut primary.client());
     assert_eq!(primary.number("sync_full") + replica.number("sync_full"), 1);
     stop_and_compare(&primary, &replica);
@@ -103,6 +103,7 @@ fn switch_over_with_expiring_keys(ttl_ms_max: u64) -> bool {
     new.promote();
     old.follow(new.address);
     assert_eq!(old.ask("CLIENT UNPAUSE"), "OK");
+    old.wait_for("replica_is_counted", "1");
     let has_expiring_keys = || new.ask("KEYS *") != "[last]";
     let was_in_time = has_expiring_keys();
     wait_until("the keys expire", || !has_expiring_keys());
@@ -159,7 +160,7 @@ fn a_transaction_that_was_queued_before_a_demotion_writes_nothing() {
 #[test]
 #[ignore = "needs faketime"]
 fn a_small_lead_of_a_replica_is_corrected() {
-    let (primary, mut replica) = pair();
+    let (primary, mut replica) = pair_with(asynchronous());
     let fast = with_shifted_clock(replica.options.clone(), "+0.18");
     replica.options = fast;
     replica.kill_and_start();

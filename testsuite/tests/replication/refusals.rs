@@ -2,7 +2,9 @@
 
 use idem_testsuite::files;
 
-use crate::replication::fixture::{Node, options, pair, stop_and_compare, write_kib};
+use crate::replication::fixture::{
+    Node, asynchronous, options, pair, pair_with, stop_and_compare, write_kib,
+};
 
 #[test]
 fn an_empty_or_foreign_primary_wipes_nothing() {
@@ -46,7 +48,7 @@ fn a_node_without_client_records_joins_another_cluster() {
 /// Both logs reach the same lsn in epochs with the same number. Only the nonces and the contents differ.
 #[test]
 fn a_primary_from_an_old_backup_is_not_followed() {
-    let (mut primary, mut replica) = pair();
+    let (mut primary, mut replica) = pair_with(asynchronous());
     primary.stop();
     let backup = files::tree(&primary.data);
     primary.start();

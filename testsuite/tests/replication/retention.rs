@@ -7,7 +7,7 @@ use idem_testsuite::process::Daemon;
 use idem_testsuite::wait::wait_until;
 
 use crate::replication::fixture::{
-    Node, Proxy, options, outrun_the_log, proxied_pair, stop_and_compare, write_kib,
+    Node, Proxy, asynchronous, options, outrun_the_log, proxied_pair_with, stop_and_compare, write_kib,
 };
 
 /// More than the socket buffers of a paused link hold.
@@ -43,7 +43,7 @@ fn start_copy(primary: &Node, bytes: usize) -> (Daemon, Node, Proxy) {
 
 #[test]
 fn a_replica_that_falls_behind_causes_a_warning_and_resyncs() {
-    let (primary, proxy, replica) = proxied_pair();
+    let (primary, proxy, replica) = proxied_pair_with(asynchronous());
     proxy.pause();
     write_kib(&primary, BACKLOG_KIB);
     outrun_the_log(&primary);

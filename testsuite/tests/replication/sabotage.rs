@@ -3,11 +3,11 @@
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::binaries::sabotaged_idemd;
 
-use crate::replication::fixture::{Node, Proxy, options, stop_and_compare};
+use crate::replication::fixture::{Node, Proxy, asynchronous, stop_and_compare};
 
 /// Whether the replica applies a valid record that a primary of another epoch sends.
 fn applies_data_of_another_epoch(build: IdemdOptions) -> bool {
-    let primary = Node::primary(options());
+    let primary = Node::primary(asynchronous());
     let proxy = Proxy::to(primary.address);
     let replica = Node::replica(proxy.address, build.busy().small_files());
     replica.catch_up(&primary);

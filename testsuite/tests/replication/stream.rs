@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use idem_testsuite::process::Strace;
 use idem_testsuite::wait::wait_until;
 
-use crate::replication::fixture::{Node, options, pair, proxied_pair, receive, send, stop_and_compare, text};
+use crate::replication::fixture::{
+    Node, asynchronous, options, pair, proxied_pair_with, receive, send, stop_and_compare, text,
+};
 
 /// The simulator limits the delay in virtual time.
 #[test]
@@ -61,7 +63,7 @@ fn expired_keys_disappear_without_a_read_on_the_primary() {
 
 #[test]
 fn a_delayed_link_changes_no_deadline() {
-    let (primary, proxy, replica) = proxied_pair();
+    let (primary, proxy, replica) = proxied_pair_with(asynchronous());
     proxy.cut(
         || assert_eq!(primary.ask("SET short v PX 100"), "OK"),
         |mut chunk| {

@@ -8,7 +8,8 @@ use idem_testsuite::process::{Client, ClientError, IdemdOptions, Strace};
 use idem_testsuite::wait::wait_until;
 
 use crate::replication::fixture::{
-    Node, Proxy, assert_waits, options, pair, pair_with, proxied_pair, receive, send, stop_and_compare, text,
+    Node, Proxy, assert_waits, asynchronous, options, pair, pair_with, proxied_pair, proxied_pair_with,
+    receive, send, stop_and_compare, text,
 };
 
 const REQUIRE_REPLICA: &str = "CONFIG SET sync-replicas 1";
@@ -117,7 +118,7 @@ fn every_reply_that_reveals_an_unreplicated_write_waits_on_every_connection() {
 
 #[test]
 fn raising_the_option_also_holds_reads_of_earlier_writes() {
-    let (primary, proxy, replica) = proxied_pair();
+    let (primary, proxy, replica) = proxied_pair_with(asynchronous());
     proxy.pause();
     let mut operator = primary.client();
     assert_eq!(text(&operator.ask("SET k v")), "OK");
@@ -134,8 +135,8 @@ fn raising_the_option_also_holds_reads_of_earlier_writes() {
 
 #[test]
 fn a_reply_waits_for_as_many_replicas_as_the_option_says() {
-    let (primary, proxy, slow) = proxied_pair();
-    let fast = Node::replica(primary.address, options());
+    let (primary, proxy, slow) = proxied_pair_with(asynchronous());
+    let fast = Node::replica(primary.address, asynchronous());
     fast.catch_up(&primary);
     proxy.pause();
     assert_eq!(primary.ask(&format!("{REQUIRE_REPLICA}; SET k 1")), "OK; OK");
@@ -177,9 +178,9 @@ fn without_its_replica_a_primary_executes_no_data_command() {
 /// After a start, any part of the log may be missing on the replica. Commands would run, and then wait in vain.
 #[test]
 fn a_replica_that_is_behind_does_not_count_until_it_has_caught_up() {
-    let mut primary = Node::primary(options());
+    let mut primary = Node::primary(asynchronous());
     let proxy = Proxy::to(primary.address);
-    let mut replica = Node::replica(proxy.address, options());
+    let mut replica = Node::replica(proxy.address, asynchronous());
     replica.stop();
     assert_eq!(primary.ask(&format!("SET k {}", "v".repeat(50_000))), "OK");
     primary.options = primary.options.clone().option("sync-replicas", "1");
@@ -261,7 +262,8 @@ fn a_promotion_under_load_loses_no_acknowledged_write() {
         old.follow(new.address);
         writer.join().unwrap().unwrap_err();
     });
-    ledger.check(&mut new.client());
     old.start_empty(new.address);
+    old.catch_up(&new);
+    ledger.check(&mut new.client());
     stop_and_compare(&new, &old);
 }

@@ -122,9 +122,9 @@ fn old_result_files_leave_diverged_after_their_deadline() {
 
 #[test]
 fn a_failed_write_on_a_disk_with_space_keeps_the_result_files_in_diverged() {
-    let primary = Node::primary(all_on_disk());
+    let primary = Node::primary(all_on_disk().option("sync-replicas", "0"));
     let mut replica = Node::replica(primary.address, all_on_disk());
-    let earlier = Node::primary(all_on_disk());
+    let earlier = Node::primary(all_on_disk().option("sync-replicas", "0"));
     fill_file(&earlier, 0..10);
     earlier.save();
     let old = keep_in_diverged(&earlier, &replica.data);
@@ -172,11 +172,16 @@ fn fill_to_80_percent(primary: &Node, replica: &Node, disk: &SmallDisk, disk_mib
 #[test]
 #[ignore = "needs a mount namespace"]
 fn a_replica_with_a_disk_that_is_80_percent_full_receives_only_the_files_that_it_lacks() {
-    let (primary, disk_mib) = (Node::primary(all_on_disk()), quick_or_long(64, 512));
+    let (primary, disk_mib) = (
+        Node::primary(all_on_disk().option("sync-replicas", "0")),
+        quick_or_long(64, 512),
+    );
     let proxy = Proxy::to(primary.address);
     let mut replica = Node::new(
         "replica",
-        all_on_disk().option("replicaof", proxy.address.to_string()),
+        all_on_disk()
+            .option("sync-replicas", "0")
+            .option("replicaof", proxy.address.to_string()),
     );
     let disk = shrink_disk(&mut replica, disk_mib);
     let data = disk.host_path().join("data");
@@ -199,7 +204,7 @@ fn a_replica_with_a_disk_that_is_80_percent_full_receives_only_the_files_that_it
         replica.wait_for("result_disk_full", "0");
         assert_eq!(replica.ask("DBSIZE"), primary.ask("DBSIZE"));
     }
-    replica.promote();
+    replica.promote_to_single();
     assert_replays(&replica, 0..600);
 }
 

@@ -27,7 +27,7 @@ fn a_lost_result_stays_ioerr_in_copies_until_an_operator_stores_it_again() {
     assert_eq!(unreadable(&mut node.client(), 0..300), [0].into());
 
     let replica = Node::replica(node.address, fixed_on_disk());
-    replica.promote();
+    replica.promote_to_single();
     let mut client = replica.client();
     assert_eq!(unreadable(&mut client, 0..300), [0].into());
     // DEL also works on a lost result. The tests of idemctl cover `idemctl replace`.
@@ -234,7 +234,7 @@ fn copies_include_a_file_that_was_lost_and_is_back() {
     node.start();
 
     let replica = Node::replica(node.address, fixed_on_disk());
-    replica.promote();
+    replica.promote_to_single();
     assert_replays(&replica, 0..100);
 }
 
@@ -252,7 +252,7 @@ fn a_file_that_cannot_be_opened_at_a_start_is_not_lost() {
     assert_eq!(unreadable(&mut node.client(), 0..100).len(), 100);
     fs::rename(&backup, &file).unwrap();
     let replica = Node::replica(node.address, fixed_on_disk());
-    replica.promote();
+    replica.promote_to_single();
     assert_replays(&replica, 0..100);
 }
 

@@ -109,7 +109,9 @@ fn a_refused_start_writes_and_removes_nothing() {
 
 #[test]
 fn an_idle_server_and_its_replica_give_their_disks_back() {
-    let options = fixed_on_disk().option("snapshot-wal-bytes", "256kb");
+    let options = fixed_on_disk()
+        .option("snapshot-wal-bytes", "256kb")
+        .option("sync-replicas", "0");
     let mut primary = Node::primary(options.clone());
     complete(&mut primary.client(), 0..3999, 4000);
     complete(&mut primary.client(), 3999..4000, HOUR_MS);

@@ -57,7 +57,7 @@ fn a_server_its_replica_and_walctl_need_fewer_descriptors_than_files() {
     let replica = Node::replica(node.address, options);
     replica.catch_up(&node);
     report("add a replica");
-    replica.promote();
+    replica.promote_to_single();
     assert_replays(&replica, 0..files);
     replica.stop();
     report("replay on the replica");

@@ -147,8 +147,9 @@ fn the_compaction_follows_the_last_move() {
 #[test]
 #[ignore = "slow"]
 fn a_sixth_shard_frees_disk_space() {
+    // A slow run reads more of other files. The results must be large enough for that not to count.
     assert_budget(
-        || add_a_shard(5, 10_000),
+        || add_a_shard(5, 30_000),
         |cost| cost.read <= 2.5 && cost.remaining < 0.87,
     );
 }

@@ -70,10 +70,12 @@ fn the_full_disks_of_a_cluster_free_themselves() {
 #[ignore = "needs a mount namespace"]
 fn a_full_replica_that_has_stopped_reading_frees_itself() {
     with_enough_time(SHORT_TTL, |ttl| {
-        let primary = Node::primary(options().spilling());
+        let primary = Node::primary(options().spilling().option("sync-replicas", "0"));
         let mut replica = Node::new(
             "replica",
-            small_snapshots().option("replicaof", primary.address.to_string()),
+            small_snapshots()
+                .option("sync-replicas", "0")
+                .option("replicaof", primary.address.to_string()),
         );
         let disk = shrink_disk(&mut replica, 32);
         replica.start();
@@ -143,10 +145,12 @@ fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
 #[test]
 #[ignore = "needs a mount namespace"]
 fn a_replica_without_space_stops_reading_until_it_has_some() {
-    let primary = Node::primary(small_snapshots());
+    let primary = Node::primary(small_snapshots().option("sync-replicas", "0"));
     let mut replica = Node::new(
         "replica",
-        small_snapshots().option("replicaof", primary.address.to_string()),
+        small_snapshots()
+            .option("sync-replicas", "0")
+            .option("replicaof", primary.address.to_string()),
     );
     let disk = shrink_disk(&mut replica, 32);
 

@@ -28,7 +28,7 @@ pub(super) fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failu
         walctl: Walctl { binary: walctl, root },
     };
     let mut nodes = ["primary", "replica"].map(|name| {
-        let mut node = Node::new(name, server::options(idemd).option("sync-replicas", "1"));
+        let mut node = Node::new(name, server::options(idemd));
         node.data = name.into();
         node
     });
@@ -61,7 +61,7 @@ fn scenes(pair: &Pair<'_>, [primary, replica]: &mut [Node; 2]) -> Result<(), Fai
 
 /// Prints the command and the ready line. With port 0, the server chooses the node's address.
 fn start(node: &mut Node, port: u16, primary: Option<SocketAddr>) -> Result<(), Failure> {
-    let mut flags = format!("--dir {} --port {port} --sync-replicas 1", node.data.display());
+    let mut flags = format!("--dir {} --port {port}", node.data.display());
     node.options = node.options.clone().port(port);
     if let Some(primary) = primary {
         flags += &format!(" --replicaof {primary}");
@@ -181,11 +181,12 @@ impl Pair<'_> {
     }
 }
 
-/// With `sync-replicas 1`, a primary refuses data commands until its replica has caught up.
+/// A primary waits for its replica from the moment at which that replica has caught up.
 fn wait_for_replica(primary: &Node) -> Result<(), Failure> {
     let mut client = connect(primary)?;
     wait_until("the replica", || {
-        Ok(call(&mut client, &["EXISTS", "order:1001"])?.as_error().is_none())
+        let info = call(&mut client, &["INFO", "replication"])?;
+        Ok(idem_harness::nodes::text(&info).contains("replicas_caught_up:1"))
     })
 }
 

@@ -1,8 +1,11 @@
 //! The updates of the control file that the state machine asks for.
 
+use idem_link::NodeList;
 use idem_protocol::Epoch;
 use idem_protocol::control::{Control, PendingChange, Role};
 use idem_protocol::horizon::HorizonCause;
+
+use super::pairing::PairMarks;
 
 /// An update of the control file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +31,8 @@ pub enum ControlChange {
     ClockOffset(i64),
     /// FAILOVER FORCE: this node's next epoch may lack acknowledged records, even if a restart comes first.
     ForcedFailover,
+    /// The number of replicas that a primary waits for, or whether a replica counts.
+    Pair(PairMarks),
 }
 
 impl ControlChange {
@@ -45,6 +50,10 @@ impl ControlChange {
                 ControlChange::LosslessPromotion.apply(control);
             }
             ControlChange::LosslessPromotion => {
+                if control.role == Role::Replica {
+                    let (_, voters) = NodeList::split(&control.primary_address);
+                    PairMarks::after_promotion(!voters.is_empty()).apply(control);
+                }
                 (control.role, control.pending_change) = (Role::Primary, PendingChange::None);
                 control.primary_address.clear();
             }
@@ -52,6 +61,7 @@ impl ControlChange {
             ControlChange::ClusterRole => {
                 control.role = Role::ClusterNode;
                 control.primary_address = String::new();
+                PairMarks::default().apply(control);
             }
             ControlChange::Epoch(epoch) => control.newest_epoch = control.newest_epoch.max(*epoch),
             ControlChange::Following {
@@ -64,6 +74,7 @@ impl ControlChange {
                 control.horizon_due = None;
             }
             ControlChange::ForcedFailover => control.horizon_due = Some(HorizonCause::ForcedFailover),
+            ControlChange::Pair(marks) => marks.apply(control),
             ControlChange::ClockOffset(ms) => control.clock_offset_ms = *ms,
         }
     }

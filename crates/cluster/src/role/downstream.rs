@@ -11,6 +11,7 @@ use std::time::Duration;
 use idem_link::{LinkError, LinkEvent, Progress};
 use idem_protocol::{Address, Lsn, NodeId};
 
+use super::catch_up::CatchUp;
 use super::effect::{Effect, Level};
 use super::event::LinkId;
 use super::local::Local;
@@ -33,6 +34,16 @@ pub struct ConnectedReplica {
     pub last_contact: Duration,
     /// Its disk is nearly full. A node of the cluster reports that in its status instead.
     pub lacks_space: bool,
+    catch_up: CatchUp,
+    /// The last [`Effect::TellCounted`].
+    told: Option<bool>,
+}
+
+impl ConnectedReplica {
+    /// Whether the replies of a primary outside a cluster can wait for this replica.
+    pub fn is_caught_up(&self) -> bool {
+        self.catch_up.is_done()
+    }
 }
 
 /// The other end of an incoming link.
@@ -85,6 +96,45 @@ impl Downstream {
 
     pub(super) fn replicas(&self) -> impl Iterator<Item = &ConnectedReplica> {
         self.links.values().filter_map(|link| link.replica.as_ref())
+    }
+
+    pub(super) fn caught_up(&self) -> impl Iterator<Item = &ConnectedReplica> {
+        self.replicas().filter(|replica| replica.is_caught_up())
+    }
+
+    /// The replicas that continue their logs, and have sent an ack.
+    fn following_mut(&mut self) -> impl Iterator<Item = (LinkId, &mut ConnectedReplica)> {
+        let replicas = self
+            .links
+            .iter_mut()
+            .filter_map(|(id, link)| Some((*id, link.replica.as_mut()?)));
+        replicas.filter(|(_, replica)| !replica.is_copying && replica.durable > Lsn::ZERO)
+    }
+
+    /// Decides which replicas are caught up. Returns true if one has newly caught up.
+    pub(super) fn track_catch_up(&mut self, local: &Local) -> bool {
+        let mut has_newcomer = false;
+        for (_, replica) in self.following_mut() {
+            has_newcomer |= replica
+                .catch_up
+                .update(replica.durable, replica.last_contact, &local.inputs);
+        }
+        has_newcomer
+    }
+
+    /// Tells each replica whether it counts, if that has changed. It counts while it has every record that a reply has revealed,
+    /// and the other replicas are too few for a further reply.
+    pub(super) fn tell_counted(&mut self, local: &mut Local) {
+        let caught_up = self.caught_up().count();
+        for (id, replica) in self.following_mut() {
+            let others = caught_up - usize::from(replica.is_caught_up());
+            let counts = others < usize::from(local.pairing.required()) && replica.durable >= local.revealed;
+            // Without the stored number, a restart of the primary would break the promise.
+            if replica.told != Some(counts) && (!counts || local.pairing.is_stored()) {
+                replica.told = Some(counts);
+                local.emit(Effect::TellCounted(id, counts));
+            }
+        }
     }
 
     /// A data node of the cluster is not listed. The register knows its id, and each of its links replaces the previous one.
@@ -186,6 +236,8 @@ impl Downstream {
                     durable: Lsn::ZERO,
                     last_contact: local.inputs.now,
                     lacks_space: false,
+                    catch_up: CatchUp::new(&local.inputs),
+                    told: None,
                 };
                 self.join(id, replica, local);
             }

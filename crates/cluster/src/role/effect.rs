@@ -68,6 +68,8 @@ pub enum Effect {
     Advance(LinkId, Progress),
     /// Tell the primary on this link whether the local disk is nearly full.
     ReportSpace(LinkId, bool),
+    /// Tell the replica on this link whether it counts.
+    TellCounted(LinkId, bool),
     /// Close a link, and discard its waiting records or its copy. It must send no further ack.
     Close(LinkId),
 

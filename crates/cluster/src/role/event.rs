@@ -6,6 +6,7 @@ use idem_link::LinkEvent;
 use idem_protocol::{Address, Epoch, Lsn, NodeId, UnixMs};
 
 use super::control_change::ControlChange;
+use super::pairing::SyncChange;
 use crate::failover::{LogState, Timeouts};
 use crate::register::{NodeStatus, Topology, VoterChange};
 
@@ -43,8 +44,8 @@ pub enum Event {
     LosslessPromotion,
     /// The login for links has changed, so a failed link may work now.
     LoginChanged,
-    /// CONFIG SET has changed [`Inputs::sync_replicas`].
-    SyncReplicasChanged,
+    /// An operator has changed the number of replicas that replies wait for.
+    SyncReplicas(SyncChange),
     /// An operator has sent FAILOVER or NODES. [`Effect::Answer`](super::Effect::Answer) follows.
     Change {
         /// The operator's connection.
@@ -102,8 +103,8 @@ pub struct Inputs {
     pub inbox_bytes: u64,
     /// The current options.
     pub timeouts: Timeouts,
-    /// The option `sync-replicas`.
-    pub sync_replicas: usize,
+    /// The option `sync-replicas` at the start. `None` is `auto`.
+    pub sync_replicas: Option<u8>,
     /// `max-downtime-seconds`.
     pub max_downtime: Duration,
 }

@@ -12,6 +12,7 @@ use super::control_change::ControlChange;
 use super::effect::{Effect, Level};
 use super::event::{Inputs, LinkId};
 use super::floor::Floor;
+use super::pairing::Pairing;
 use crate::register::ClockReport;
 
 /// Each attempt to store the offset blocks the clients for two syncs.
@@ -34,6 +35,9 @@ pub(super) struct Local {
     /// The stored mark at the start, if it is of the boot that [`Inputs::now`] counts.
     pub(super) boot_mark: Option<BootMark>,
     pub(super) floor: Floor,
+    pub(super) pairing: Pairing,
+    /// The highest barrier position so far. Replies from before the start may have revealed the whole log.
+    pub(super) revealed: Lsn,
     /// The last [`Effect::LimitWrites`].
     limits_writes: bool,
     /// The value in the control file.
@@ -53,6 +57,7 @@ impl Local {
             clock_offset_ms: control.clock_offset_ms,
             horizon_due: control.horizon_due,
             floor: Floor::new(control.committed),
+            pairing: Pairing::new(control),
             ..Local::default()
         }
     }
@@ -118,6 +123,13 @@ impl Local {
         }
     }
 
+    /// Keeps the stored number of replicas, and a replica's mark, current.
+    pub(super) fn store_pairing(&mut self) {
+        if let Some(change) = self.pairing.due_change(self.inputs.now) {
+            self.emit(Effect::TryStore(change));
+        }
+    }
+
     pub(super) fn limits_writes(&self) -> bool {
         self.limits_writes
     }
@@ -172,6 +184,11 @@ impl Local {
             (ControlChange::ClockOffset(_), Err(error)) => {
                 self.offset_retry_at = self.inputs.now + OFFSET_RETRY_AFTER;
                 self.log(Level::Error, format!("cannot store the clock offset: {error}; retrying"));
+            }
+            (ControlChange::Pair(marks), Ok(())) => self.pairing.note_stored(*marks),
+            (ControlChange::Pair(_), Err(error)) => {
+                self.pairing.retry_later(self.inputs.now);
+                self.log(Level::Error, format!("cannot store the state of sync-replicas: {error}; retrying"));
             }
             (ControlChange::ReplicaOf(_), Err(error)) => self.log(
                 Level::Error,

@@ -19,6 +19,7 @@
 //! 4. The driver asks [`RoleMachine::admit`] before a command, and [`RoleMachine::require_read_index`] after it.
 
 mod announcer;
+mod catch_up;
 mod changes;
 mod cluster_node;
 mod control_change;
@@ -30,6 +31,7 @@ mod floor;
 mod lag;
 mod local;
 mod pair_announcer;
+mod pairing;
 mod queries;
 mod sync_replicas;
 mod upstream;
@@ -55,7 +57,8 @@ pub use self::effect::{Announcement, Effect, Level, Stranding, Terms};
 pub use self::event::{Change, Event, Inputs, LinkId};
 use self::local::Local;
 use self::pair_announcer::PairAnnouncer;
-pub use self::queries::LINKS_MAX;
+pub use self::pairing::{PairMarks, SyncChange};
+pub use self::queries::REPLICAS_MAX;
 use self::sync_replicas::SyncReplicas;
 pub use self::upstream::{LinkRefusal, LinkState, Upstream};
 
@@ -127,6 +130,7 @@ impl RoleMachine {
     /// Takes one event. The driver then performs the effects.
     pub fn handle(&mut self, event: Event, inputs: Inputs) {
         self.local.inputs = inputs;
+        self.local.revealed = self.local.revealed.max(inputs.barrier);
         if let Role::ClusterNode(node) = &mut self.role
             && !matches!(
                 event,
@@ -136,9 +140,19 @@ impl RoleMachine {
             node.decided_at = None;
         }
         match event {
-            Event::Start => self.apply_sync_replicas(false),
+            Event::Start => {
+                self.local.pairing.start(inputs.sync_replicas);
+                self.apply_sync_replicas(false);
+            }
             Event::Tick => self.tick(),
-            Event::SyncReplicasChanged => self.apply_sync_replicas(self.missing_replicas() == 0),
+            Event::SyncReplicas(change) => {
+                let before = self.local.pairing.required();
+                self.local.pairing.change(change);
+                if self.local.pairing.required() != before {
+                    self.apply_sync_replicas(self.missing_replicas() == 0);
+                }
+                self.tick();
+            }
             Event::Incoming { link, peer } => self.accept(link, peer),
             Event::Link(link, event) => self.link_event(link, event),
             Event::ReplicaOf(primary) => self.set_primary(primary),
@@ -197,6 +211,7 @@ impl RoleMachine {
     pub fn needs_ticks(&self, clock_offset_ms: i64) -> bool {
         !matches!(self.role, Role::Primary(None))
             || !self.downstream.is_empty()
+            || !self.local.pairing.is_stored()
             || self.local.is_offset_outdated(clock_offset_ms)
     }
 
@@ -235,11 +250,15 @@ impl RoleMachine {
     }
 
     fn tick(&mut self) {
+        if matches!(self.role, Role::Primary(_)) {
+            self.count_new_replicas();
+        }
         let local = &mut self.local;
         // A promotion must store the offset before its first record, or a restart could move that record's deadline.
         local.store_clock_offset();
         if !matches!(self.role, Role::ClusterNode(_)) {
             local.raise_floor(local.inputs.log.synced);
+            local.store_pairing();
         }
         match &mut self.role {
             Role::Primary(sync) => {
@@ -250,6 +269,7 @@ impl RoleMachine {
                 if let Some(sync) = sync {
                     sync.tick(&self.downstream, local);
                 }
+                self.downstream.tell_counted(local);
             }
             Role::ClusterNode(node) => node.tick(&mut self.downstream, local),
             Role::Replica(_) | Role::Promoting if local.is_closing => {}
@@ -270,17 +290,24 @@ impl RoleMachine {
         }
     }
 
+    fn count_new_replicas(&mut self) {
+        let has_newcomer = self.downstream.track_catch_up(&self.local);
+        if has_newcomer && self.local.pairing.raise(self.downstream.caught_up().count()) {
+            self.apply_sync_replicas(true);
+        }
+    }
+
     fn update_write_limit(&mut self) {
         let lacks_space = self.replicas_lack_space();
         self.local.limit_writes(lacks_space, "replicas");
     }
 
-    /// Puts the option `sync-replicas` into effect. It has no effect on any other role than a primary outside a cluster.
+    /// Puts the number of replicas into effect. It has no effect on any other role than a primary outside a cluster.
     fn apply_sync_replicas(&mut self, was_serving: bool) {
         let Role::Primary(sync) = &mut self.role else {
             return;
         };
-        if self.local.inputs.sync_replicas > 0 {
+        if self.local.pairing.required() > 0 {
             *sync = Some(SyncReplicas::new(was_serving, &self.downstream, &mut self.local));
         } else if sync.take().is_some() {
             self.local.emit(Effect::ReleaseReplies(Lsn::MAX));
@@ -349,6 +376,8 @@ impl RoleMachine {
             return;
         };
         upstream.close(&mut self.local);
+        let marks = PairMarks::after_promotion(upstream.follows_cluster());
+        self.local.pairing.promote(marks);
         // REPLICAOF has checked the clock against the log's time.
         self.local.doubts_clock = false;
         self.role = Role::Promoting;

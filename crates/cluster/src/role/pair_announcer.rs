@@ -13,6 +13,8 @@ use super::local::Local;
 pub(super) struct PairAnnouncer {
     /// The address by which this server names itself.
     pub(super) address: Address,
+    /// The operator has configured it for a pair.
+    pub(super) is_named: bool,
     announcer: Announcer,
     /// The time at which this primary has stopped serving, until it serves again or has closed its clients' connections.
     refusing_since: Option<Duration>,
@@ -20,9 +22,10 @@ pub(super) struct PairAnnouncer {
 
 impl PairAnnouncer {
     /// `last` is the primary that the clients may know from before this start.
-    pub(super) fn new(last: Address, address: Address) -> PairAnnouncer {
+    pub(super) fn new(last: Address, address: Address, is_named: bool) -> PairAnnouncer {
         PairAnnouncer {
             address,
+            is_named,
             announcer: Announcer::after(last),
             refusing_since: None,
         }
@@ -37,13 +40,13 @@ impl PairAnnouncer {
 
     /// Closes the connections that would keep their clients on a primary that may have been replaced. A replica is often back
     /// within a moment, so that happens only after the timeout, as in a cluster.
-    pub(super) fn release_clients(&mut self, is_primary: bool, is_serving: bool, local: &mut Local) {
+    pub(super) fn release_clients(&mut self, is_refusing: bool, is_serving: bool, local: &mut Local) {
         if self.announcer.set_serving(is_serving) {
             self.refusing_since = (!is_serving).then_some(local.inputs.now);
             drop_stranded_clients(Stranding::ServingChanged, local);
         }
         let has_timed_out = |since: &mut Duration| local.since(*since) >= local.inputs.timeouts.failover;
-        if !is_primary {
+        if !is_refusing {
             self.refusing_since = None;
         } else if self.refusing_since.take_if(has_timed_out).is_some() {
             drop_stranded_clients(Stranding::TimedOut, local);

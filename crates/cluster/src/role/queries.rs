@@ -10,8 +10,8 @@ use super::sync_replicas::{SyncReplicas, TOO_FEW_REPLICAS};
 use super::upstream::Upstream;
 use super::{Role, RoleMachine};
 
-/// The limit for replicas and observers together. Each link takes a thread and up to four of the log's descriptors.
-pub const LINKS_MAX: usize = 10;
+/// The limit for replicas. Observers count against it too. Each link takes a thread and up to four of the log's descriptors.
+pub const REPLICAS_MAX: u8 = 10;
 
 /// On a cluster node, the links between the voters take the other descriptors.
 const EXTERNAL_LINKS_MAX: usize = 4;
@@ -63,6 +63,29 @@ impl RoleMachine {
         }
     }
 
+    /// The number of replicas that this server's replies wait for while it is the primary.
+    pub fn required_replicas(&self) -> u8 {
+        self.local.pairing.required()
+    }
+
+    /// The number in the control file. It exceeds [`RoleMachine::required_replicas`] while a pair's primary serves alone.
+    pub fn stored_replicas(&self) -> u8 {
+        self.local.pairing.stored_number()
+    }
+
+    /// Whether this replica's primary has last said that it has every record that a client has seen.
+    pub fn is_counted(&self) -> bool {
+        self.local.pairing.is_counted()
+    }
+
+    /// Whether a promotion of this replica needs the operator's acceptance of a loss. With a configured number, the operator has
+    /// chosen the risk already. An external replica never counts.
+    pub fn is_promotion_risky(&self) -> bool {
+        self.upstream().is_some_and(Upstream::can_be_counted)
+            && self.local.pairing.is_auto()
+            && !self.is_counted()
+    }
+
     /// The number of further replicas that this primary needs for `sync-replicas`. Above 0, it refuses data commands.
     pub fn missing_replicas(&self) -> usize {
         self.sync_replicas().map_or(0, SyncReplicas::missing)
@@ -76,17 +99,19 @@ impl RoleMachine {
     /// Whether a replica that `sync-replicas` counts has a nearly full disk.
     pub(super) fn replicas_lack_space(&self) -> bool {
         self.sync_replicas()
-            .is_some_and(|sync| sync.lacks_space(&self.downstream, &self.local))
+            .is_some_and(|sync| sync.lacks_space(&self.downstream))
     }
 
     /// Whether the primary's replies may wait for this node, so that it must use its last disk space for completions.
     ///
-    /// A replica does not know its primary's `sync-replicas`. It relies on its own, because both servers need the same value.
+    /// A replica can begin to count at any moment, unless its own `sync-replicas` is 0. Both servers need the same option.
     pub fn is_awaited(&self) -> bool {
         match self.cluster() {
             Some(cluster) => cluster.is_member(),
             None => {
-                self.upstream().is_some_and(Upstream::can_be_counted) && self.local.inputs.sync_replicas > 0
+                let pairing = &self.local.pairing;
+                self.upstream().is_some_and(Upstream::can_be_counted)
+                    && (pairing.is_auto() || pairing.required() > 0)
             }
         }
     }
@@ -192,7 +217,7 @@ impl RoleMachine {
         let limit = if self.is_cluster_node() {
             EXTERNAL_LINKS_MAX
         } else {
-            LINKS_MAX
+            usize::from(REPLICAS_MAX)
         };
         if self.downstream.external_count() >= limit {
             return Err(format!("the server already has {limit} replication links"));

@@ -2,7 +2,8 @@
 //!
 //! The primary syncs a record, sends it, and gets the acks. The barrier follows the N-th highest ack, so the rule holds for
 //! every connection, and also for a reply that only reads. If N counts all replicas, each of them thus has every record that a
-//! client has seen, and any of them can be promoted.
+//! client has seen, and any of them can be promoted. Only the acks of replicas that have [caught up](super::catch_up) are used,
+//! and [`pairing`](super::pairing) chooses N.
 //!
 //! The same rule stops a primary that should not serve. Its replica has been promoted, or does not follow it because it
 //! has started on an old copy. It then gets no ack, so it cannot reply `acquired`.
@@ -29,12 +30,12 @@ use std::time::Duration;
 use idem_link::Progress;
 use idem_protocol::Lsn;
 
-use super::downstream::{ConnectedReplica, Downstream};
+use super::downstream::Downstream;
 use super::effect::{Effect, Level};
 use super::local::Local;
 
 /// Clients resend a command after NOREPLICAS, so only the check before the execution may reply with it.
-pub(super) const TOO_FEW_REPLICAS: &str = "NOREPLICAS Fewer replicas follow this primary than sync-replicas requires; \
+pub(super) const TOO_FEW_REPLICAS: &str = "NOREPLICAS Fewer replicas follow this primary than it waits for; \
     the command was not executed. `idemctl status` with the addresses of all servers names the next step.";
 
 /// The state of a primary whose replies wait for replicas.
@@ -51,10 +52,10 @@ pub(super) struct SyncReplicas {
 
 impl SyncReplicas {
     /// Holds all replies about data until the replicas have it. A primary that `was_serving` continues while it waits for
-    /// the first goal, so that a change of the option refuses no command needlessly.
+    /// the first goal, so that a change of the number refuses no command needlessly.
     pub(super) fn new(was_serving: bool, downstream: &Downstream, local: &mut Local) -> SyncReplicas {
-        let required = local.inputs.sync_replicas;
-        assert!(required > 0, "the default needs no state");
+        let required = usize::from(local.pairing.required());
+        assert!(required > 0, "a primary that waits for no replica needs no state");
         let mut sync = SyncReplicas {
             required,
             missing: if was_serving { 0 } else { required },
@@ -78,10 +79,12 @@ impl SyncReplicas {
     }
 
     /// Whether the replies depend on a replica whose disk is nearly full.
-    pub(super) fn lacks_space(&self, downstream: &Downstream, local: &Local) -> bool {
-        let counted = || downstream.replicas().filter(|replica| counts(replica, local));
-        let full = counted().filter(|replica| replica.lacks_space).count();
-        full > 0 && counted().count() - full < self.required
+    pub(super) fn lacks_space(&self, downstream: &Downstream) -> bool {
+        let full = downstream
+            .caught_up()
+            .filter(|replica| replica.lacks_space)
+            .count();
+        full > 0 && downstream.caught_up().count() - full < self.required
     }
 
     /// Releases the replies that enough replicas have acknowledged, and decides whether commands run.
@@ -95,12 +98,7 @@ impl SyncReplicas {
 
     fn count_acks(&mut self, downstream: &Downstream, local: &mut Local) {
         let timeout = local.inputs.timeouts.failover;
-        let acks = || {
-            downstream
-                .replicas()
-                .filter(|replica| counts(replica, local))
-                .map(|replica| replica.durable)
-        };
+        let acks = || downstream.caught_up().map(|replica| replica.durable);
         let count_at = |lsn| acks().filter(|ack| *ack >= lsn).count();
         let replicated = acks().filter(|ack| count_at(*ack) >= self.required).max();
         let behind_goal = self.required.saturating_sub(count_at(self.goal));
@@ -146,9 +144,4 @@ impl SyncReplicas {
             format!("sync-replicas is {}, and {state}", self.required),
         ));
     }
-}
-
-/// An idle replica acknowledges every heartbeat, but a dead one can keep its link for much longer than the timeout.
-fn counts(replica: &ConnectedReplica, local: &Local) -> bool {
-    !replica.is_copying && local.since(replica.last_contact) < local.inputs.timeouts.failover
 }

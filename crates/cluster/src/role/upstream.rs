@@ -302,7 +302,13 @@ impl Upstream {
                 self.learn_nodes(&nodes, local);
             }
             LinkEvent::Heartbeat(time) => return self.heartbeat(time, local),
+            LinkEvent::Counted(is_counted) => {
+                local.pairing.set_counted(is_counted);
+                local.store_pairing();
+            }
             LinkEvent::Copying(reason) => {
+                local.pairing.set_counted(false);
+                local.store_pairing();
                 if appended == Lsn::ZERO {
                     local.log(Level::Info, format!("copying the primary {address}"));
                 } else {

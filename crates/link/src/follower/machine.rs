@@ -70,6 +70,8 @@ pub enum FollowerStep {
     Records(Vec<u8>),
     /// The primary's clock.
     Time(UnixMs),
+    /// Whether the primary counts this replica.
+    Counted(bool),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -285,6 +287,7 @@ impl Follower {
                 self.read_index = read_index;
                 FollowerStep::Time(time)
             }
+            (Phase::Streaming, Message::Counted(is_counted)) => FollowerStep::Counted(is_counted),
             (Phase::Streaming, Message::LogData { epoch, first, bytes }) => {
                 self.check_position(epoch, first)?;
                 return self.reassemble(bytes);

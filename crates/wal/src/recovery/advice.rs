@@ -8,8 +8,8 @@ use idem_protocol::names::RAFT_NAME;
 use super::report::{LogReport, Verdict};
 
 /// The first question about a primary's log that cannot be used without a loss.
-pub const ASK_FOR_REPLICA: &str = "Does this server have a replica? With sync-replicas, that replica has every record that a client \
-    has seen, so this log is not needed. Then keep this directory as it is, and run `idemctl status` with both addresses.";
+pub const ASK_FOR_REPLICA: &str = "Does this server have a replica? Unless this server has served without it, that replica has every \
+    record that a client has seen, so this log is not needed. Then keep this directory as it is, and run `idemctl status` with both addresses.";
 
 /// Whether other nodes serve this log. A repair that begins a new history would then give a key two owners.
 pub fn has_other_nodes(report: &LogReport, dir: &Path) -> bool {

@@ -14,7 +14,7 @@
 //! A checks P and stops being the primary in one step. P is thus the end of everything that A has acknowledged, and B
 //! has synced it. The pause only lets B reach that end. If the pause fails or runs out, A refuses step 2, and stays the primary.
 //!
-//! With `sync-replicas`, A also waits for the acks of P, because its demotion closes each connection whose reply still waits.
+//! A also waits for the acks of P, because its demotion closes each connection whose reply still waits.
 //!
 //! The demotion cannot come first and the comparison later, because a replica serves no log: B could never get the rest.
 //!
@@ -273,7 +273,7 @@ fn follows(replica: &Info) -> std::result::Result<(), String> {
     }
 }
 
-/// With `sync-replicas 1`, the new primary accepts commands from then on. Further replicas need the operator.
+/// The new primary accepts commands from then on. Further replicas need the operator.
 fn counts_a_replica(primary: &Info) -> std::result::Result<(), String> {
     let counts = primary.sync_replicas_missing.zip(primary.sync_replicas);
     match counts.is_some_and(|(missing, required)| missing < required.max(1)) {

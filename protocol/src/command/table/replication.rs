@@ -16,8 +16,8 @@ pub(super) const REPLICAOF: CommandSpec = CommandSpec {
     id: CommandId::Replicaof,
     name: "replicaof",
     arity: -3,
-    summary: "Makes the server a replica of another one. NO ONE promotes it to a primary. AT is for a switch without a loss.",
-    syntax: "host port [AT position]",
+    summary: "Makes the server a replica. NO ONE promotes it, FORCE accepts a loss, SINGLE ends a pair, and AT is for a switch.",
+    syntax: "host port [FORCE | SINGLE | AT position]",
     ..ADMIN_BASE
 };
 

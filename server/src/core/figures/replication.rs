@@ -88,16 +88,23 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
     replicas(page, machine, node);
     if !node.is_replica() && !machine.is_cluster_node() {
         let options = state.config.options();
-        page.field("sync_replicas", options.sync_replicas);
+        page.field("sync_replicas", machine.required_replicas());
+        page.field("sync_replicas_stored", machine.stored_replicas());
         page.field("sync_replicas_missing", machine.missing_replicas());
+        let caught_up = machine.replicas().filter(|replica| replica.is_caught_up());
+        page.field("replicas_caught_up", caught_up.count());
+        page.field("awaits_first_replica", u8::from(machine.awaits_first_replica()));
         page.field("has_had_replica", u8::from(machine.has_had_replica()));
         page.field("replicaof_is_set", u8::from(options.replicaof.is_some()));
     }
     page.field("replicas_lack_space", u8::from(machine.limits_writes()));
-    if machine.answers_discovery() {
+    // A client may take a primary with this field for the one that the name stands for.
+    if machine.answers_discovery() && !machine.awaits_first_replica() {
         page.field("cluster_name", state.config.options().cluster_name());
     }
-    if let Ok(address) = state.config.pair_address() {
+    if let Ok(address) = state.config.pair_address()
+        && machine.answers_discovery()
+    {
         page.field("announced_address", address);
     }
     let has_login = !state.config.options().primaryauth.expose().is_empty();
@@ -198,6 +205,8 @@ fn replica(page: &mut Page, state: &State, offset: u64) {
         "master_is_cluster",
         u8::from(upstream.is_some_and(Upstream::follows_cluster)),
     );
+    page.field("replica_is_counted", u8::from(role.is_counted()));
+    page.field("promotion_needs_force", u8::from(role.is_promotion_risky()));
     page.field("replica_is_ahead", u8::from(upstream.is_some_and(is_ahead)));
     page.field(
         "primary_has_other_log",

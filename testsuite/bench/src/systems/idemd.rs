@@ -25,7 +25,7 @@ use crate::usage;
 const HOLD: Duration = Duration::from_secs(60);
 
 /// These flags tell a node its place, and let it begin a log. Any other flag would change how it serves.
-const ALLOWED_FLAGS: [&str; 8] = [
+const ALLOWED_FLAGS: [&str; 7] = [
     "--announce",
     "--auto-init",
     "--cluster-nodes",
@@ -33,7 +33,6 @@ const ALLOWED_FLAGS: [&str; 8] = [
     "--peer-port",
     "--port",
     "--replicaof",
-    "--sync-replicas",
 ];
 
 pub(super) struct IdemdDeployment {
@@ -99,7 +98,7 @@ impl IdemdDeployment {
                 primaries: vec![start_node(plan, options)],
                 ..Nodes::default()
             },
-            1 => start_pair(plan, options.option("sync-replicas", "1")),
+            1 => start_pair(plan, options),
             _ => start_cluster(plan, &options),
         };
         if variant == Variant::Plain && !plan.is_quick {
@@ -128,7 +127,7 @@ fn start_pair(plan: &Plan, options: IdemdOptions) -> Nodes {
     let primary = start_node(plan, options.clone());
     let replica = start_node(plan, options.option("replicaof", primary.address.to_string()));
     replica.catch_up(&primary);
-    primary.wait_for("sync_replicas_missing", "0");
+    primary.wait_for("replicas_caught_up", "1");
     Nodes {
         primaries: vec![primary],
         replicas: vec![replica],

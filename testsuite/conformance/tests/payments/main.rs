@@ -184,11 +184,12 @@ impl Trial<'_> {
             (Node::replica(primary.address, options().busy()), reserve_port());
         let cut_link = || {
             replica.catch_up(primary);
+            assert_eq!(primary.ask("CONFIG SET sync-replicas 0"), "OK");
             replica.follow(nowhere);
         };
         self.lose("a promotion", cut_link, || {
             primary.kill();
-            replica.promote();
+            replica.promote_to_single();
             host_name.point_to(replica.address);
         });
         replica

@@ -18,7 +18,6 @@ use idem_wal::storage::{Dir, Storage};
 use super::files;
 use super::log::{DiskResult, SimLog, open_params, read_file};
 use crate::sim::env::Env;
-use crate::sim::mix::address;
 
 /// Neither node has this live file, so the attempt fails.
 #[derive(Debug, thiserror::Error)]
@@ -40,6 +39,8 @@ pub(super) struct IncomingCopy {
     node: NodeId,
     /// The newest epoch of the log that the copy replaces.
     old_epoch: Epoch,
+    /// The primary's address, unless the copy is for a cluster node.
+    pub(super) primary_address: Option<String>,
     parts: Parts,
     /// The primary's lead over the local wall clock, from the first heartbeat.
     clock_offset_ms: Option<i64>,
@@ -52,6 +53,7 @@ impl IncomingCopy {
             machine,
             node,
             old_epoch,
+            primary_address: None,
             parts: Parts::default(),
             clock_offset_ms: None,
             is_complete: false,
@@ -99,8 +101,8 @@ impl IncomingCopy {
             clock_offset_ms,
             ..Control::default()
         };
-        if env.pair.is_some() {
-            (control.role, control.primary_address) = (Role::Replica, address(1 - self.machine).to_string());
+        if let Some(address) = self.primary_address.take() {
+            (control.role, control.primary_address) = (Role::Replica, address);
         }
         // The first copies of a cluster are small.
         let longest = env.mix.noise.copy_ms.min(primary.durable.get());

@@ -62,7 +62,7 @@ impl Process {
                 .as_ref()
                 .map_or(0, |receiver| receiver.inbox_bytes()),
             timeouts,
-            sync_replicas: env.pair.unwrap_or(0),
+            sync_replicas: env.pair.flatten(),
             max_downtime: std::time::Duration::ZERO,
         }
     }
@@ -117,6 +117,9 @@ impl Process {
                 (None, Some(receiver)) if receiver.link() == link => receiver.advance(position.lsn),
                 _ => unreachable!("the link is open"),
             },
+            Effect::TellCounted(link, is_counted) => {
+                self.senders.get_mut(&link).expect("the link is open").is_counted = Some(is_counted);
+            }
             Effect::Close(link) => self.close(env, link),
 
             Effect::HoldReplies => self.engine.await_replicas(),

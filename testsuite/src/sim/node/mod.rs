@@ -26,7 +26,7 @@ use std::fmt;
 
 use idem_cluster::failover::TICK_EVERY;
 use idem_cluster::register::NodeStatus;
-use idem_cluster::role::{Change, ClusterSettings, Event, LinkId, Overview, RoleMachine};
+use idem_cluster::role::{Change, ClusterSettings, Event, LinkId, Overview, RoleMachine, SyncChange};
 use idem_engine::Node;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, HistoryEntry, Lsn, NodeId, UnixMs};
@@ -186,6 +186,12 @@ impl Process {
         self.may_discard = env.pair_lacks(PairRule::KeepOnReplicaOf);
         self.log.store(&self.role.replica_of(primary.as_ref()))?;
         self.drive(env, Event::ReplicaOf(primary))?;
+        self.work(env)
+    }
+
+    /// `CONFIG SET sync-replicas`.
+    pub(super) fn set_sync_replicas(&mut self, env: &mut Env<'_>, number: u8) -> DiskResult {
+        self.drive(env, Event::SyncReplicas(SyncChange::Set(number)))?;
         self.work(env)
     }
 

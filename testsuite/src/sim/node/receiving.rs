@@ -132,7 +132,10 @@ impl Process {
         let primary = receiver.follower.primary();
         match (step, &mut receiver.phase) {
             (FollowerStep::FullResync(reason), phase) => {
-                *phase = Phase::Copying(IncomingCopy::new(self.machine, self.id, self.engine.epoch()));
+                let mut copy = IncomingCopy::new(self.machine, self.id, self.engine.epoch());
+                let upstream = self.role.upstream().filter(|_| env.pair.is_some());
+                copy.primary_address = upstream.map(|upstream| upstream.address().to_string());
+                *phase = Phase::Copying(copy);
                 self.report(env, LinkEvent::Copying(reason))?;
             }
             (FollowerStep::Continue(_), phase @ Phase::Connecting) => {
@@ -143,6 +146,9 @@ impl Process {
             (FollowerStep::Records(records), Phase::Following(inbox)) => inbox.push(records),
             (FollowerStep::Time(time), Phase::Following(_)) => {
                 self.report(env, LinkEvent::Heartbeat(time))?
+            }
+            (FollowerStep::Counted(is_counted), Phase::Following(_)) => {
+                self.report(env, LinkEvent::Counted(is_counted))?
             }
             (step, Phase::Copying(copy)) => match copy.receive(env, &self.log.storage, primary, step) {
                 Ok(None) => {}

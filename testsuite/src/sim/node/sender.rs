@@ -57,6 +57,7 @@ pub(super) struct Sender {
     pub(super) snapshot: Option<Lsn>,
     pub(super) role: SourceRole,
     pub(super) position: Progress,
+    pub(super) is_counted: Option<bool>,
     /// Present once the position has reached the end that `hello` names.
     pub(super) stream: Option<LogStream<SimStorage>>,
     /// The sender has refused the replica, because their logs differ.
@@ -119,6 +120,7 @@ impl Sender {
             return Ok(());
         };
         let now = env.boot_time();
+        stream.queue_counted(&mut self.socket, self.is_counted);
         let mut has_room = self.socket.flush()?;
         while has_room {
             stream.queue_from_disk(&mut self.socket, log.storage, position, now, time)?;
@@ -137,6 +139,7 @@ impl Sender {
         let stream = self.stream.as_mut().expect("only a stream is lent");
         let before = stream.sent();
         let now = env.boot_time();
+        stream.queue_counted(&mut self.socket, self.is_counted);
         let waits_for = stream.send_from_backlog(&mut self.socket, log.backlog, self.position, now, time)?;
         env.coverage.direct_sends_to_replicas +=
             u64::from(self.role == SourceRole::Primary && stream.sent() > before);

@@ -35,6 +35,7 @@ impl Process {
             // The sender refuses the link unless `Effect::Serve` gives it another role.
             role: SourceRole::Replica(None),
             position: Progress::default(),
+            is_counted: None,
             stream: None,
             differs: false,
             joined: None,

@@ -16,21 +16,30 @@ impl Pair<'_, '_> {
     pub(super) fn inject_fault(&mut self) -> Result<(), String> {
         let env = &mut self.env;
         env.wake_in(Actor::Faults, 1, 3000);
-        let (index, until) = (env.rng.index(2), env.now + env.rng.pick(&[0, 100, 3000]));
-        let fault = env.rng.below(if self.is_protected { 8 } else { 3 });
+        let replica = self.joining.second.filter(|_| env.rng.chance(50));
+        let mut link = [self.primary, replica.unwrap_or(self.replica)];
+        link.rotate_left(env.rng.index(2));
+        let ([index, other], until) = (link, env.now + env.rng.pick(&[0, 100, 3000]));
+        let may_change_roles = self.is_protected && self.joining.second.is_none();
+        let fault = env.rng.below(if may_change_roles {
+            8 + 3 * u64::from(env.pair == Some(None))
+        } else {
+            3
+        });
         env.note(format_args!(
             "FAULT {fault} on machine {index} or the primary, until {until}"
         ));
         match fault {
             0 => self.machines[index].kill(env, until),
             1 => self.machines[index].lose_power(env, until),
-            2 => env.network.channel(Plane::Data, index, 1 - index).cut_until = until,
+            2 => env.network.channel(Plane::Data, index, other).cut_until = until,
             3 => {
                 self.coverage.mistaken_promotions += 1;
                 self.promote(true);
             }
             4 | 5 => self.copy_or_roll_back(until),
-            _ => self.damage_log(until)?,
+            6 | 7 => self.damage_log(until)?,
+            _ => self.add_second_replica(),
         }
         Ok(())
     }
@@ -52,7 +61,7 @@ impl Pair<'_, '_> {
         env.next_start = seed.map(|seed| (self.primary, seed));
         if seed.is_some() {
             self.coverage.reverts += 1;
-            self.is_revert_unseen = [true; 2];
+            self.is_revert_unseen.fill(true);
         }
         self.synced[self.primary].clear();
         self.lengths.clear();

@@ -2,16 +2,19 @@
 //!
 //! Processes die, machines lose power, and links are cut. The primary also starts on old copies, is reverted within its
 //! epoch, loses the end of its log, and is replaced while it still runs. An operator follows the rules of `idemctl status`.
-//! Clients send each BEGIN and COMPLETE to either machine. The invariants are:
+//! Under `auto`, the first replica joins a primary that is serving, a second one joins and is retired, and either server crashes
+//! at each step of a joining. Clients send each BEGIN and COMPLETE to either machine. The invariants are:
 //!
 //! * A crash never makes a start fail. The stored floor covers every record that is two seconds old, and a start accepts a
 //!   damaged log only if it has those records.
 //! * A replica gives up no record, unless the operator has emptied its directory. The one exception cannot be detected: a primary
 //!   is reverted within its epoch, and retention passes the replica's end before that replica has ever compared the logs.
-//! * With `sync-replicas 1`, both disks have every record that a reply reveals, each reply comes from a log that has all records of
-//!   the earlier replies, and no key is acquired twice.
+//! * Unless `sync-replicas` is 0, each reply comes from a log that has all records of the earlier replies, and no key is acquired twice.
+//!   Two disks have every record that a reply reveals: with 1 always, and under `auto` once a replica has counted.
+//! * A replica is told that it counts only when it has every revealed record, and its primary has stored the number.
 
 mod faults;
+mod joining;
 mod operator;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -24,10 +27,11 @@ use idem_wal::storage::Dir;
 use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::sim::Image;
 
+use self::joining::{JOIN_STEPS, Joining};
 use super::clients::{Reply, Request};
 use super::env::{Actor, Coverage, Env};
 use super::machine::Machine;
-use super::mix::{HEALED_AT, Noise, address};
+use super::mix::{HEALED_AT, MACHINES, Noise, address};
 use super::node::Process;
 use super::node::log::new_disk;
 use super::rule::PairRule;
@@ -46,7 +50,7 @@ const TTL_MS: u64 = 600_000;
 pub struct PairCoverage {
     /// BEGINs that got `acquired`.
     pub grants: u64,
-    /// Grants of a key that had one before. With `sync-replicas 1`, each is a violation.
+    /// Grants of a key that had one before. Unless `sync-replicas` is 0, each is a violation.
     pub second_grants: u64,
     /// Promotions of a replica that was ahead of its primary.
     pub replicas_ahead: u64,
@@ -62,12 +66,18 @@ pub struct PairCoverage {
     pub direct_sends: u64,
     /// Links that have returned to their thread, because the backlog lacked their next record.
     pub returns_to_disk: u64,
+    /// Crashes of the primary, and of a new replica, right after each step of a joining.
+    pub crashes_in_joining: [[u64; 2]; JOIN_STEPS],
+    /// Replies from before the first replica has counted.
+    pub lone_replies: u64,
+    /// Replicas that were retired after a second one had counted.
+    pub retirements: u64,
 }
 
-/// Runs one seed, and adds its events to `coverage`. An error describes a violation.
+/// Runs one seed, and adds its events to `coverage`. A `sync_replicas` of `None` is `auto`. An error describes a violation.
 pub fn simulate_pair(
     seed: u64,
-    sync_replicas: usize,
+    sync_replicas: Option<u8>,
     without: Option<PairRule>,
     coverage: &mut PairCoverage,
     trace: Option<&mut dyn FnMut(&str)>,
@@ -93,11 +103,14 @@ pub fn simulate_pair(
 struct Pair<'a, 'c> {
     env: Env<'a>,
     coverage: &'c mut PairCoverage,
-    machines: [Machine; 2],
+    machines: [Machine; MACHINES],
     /// The last known synced records of each machine.
-    synced: [Vec<u8>; 2],
+    synced: [Vec<u8>; MACHINES],
     /// The machine that the operator has made the primary.
     primary: usize,
+    /// The other machine of the pair. The third one is off, unless it is joining.
+    replica: usize,
+    joining: Joining,
     /// The REPLICAOF commands that the operator still has to send: the time, the machine, and its new primary.
     commands: VecDeque<(u64, usize, Option<usize>)>,
     /// The replica has caught up since the last promotion. Only then may the operator promote it, or the primary lose records.
@@ -107,7 +120,7 @@ struct Pair<'a, 'c> {
     /// A copy of the primary's disk, and the seed of the start that has followed it, if any.
     old_copy: Option<(Image, Option<u64>)>,
     /// A primary was reverted within its epoch, and this machine has not compared the logs as a replica since.
-    is_revert_unseen: [bool; 2],
+    is_revert_unseen: [bool; MACHINES],
     /// The longest log that a reply has revealed.
     revealed: Vec<u8>,
     /// The times at which the primary's synced log had these lengths.
@@ -121,7 +134,7 @@ struct Pair<'a, 'c> {
 
 impl<'a, 'c> Pair<'a, 'c> {
     fn new(mut env: Env<'a>, coverage: &'c mut PairCoverage) -> Self {
-        let machines = [0, 1].map(|index| Machine::new(&mut env, index));
+        let machines = [0, 1, 2].map(|index| Machine::new(&mut env, index));
         env.wake_in(Actor::Clients, 0, 0);
         env.wake_in(Actor::Faults, 1000, 1000);
         let mut pair = Pair {
@@ -130,11 +143,13 @@ impl<'a, 'c> Pair<'a, 'c> {
             machines,
             synced: Default::default(),
             primary: 0,
+            replica: 1,
+            joining: Joining::default(),
             commands: VecDeque::new(),
             is_protected: false,
             noticed_at: None,
             old_copy: None,
-            is_revert_unseen: [false; 2],
+            is_revert_unseen: [false; MACHINES],
             revealed: Vec::new(),
             lengths: Vec::new(),
             grants: BTreeMap::new(),
@@ -144,17 +159,27 @@ impl<'a, 'c> Pair<'a, 'c> {
         };
         pair.give_empty_disk(0, Role::Primary);
         pair.give_empty_disk(1, Role::Replica);
+        pair.machines[2].down_until = u64::MAX;
+        if pair.is_auto() {
+            pair.machines[1].down_until = pair.env.rng.below(2000);
+        }
         pair
     }
 
+    fn is_auto(&self) -> bool {
+        self.env.pair == Some(None)
+    }
+
     fn give_empty_disk(&mut self, index: usize, role: Role) {
+        let primary = self.primary;
+        self.joining.begin(index);
         self.machines[index].kill(&mut self.env, 0);
         self.synced[index].clear();
         let node = self.machines[index].id;
         self.machines[index].disk = new_disk(&mut self.env, |control| {
             (control.node, control.role) = (node, role);
             if role == Role::Replica {
-                control.primary_address = address(1 - index).to_string();
+                control.primary_address = address(primary).to_string();
             }
         });
     }
@@ -166,7 +191,10 @@ impl<'a, 'c> Pair<'a, 'c> {
 
     fn step(&mut self) -> Result<(), String> {
         match self.env.advance() {
-            Actor::Machine(index @ (0 | 1)) => self.step_machine(index)?,
+            Actor::Machine(index) => {
+                self.step_machine(index)?;
+                self.watch_joining()?;
+            }
             Actor::Clients => {
                 self.send_request();
                 self.operate()?;
@@ -200,7 +228,7 @@ impl<'a, 'c> Pair<'a, 'c> {
             .is_some_and(|upstream| upstream.is_ahead());
         self.is_revert_unseen[index] &= !is_ahead;
         if process.role.replicas().any(|replica| !replica.is_copying) {
-            self.is_revert_unseen = [false; 2];
+            self.is_revert_unseen = [false; MACHINES];
         }
         if synced.len() > known.len() {
             known.extend(&synced[known.len()..]);
@@ -216,7 +244,7 @@ impl<'a, 'c> Pair<'a, 'c> {
     /// Whether the replica on this machine has records of clients, and can know whether a copy would lose them.
     fn has_protected_records(&self, index: usize) -> bool {
         let log = &self.synced[index];
-        let segments = list_lsns(&self.machines[1 - index].disk.storage(), Dir::Wal).unwrap_or_default();
+        let segments = list_lsns(&self.machines[self.primary].disk.storage(), Dir::Wal).unwrap_or_default();
         let is_comparable = segments.first() < Some(&Lsn::new(log.len() as u64));
         let has_records =
             scan::records(log).any(|(_, raw)| !matches!(raw.decode(), Ok(Record::EpochStart { .. })));
@@ -224,14 +252,17 @@ impl<'a, 'c> Pair<'a, 'c> {
     }
 
     fn check_reply(&mut self, index: usize, reply: &Reply) -> Result<(), String> {
-        let is_synchronous = self.env.pair != Some(0);
+        let is_synchronous = self.env.pair != Some(Some(0));
+        let may_be_alone = self.is_auto() && !self.joining.has_counted;
+        self.coverage.lone_replies += u64::from(may_be_alone);
         let command = &reply.request.command;
         let process = self.machines[index]
             .process
             .as_ref()
             .expect("a process has replied");
         let revealed = process.log.prefix(reply.depends_on);
-        if is_synchronous && !self.synced.iter().all(|log| log.starts_with(revealed)) {
+        let disks = self.synced.iter().filter(|log| log.starts_with(revealed));
+        if is_synchronous && !may_be_alone && disks.count() < 2 {
             return Err(format!(
                 "the reply to {command:?} reveals a record that only one disk has"
             ));
@@ -281,7 +312,7 @@ impl<'a, 'c> Pair<'a, 'c> {
         let index = if env.rng.chance(70) {
             self.primary
         } else {
-            1 - self.primary
+            self.replica
         };
         if let Some(process) = &mut self.machines[index].process {
             process.requests.push_back(Request {

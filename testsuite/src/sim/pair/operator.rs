@@ -17,8 +17,10 @@ impl Pair<'_, '_> {
         if !self.commands.is_empty() {
             return self.send_command();
         }
-        let (Some(primary), Some(replica)) = (self.process(self.primary), self.process(1 - self.primary))
-        else {
+        if self.joining.second.is_some() {
+            return self.retire_a_replica();
+        }
+        let (Some(primary), Some(replica)) = (self.process(self.primary), self.process(self.replica)) else {
             return Ok(());
         };
         let upstream = replica.role.upstream().expect("the replica has a primary");
@@ -29,9 +31,15 @@ impl Pair<'_, '_> {
             self.handle_replica_ahead(keeps_primary);
             return Ok(());
         }
-        self.is_protected |= upstream.state() == LinkState::Up
-            && primary.role.missing_replicas() == 0
-            && primary.role.replicas().any(|replica| !replica.is_copying);
+        // Under `auto`, the operator relies only on the replica's own consent to a promotion.
+        self.is_protected |= match self.is_auto() {
+            true => !replica.role.is_promotion_risky(),
+            false => {
+                upstream.state() == LinkState::Up
+                    && primary.role.missing_replicas() == 0
+                    && primary.role.replicas().any(|replica| !replica.is_copying)
+            }
+        };
         Ok(())
     }
 
@@ -50,7 +58,7 @@ impl Pair<'_, '_> {
     }
 
     fn handle_replica_ahead(&mut self, keeps_primary: bool) {
-        let (now, replica) = (self.env.now, 1 - self.primary);
+        let (now, replica) = (self.env.now, self.replica);
         let Some(noticed_at) = self.noticed_at else {
             self.noticed_at = Some(now + self.env.rng.below(NOTICE_MS_MAX));
             self.is_protected = false;
@@ -76,7 +84,8 @@ impl Pair<'_, '_> {
     /// The old primary either `returns` with its directory and keeps its role for a while, or starts empty.
     pub(super) fn promote(&mut self, returns: bool) {
         let (old, now) = (self.primary, self.env.now);
-        (self.primary, self.is_protected, self.old_copy) = (1 - old, false, None);
+        (self.primary, self.replica) = (self.replica, old);
+        (self.is_protected, self.old_copy) = (false, None);
         self.lengths.clear();
         self.commands.push_back((now, self.primary, None));
         if returns {

@@ -16,7 +16,7 @@ use crate::replication::Proxy;
 #[test]
 fn a_replica_copies_and_follows_with_only_the_right_to_replicate() {
     let site = Site::create();
-    let primary = Node::primary(site.options());
+    let primary = Node::primary(site.options().option("sync-replicas", "0"));
     write_kib(&primary, 256);
     assert_eq!(primary.ask("SAVE"), "OK");
     let replica = Node::replica(primary.address, site.options());
@@ -200,8 +200,9 @@ fn stall_a_copy(replica: &Node, source: &Node, bytes: usize) -> Proxy {
 #[test]
 fn links_can_end_at_any_moment_of_a_full_copy() {
     let site = Site::create();
-    let first = Node::primary(site.options());
-    let [mut second, replica] = [(); 2].map(|()| Node::replica(first.address, site.options()));
+    let options = site.options().option("sync-replicas", "0");
+    let first = Node::primary(options.clone());
+    let [mut second, replica] = [(); 2].map(|()| Node::replica(first.address, options.clone()));
     assert_eq!(first.ask("SET k v"), "OK");
     [&second, &replica].iter().for_each(|node| node.catch_up(&first));
     // The first primary stays at the replica's position, and the second one leaves it behind.

@@ -60,7 +60,7 @@ fn the_port_outlives_a_restart_and_reports_a_shutdown() {
         .unwrap();
     let primary = Node::replica(node.address, options());
     primary.catch_up(&node);
-    primary.promote();
+    primary.promote_to_single();
     outrun_the_log(&primary);
     let probe = Probe::of(&node);
     let client = slow_reader(&node);

@@ -64,8 +64,13 @@ fn each_outcome_has_its_own_count_and_no_key_appears() {
 
 #[test]
 fn lag_shows_a_stopped_replica_and_a_silent_primary() {
-    let primary = Node::primary(options());
-    let replica = Node::replica(primary.address, options().option("ready-max-lag-ms", "500"));
+    let primary = Node::primary(options().option("sync-replicas", "0"));
+    let replica = Node::replica(
+        primary.address,
+        options()
+            .option("sync-replicas", "0")
+            .option("ready-max-lag-ms", "500"),
+    );
     let (on_primary, on_replica) = (Probe::of(&primary), Probe::of(&replica));
     let lag = format!("idem_replica_lag_bytes{{address=\"{}\"}}", replica.address);
     replica.catch_up(&primary);

@@ -1,0 +1,166 @@
+//! What a server outside a cluster remembers of its pair: the number of replicas that it waits for as the primary, and whether
+//! its primary counts it as a replica. The control file stores both.
+//!
+//! | event | the number in effect | the stored number |
+//! |---|---|---|
+//! | a start | the configured one, or with `auto` the stored one | a configured one of 1 or more |
+//! | a replica has newly caught up | rises to the count of replicas that are caught up now, but not above a configured number | follows |
+//! | `CONFIG SET sync-replicas N` | N | N, unless it is 0 |
+//! | a promotion | with `auto`, 1 | 1, or a configured one that is higher |
+//! | `REPLICAOF NO ONE SINGLE` | 0 | 0 |
+//!
+//! The number in effect never falls by itself, because a primary cannot tell a dead replica from one that has been promoted. It counts only the
+//! replicas that are caught up at one time, so a rebuilt replica takes the place of its predecessor.
+
+use std::time::Duration;
+
+use idem_protocol::control::Control;
+
+use super::control_change::ControlChange;
+
+/// Each attempt to store blocks the clients for two syncs.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The fields of the control file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PairMarks {
+    /// See [`Control::sync_replicas`].
+    pub sync_replicas: u8,
+    /// See [`Control::is_counted`].
+    pub is_counted: bool,
+}
+
+impl PairMarks {
+    fn of(control: &Control) -> PairMarks {
+        PairMarks {
+            sync_replicas: control.sync_replicas,
+            is_counted: control.is_counted,
+        }
+    }
+
+    /// The old primary may still run, or return. A server that waits for a replica of its own cannot serve beside it by accident.
+    /// An external replica has no such partner, because it is promoted only when its whole cluster is lost.
+    pub(super) fn after_promotion(has_followed_cluster: bool) -> PairMarks {
+        PairMarks {
+            sync_replicas: u8::from(!has_followed_cluster),
+            is_counted: false,
+        }
+    }
+
+    pub(super) fn apply(self, control: &mut Control) {
+        control.sync_replicas = self.sync_replicas;
+        control.is_counted = self.is_counted;
+    }
+}
+
+/// An operator's change of the number of replicas that replies wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncChange {
+    /// `CONFIG SET sync-replicas N`.
+    Set(u8),
+    /// `CONFIG SET sync-replicas auto` returns to the stored number.
+    Restore,
+    /// `REPLICAOF NO ONE SINGLE`.
+    Single,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Pairing {
+    /// The number in the configuration. `None` is `auto`.
+    configured: Option<u8>,
+    required: u8,
+    wanted: PairMarks,
+    stored: PairMarks,
+    retry_at: Duration,
+}
+
+impl Pairing {
+    pub(super) fn new(control: &Control) -> Pairing {
+        let stored = PairMarks::of(control);
+        Pairing {
+            wanted: stored,
+            stored,
+            ..Pairing::default()
+        }
+    }
+
+    /// A configured number is stored too, so that the pair stays synchronous when the operator removes the option.
+    pub(super) fn start(&mut self, configured: Option<u8>) {
+        self.configured = configured;
+        self.change(configured.map_or(SyncChange::Restore, SyncChange::Set));
+    }
+
+    pub(super) fn change(&mut self, change: SyncChange) {
+        match change {
+            SyncChange::Set(0) => self.required = 0,
+            SyncChange::Set(number) => (self.required, self.wanted.sync_replicas) = (number, number),
+            SyncChange::Restore => self.required = self.wanted.sync_replicas,
+            SyncChange::Single => (self.required, self.wanted.sync_replicas) = (0, 0),
+        }
+    }
+
+    /// A replica has newly caught up, and is one of `caught_up`. Returns true if the number has risen.
+    pub(super) fn raise(&mut self, caught_up: usize) -> bool {
+        let caught_up = u8::try_from(caught_up).expect("the links are limited");
+        let number = self.configured.map_or(caught_up, |limit| limit.min(caught_up));
+        let rises = number > self.required;
+        if rises {
+            self.change(SyncChange::Set(number));
+        }
+        rises
+    }
+
+    /// The control file has these marks already, because they are stored together with the role.
+    pub(super) fn promote(&mut self, marks: PairMarks) {
+        (self.wanted, self.stored) = (marks, marks);
+        self.change(match self.is_auto() {
+            true => SyncChange::Restore,
+            false => SyncChange::Set(self.required),
+        });
+    }
+
+    pub(super) fn set_counted(&mut self, is_counted: bool) {
+        self.wanted.is_counted = is_counted;
+    }
+
+    pub(super) fn is_auto(&self) -> bool {
+        self.configured.is_none()
+    }
+
+    /// The number in effect.
+    pub(super) fn required(&self) -> u8 {
+        self.required
+    }
+
+    pub(super) fn stored_number(&self) -> u8 {
+        self.stored.sync_replicas
+    }
+
+    /// Whether a restart of this primary would wait for a replica.
+    pub(super) fn belongs_to_pair(&self) -> bool {
+        self.configured.unwrap_or(self.stored.sync_replicas) > 0
+    }
+
+    /// Whether this replica's primary has said that it counts.
+    pub(super) fn is_counted(&self) -> bool {
+        self.wanted.is_counted && self.stored.is_counted
+    }
+
+    /// Whether the control file is up to date.
+    pub(super) fn is_stored(&self) -> bool {
+        self.wanted == self.stored
+    }
+
+    /// The update of the control file that is due.
+    pub(super) fn due_change(&self, now: Duration) -> Option<ControlChange> {
+        (!self.is_stored() && now >= self.retry_at).then_some(ControlChange::Pair(self.wanted))
+    }
+
+    pub(super) fn note_stored(&mut self, marks: PairMarks) {
+        self.stored = marks;
+    }
+
+    pub(super) fn retry_later(&mut self, now: Duration) {
+        self.retry_at = now + RETRY_AFTER;
+    }
+}
