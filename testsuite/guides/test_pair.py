@@ -2,7 +2,7 @@
 
 The workers and the backup get both addresses once, and the two configuration files never change. The workers pass no
 `created_at`, so only the pair's records prevent a second charge. After each fault, the operator follows only status.
-The servers have their default timeouts. `-s` prints the operator's steps.
+The servers have only their directory, their port, their name and small segments. `-s` prints the operator's steps.
 """
 
 import json
@@ -103,6 +103,50 @@ def loss_of_the_primarys_disk(pair, primary, replica):
     assert pair.operator.primary() is replica
 
 
+def loss_of_the_replicas_disk(pair, primary, replica):
+    with pair.shop.payments_running():
+        replica.stop()
+    replica.replace_disk()
+    pair.operator.follow_status()
+    assert pair.operator.steps == ["start empty"]
+    assert pair.operator.primary() is primary
+
+
+def death_of_a_primary_that_has_served_alone(pair, primary, replica):
+    """The primary's machine returns only after the promotion, and its server stays stopped."""
+    replica.stop()
+    primary.ask("CONFIG", "SET", "sync-replicas", 0)
+    pair.operator.has_served_alone = primary
+    pair.shop.sell(ORDERS_PER_WORKER)
+    primary.stop()
+    primary.is_reachable = False
+    replica.start()
+    pair.operator.follow_status(until=lambda status: status["primary"] == replica.address)
+    primary.is_reachable = True
+    pair.operator.follow_status()
+    assert pair.operator.steps == ["pause the workers", "promote", "start empty", "merge", "resume the workers"]
+    assert pair.operator.merges == [[]]
+
+
+def second_replica_joins_and_is_retired(pair, primary, replica):
+    second = Machine(f"c{len(pair.shop.orders)}")
+    run("walctl", "init", second.directory, "--replicaof", primary.address)
+    try:
+        with pair.shop.payments_running():
+            second.start()
+            second.stop()
+        second.start()
+        until(lambda: second.info().get("replica_is_counted"))
+        assert primary.info()["sync_replicas"] == 2
+        pair.shop.sell(ORDERS_PER_WORKER)
+    finally:
+        second.stop()
+    until(lambda: primary.info()["connected_slaves"] == 1)
+    primary.ask("CONFIG", "SET", "sync-replicas", 1)
+    pair.operator.follow_status()
+    assert pair.operator.steps == []
+
+
 def return_of_the_old_primary(pair, primary, replica):
     """Both machines lose power, and the primary's returns only after the promotion."""
     with pair.shop.payments_running():
@@ -181,6 +225,9 @@ SCENARIOS = [
     reboot_of_the_primary,
     reboot_of_the_replica,
     loss_of_the_primarys_disk,
+    loss_of_the_replicas_disk,
+    death_of_a_primary_that_has_served_alone,
+    second_replica_joins_and_is_retired,
     return_of_the_old_primary,
     old_snapshot_at_the_own_address,
     old_snapshot_at_a_temporary_address,

@@ -20,8 +20,8 @@ The exit code is 2 if a problem is critical or a warning. Critical means that ne
 run twice, as in the ten minutes after a flush or a DEL. A warning is a dead node, a stopped backup or an abandoned operation, for \
 example, or a figure that a node does not report. A notice does not change the exit code.
 
-In a cluster, one address is enough, because every node knows the others. A primary outside a cluster does not remember a \
-replica that has disconnected, so list the primary and every replica in ADDR if status should notice a dead one.
+In a cluster, one address is enough, because every node knows the others. For a pair, list both servers, because the \
+steps after a failure depend on both logs.
 
 Examples:
   idemctl status 10.0.0.1:6379

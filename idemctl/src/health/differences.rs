@@ -51,7 +51,10 @@ fn options(nodes: &[Answered<'_>], prefix: &str) -> Vec<Problem> {
 }
 
 fn discovery(nodes: &[Answered<'_>]) -> Option<Problem> {
-    let loaded = Vec::from_iter(nodes.iter().filter(|(_, info)| !info.is_loading()));
+    // A primary names itself only once a replica has caught up.
+    let is_comparable =
+        |info: &Info| !info.is_loading() && (info.sync_replicas_stored != Some(0) || info.is_asynchronous());
+    let loaded = Vec::from_iter(nodes.iter().filter(|(_, info)| is_comparable(info)));
     let mut pairs = loaded
         .iter()
         .flat_map(|one| loaded.iter().map(move |other| (one, other)));
@@ -72,10 +75,12 @@ pub(crate) fn discovery_obstacle(one: &Info, other: &Info) -> Option<&'static st
     let address = one.announced_address.as_ref()?;
     match &other.announced_address {
         None => Some(
-            "does not name a primary, because it was started without sync-replicas, announce or cluster-name",
+            "does not name a primary, because it was started with sync-replicas 0, or without announce or cluster-name",
         ),
         Some(same) if same == address => Some("has the same address in its option announce"),
-        Some(_) if other.cluster_name != one.cluster_name => Some("has another cluster-name"),
+        Some(_) if one.cluster_name.is_some() && other.cluster_name != one.cluster_name => {
+            Some("has another cluster-name")
+        }
         Some(_) => None,
     }
 }

@@ -141,17 +141,20 @@ fn of_outage(horizon: &Horizon, primary: &Info, merge: &str) -> Option<Problem> 
         "The {event} {} ago may have lost the last records before it.",
         duration(horizon.age_ms)
     );
-    let unless = match horizon.cause == HorizonCause::Promotion.word() && primary.sync_replicas > Some(0) {
-        true => "Unless sync-replicas was always on, or that is done",
-        false => "Unless that is done",
+    let condition = match horizon.cause == HorizonCause::Promotion.word() && !primary.is_asynchronous() {
+        true => "If the old primary had served without this server, and you have not merged yet",
+        false => "If you have not merged yet",
     };
-    let next = format!("{unless}, pause the workers, and merge {source}. See undo-a-deletion.md.");
-    Some(problem(Notice, Kind::Lost, cause, &next).with_command(merge.to_owned()))
+    let next = format!(
+        "{condition}, pause the workers, and merge {source}. Leave out --original if DIR is a copy or an image. \
+         If that directory is lost, see \"If no better source exists\" in undo-a-deletion.md."
+    );
+    Some(problem(Notice, Kind::Lost, cause, &next).with_command(format!("{merge} --original")))
 }
 
 /// The name of the event behind a horizon, and the source that may have its lost records.
 fn outage(cause: &str) -> Option<(&'static str, &'static str)> {
-    const OLD_PRIMARY: &str = "the old primary's directory, or the backup if that is gone";
+    const OLD_PRIMARY: &str = "the old primary's directory";
     let known = HorizonCause::ALL
         .into_iter()
         .find(|known| known.word() == cause)?;
@@ -160,7 +163,7 @@ fn outage(cause: &str) -> Option<(&'static str, &'static str)> {
         HorizonCause::ForcedFailover => Some(("forced failover", OLD_PRIMARY)),
         HorizonCause::Restore => Some((
             "restore or repair",
-            "any other copy of the old log that has later records",
+            "the directory of the server that it has replaced",
         )),
         _ => None,
     }

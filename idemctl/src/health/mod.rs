@@ -51,6 +51,9 @@ pub(crate) struct Status {
     /// With shards, this can differ from `horizon`. It can have any age.
     #[serde(skip)]
     horizon_to_explain: Option<Horizon>,
+    /// The primary has `sync-replicas 0`.
+    #[serde(skip)]
+    is_asynchronous: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -184,6 +187,7 @@ impl Status {
                 .filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX),
             problems,
             arguments: arguments.to_owned(),
+            is_asynchronous: primary.is_some_and(|(_, info)| info.is_asynchronous()),
             horizon_to_explain: primary.and_then(|(_, info)| Horizon::of(info)),
         }
     }
@@ -199,16 +203,12 @@ impl Status {
         self.lone_primary().into_iter().chain(horizon).collect()
     }
 
-    /// A primary outside a cluster does not remember its replicas, so it looks like a single server when they are dead.
+    /// A primary with `sync-replicas 0` does not remember its replicas, so it looks like a single server when they are dead.
     fn lone_primary(&self) -> Option<Remark> {
         let is_lone = self.cluster.is_none() && self.shards.is_empty() && self.nodes.len() == 1;
-        let is_reported = self
-            .problems
-            .iter()
-            .any(|problem| problem.kind == Kind::Noreplicas);
         let flags_at = self.arguments.find(" --").unwrap_or(self.arguments.len());
         let (address, flags) = self.arguments.split_at(flags_at);
-        (is_lone && self.primary.is_some() && !is_reported).then(|| Remark {
+        (is_lone && self.is_asynchronous).then(|| Remark {
             title: "Replicas: none".to_owned(),
             lines: vec![
                 "No replica is connected to this primary. That is normal for a single server.".to_owned(),

@@ -21,6 +21,7 @@ pub(crate) enum Severity {
 pub(crate) enum Kind {
     Abandoned,
     Ahead,
+    Alone,
     Backup,
     Certificate,
     ClientPause,
@@ -70,6 +71,7 @@ pub(crate) enum Kind {
     Syncing,
     Ttl,
     TwoOwners,
+    Uncounted,
     Unknown,
     Unreachable,
     Unreadable,

@@ -437,7 +437,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
             Critical,
             Kind::Conflict,
             "Committed records of this node are missing from the cluster's history, so operations may run twice.",
-            "Stop the applications and this node, and keep every directory. `walctl merge DIR --to PRIMARY` copies its records into the cluster. See undo-a-deletion.md.",
+            "Stop the applications and this node, and keep every directory. `walctl merge DIR --to PRIMARY --original` copies its records into the cluster. See undo-a-deletion.md.",
         ),
         "removed" => problem(Warning, Kind::Removed, "The cluster has removed this node.", "Stop it. It can return only with an empty directory."),
         _ => return None,

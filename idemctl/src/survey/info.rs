@@ -81,9 +81,14 @@ impl Info {
         self.upstream().is_some() && self.wal_epoch_is_own == Some(true)
     }
 
-    /// Whether this server has the option `sync-replicas`, in any role.
+    /// Whether this replica has every record that its primary has revealed, unless that primary has served without it.
     pub(crate) fn is_synchronous(&self) -> bool {
-        self.data_option("sync-replicas") > Some(0)
+        self.replica_is_counted == Some(true) || self.data_option("sync-replicas") > Some(0)
+    }
+
+    /// Whether the operator has chosen `sync-replicas 0` for this server, in any role.
+    pub(crate) fn is_asynchronous(&self) -> bool {
+        self.data_option("sync-replicas") == Some(0)
     }
 }
 

@@ -1,7 +1,7 @@
 """An operator who follows only `idemctl status` with both addresses.
 
 The operator also knows what a person sees on a machine: whether it is reachable, whether its server runs, and whether
-its disk is lost. The operator never knows the roles or the fault, and fails the test at a sentence without a rule.
+its disk is lost. The operator remembers having let a primary serve alone, but never knows the roles or the fault, and fails the test at a sentence without a rule.
 """
 
 import json
@@ -27,7 +27,10 @@ class Operator:
         """The kind of each problem that has led to a step."""
         self.merges = []
         """For each merge, the reasons why records could still be missing."""
+        self.has_served_alone = None
+        """The machine that the operator has let serve without its replica."""
         self._machines = machines
+        self._is_merge_needed = False
         self._shop = shop
         self._commands = []
         self._old = None
@@ -53,11 +56,12 @@ class Operator:
     def _follow(self, status):
         """Follows the most severe problem that has commands. The other problems refer to it, or end by themselves."""
         for problem in status["problems"]:
-            # The workers' resolvers end an abandoned operation.
-            if problem["commands"] and problem["severity"] != "notice" and problem["kind"] != "abandoned":
+            # The workers' resolvers end an abandoned operation, and this operator keeps the pair.
+            is_choice = problem["kind"] in ("abandoned", "noreplicas", "alone")
+            if problem["commands"] and problem["severity"] != "notice" and not is_choice:
                 steps_before = len(self.steps)
                 self._commands = list(problem["commands"])
-                if all(self._obey(sentence) for sentence in re.split(r"(?<=\.) ", problem["next"])):
+                if all(self._obey(sentence) for sentence in re.split(r"(?<=[.?]) ", problem["next"])):
                     assert self._commands == [], f"no sentence has led to these commands: {problem}"
                 if len(self.steps) > steps_before:
                     self.followed.append(problem["kind"])
@@ -68,17 +72,25 @@ class Operator:
         rules = {
             r"If (\S+) can start with its directory, start it\.": self._start_if_possible,
             r"Otherwise make sure that it stays stopped, and continue here\.": lambda: True,
-            r"If it has served with sync-replicas lowered to 0, .*": lambda: True,
+            r"Has (\S+) served clients without \S+ since the two were last in step\?": self._answer,
+            r"It has, for example, .*": lambda: True,
+            r"If it has, or if you cannot tell, pause the workers now\.": lambda: True,
+            r"If it has not, that is all\.|If the merge gives only the reason own_log, it has not\.": lambda: True,
+            r"Otherwise, when it follows, merge OLD into (\S+), and resume the workers as its verdict says\.": self._merge_if_needed,
+            r"Leave out --original if OLD is a copy or an image\.": lambda: True,
+            r"If that directory is lost, see .*": lambda: True,
+            r"The primary has not waited for this replica, .*": lambda: True,
             r"\S+ was promoted, and has no replica yet\.": lambda: True,
             r"Send the address \S+ to (\S+) with REPLICAOF, .*": self._send_address,
             r"Then run status again\.": lambda: True,
             r"Pause the workers\.": self._pause_workers,
             r"(?:Stop|Keep \S+, and stop) (\S+)\.": self._stop,
-            r"Promote (\S+) with REPLICAOF NO ONE\.": self._promote,
+            r"Promote (\S+) with REPLICAOF NO ONE(?: FORCE)?\.": self._promote,
             r"Start (\S+) empty: .*": self._start_empty,
             r"When it follows, merge OLD into (\S+), and resume the workers as its verdict says\.": self._merge,
-            # No fault of the test leaves a replica stopped, so this one is only slow to answer.
-            r"Start the server, or check its network, and keep its directory\.": lambda: False,
+            # A replica that has its disk is only slow to answer.
+            r"Start the server, or check its network, and keep its directory\.": self._has_lost_a_disk,
+            r"Its log says why it has stopped\.|If it has no log, .*|Continue here instead if its disk is lost, .*": lambda: True,
         }
         for pattern, rule in rules.items():
             if found := re.fullmatch(pattern, sentence):
@@ -100,6 +112,20 @@ class Operator:
             machine.start()
             self.steps.append("start")
         return False
+
+    def _has_lost_a_disk(self):
+        return not all(machine.has_data for machine in self._machines)
+
+    def _answer(self, machine):
+        self._is_merge_needed = machine is self.has_served_alone
+        return self._pause_workers() if self._is_merge_needed and "pause the workers" not in self.steps else True
+
+    def _merge_if_needed(self, primary):
+        if self._is_merge_needed:
+            self.has_served_alone = None
+            return self._merge(primary)
+        self._commands.pop(0)
+        return True
 
     def _pause_workers(self):
         self._shop.pause_workers()

@@ -81,21 +81,37 @@ impl<'a> Server<'a> {
     /// A primary that has only started since the logs parted has not. But one that was reverted with its memory writes other
     /// records into a common epoch, so the log is unneeded only if the primary has left that epoch, and refuses its clients.
     pub(super) fn old_log_beside(self, other: Server<'_>) -> OldLog {
-        let epochs = self.epochs();
-        let common = epochs
-            .iter()
-            .rev()
-            .enumerate()
-            .find_map(|(later, (epoch, end))| Some((later, other.end_of(*epoch)?.min(*end))));
-        let (Some((later_epochs, common_end)), Some((_, end))) = (common, epochs.last()) else {
-            return OldLog::Merged;
-        };
-        let has_only_started =
-            end.get().saturating_sub(common_end.get()) <= later_epochs as u64 * start_bytes();
-        match later_epochs > 0 && has_only_started && self.lacks_replicas() {
+        let has_left = self.beyond(other).is_some_and(|(epochs, _)| epochs > 0);
+        match has_left && self.has_only_started_beside(other) && self.lacks_replicas() {
             true => OldLog::Unneeded,
             false => OldLog::Merged,
         }
+    }
+
+    /// Whether the log of a server that does not answer is needed beside this primary. The primary may have been replaced or
+    /// reverted, or may be the successor of a server that has served alone, and its present replicas prove nothing about that.
+    pub(super) fn old_log_of_silent_server(self) -> OldLog {
+        match self.info.is_asynchronous() && self.was_just_promoted() {
+            true => OldLog::MergedIfIntact,
+            false => OldLog::Asked,
+        }
+    }
+
+    /// Whether this log has nothing that `other` lacks, except the records of its starts.
+    pub(super) fn has_only_started_beside(self, other: Server<'_>) -> bool {
+        self.beyond(other)
+            .is_some_and(|(epochs, bytes)| bytes <= epochs * start_bytes())
+    }
+
+    /// The number of epochs and of bytes that this log has after the part that it shares with `other`.
+    fn beyond(self, other: Server<'_>) -> Option<(u64, u64)> {
+        let (_, end) = self.epochs().last()?;
+        (0..)
+            .zip(self.epochs().iter().rev())
+            .find_map(|(later, (epoch, own_end))| {
+                let common_end = other.end_of(*epoch)?.min(*own_end);
+                Some((later, end.get().saturating_sub(common_end.get())))
+            })
     }
 }
 

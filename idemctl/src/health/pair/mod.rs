@@ -7,9 +7,11 @@
 //!    primary that lacks records of its replica has lost them, and the replica's log stays.
 //! 2. **A log that is put aside is merged,** unless it is known to have no record that a client has seen and the other log lacks.
 //!    The workers pause until then, so even a wrong choice in rule 1 loses nothing.
-//! 3. **No step gives a primary a replica before the other server's log is known.** `sync-replicas` stops an outdated primary only
-//!    for as long as it has none.
+//!    Where that depends on a server which does not answer, status asks the operator, and gives the steps for each answer.
+//! 3. **No step gives a primary a replica before the other server's log is known,** or the operator has answered that question. An
+//!    outdated primary is stopped only for as long as it has no replica.
 
+mod counting;
 mod logs;
 mod roles;
 mod steps;
@@ -19,7 +21,7 @@ pub(super) use self::roles::{of_no_primary, of_several_primaries, of_silent_serv
 use self::steps::{FOLLOW_OTHER_STEPS, OldLog, Steps};
 use super::Severity::{Critical, Warning};
 use super::problem::{Kind, Problem, problem};
-use crate::output::{counted, duration};
+use crate::output::duration;
 use crate::survey::{Info, Node, Survey};
 
 pub(super) const LAG_MS_MAX: u64 = 5000;
@@ -44,38 +46,8 @@ fn primary_elsewhere<'a>(replica: &Info, survey: &'a Survey) -> Option<Server<'a
 
 /// The problems that only a primary reports.
 pub(super) fn of_primary(primary: (&Node, &Info), survey: &Survey) -> Vec<Problem> {
-    let (node, info) = primary;
-    let mut problems = Vec::new();
-    if let (Some(missing @ 1..), Some(required)) = (info.sync_replicas_missing, info.sync_replicas) {
-        let cause = format!(
-            "The primary needs {} more for sync-replicas {required}, so it answers NOREPLICAS.",
-            counted(missing, "replica"),
-        );
-        let next = match survey.nodes.iter().any(|other| other.address != node.address) {
-            true => {
-                "Follow the other steps of this report. Do not lower sync-replicas or add another replica instead, because \
-                     the other server may have records that this one lacks."
-            }
-            false => {
-                "Run status with the addresses of all servers. Until then, do not lower sync-replicas or give this server a \
-                      replica, because another server may have records that it lacks."
-            }
-        };
-        problems.push(problem(Critical, Kind::Noreplicas, cause, next));
-    }
-    let following = info.replicas().count() as u64;
-    if let Some(required @ 1..) = info.sync_replicas
-        && following > required
-    {
-        let cause = format!(
-            "{following} replicas follow this primary, but sync-replicas is {required}. Any one of them can lack records that \
-             clients have seen, and one that is not promoted keeps an old primary in service."
-        );
-        let next = format!(
-            "Set sync-replicas to {following} on all servers, or stop the replica that is not needed."
-        );
-        problems.push(problem(Warning, Kind::ExtraReplica, cause, &next));
-    }
+    let (_, info) = primary;
+    let mut problems = Vec::from_iter(counting::of_primary(Server::new(primary), survey));
     for (replica, copy) in info.replica_copies_refused.iter().flatten() {
         let cause = format!(
             "The replicas {replica} and {copy} have the same id, so one directory is a copy of the other. The primary refuses \
@@ -119,7 +91,7 @@ pub(super) fn of_replica(replica: (&Node, &Info), survey: &Survey) -> Option<Pro
     let info = replica.info;
     let upstream = info.upstream()?;
     let Some(error) = &info.master_link_error else {
-        return of_lag(info);
+        return of_lag(info).or_else(|| counting::of_replica(info));
     };
     let is_upstream_silent = survey
         .nodes

@@ -39,7 +39,7 @@ impl<'a> Candidates<'a> {
     /// Promotes the best replica, and makes the other ones follow it.
     fn promote(&self, steps: Steps) -> Steps {
         let best = self.best.address;
-        self.others.iter().fold(steps.promote(best), |steps, other| {
+        self.others.iter().fold(steps.promote(self.best), |steps, other| {
             let address = other.address;
             if !self.best.contains(*other) {
                 return steps
@@ -70,7 +70,18 @@ pub(in crate::health) fn of_several_primaries(primaries: &[(&Node, &Info)]) -> P
         "{} are all primaries, so an operation can run on each one that serves.",
         addresses(&servers)
     );
-    servers.sort_by_key(|server| (server.promotion_number(), server.info.replicas().count()));
+    // Without a promotion between them, one server runs on an image of the other, and has only started since.
+    let all = servers.clone();
+    servers.sort_by_key(|server| {
+        let has_own_records = all.iter().any(|other| !server.has_only_started_beside(*other));
+        let replicas = server.info.replicas().count();
+        (
+            server.promotion_number(),
+            has_own_records,
+            replicas,
+            server.info.wal_lsn,
+        )
+    });
     let kept = servers.pop().expect("there are several primaries");
     if servers
         .iter()
@@ -129,7 +140,7 @@ fn steps_to_a_primary(survey: &Survey, arguments: &str) -> Steps {
              already compared them, finish the steps that it has given. If that server is lost, see \"A replica is ahead\" in runbook.md.",
             silent.address, best.address
         )),
-        Some(silent) => steps_after_a_loss(&silent.address, &candidates),
+        Some(silent) => steps_after_a_loss(&silent.address, &candidates, survey),
         None if candidates.is_switch_unfinished() => steps
             .say("A planned switch was interrupted. Finish it.")
             .run(format!("idemctl failover {arguments} --to {}", shell_word(best.address))),
@@ -138,7 +149,7 @@ fn steps_to_a_primary(survey: &Survey, arguments: &str) -> Steps {
 }
 
 /// The steps if the primary `old` does not answer.
-fn steps_after_a_loss(old: &str, candidates: &Candidates<'_>) -> Steps {
+fn steps_after_a_loss(old: &str, candidates: &Candidates<'_>, survey: &Survey) -> Steps {
     let directory = match candidates.best.info.primary_has_other_log == Some(true) {
         true => "its directory from before the new log",
         false => "its directory",
@@ -146,23 +157,29 @@ fn steps_after_a_loss(old: &str, candidates: &Candidates<'_>) -> Steps {
     let steps = Steps::default().say(format!(
         "If {old} can start with {directory}, start it. Otherwise make sure that it stays stopped, and continue here."
     ));
-    // The option on the replica stands for that of the lost primary, because status warns while they differ.
     let best = candidates.best.info;
-    let (reason, old_log) = if !best.is_synchronous() {
-        (
-            "Without sync-replicas, a replica can lack the last records.",
-            OldLog::MergedOrBackup,
-        )
+    let other = survey
+        .nodes
+        .iter()
+        .find(|node| node.is_silent() && node.address != old);
+    let (steps, old_log) = if let Some(other) = other {
+        let reason = format!(
+            "{} does not answer either, and may have the latest records. Start it and run status again, or merge its directory too.",
+            other.address
+        );
+        (steps.say(reason), OldLog::MergedIfIntact)
     } else if best.refusal() == Some("same_id") {
         let reason = "The primary had refused this replica, because a copy of its directory followed instead. That copy has later \
                       records, so run status with its address too, if it still exists.";
-        (reason, OldLog::MergedOrBackup)
+        (steps.say(reason), OldLog::MergedIfIntact)
+    } else if best.is_synchronous() {
+        (steps, OldLog::Asked)
     } else {
-        let reason = "If it has served with sync-replicas lowered to 0, pause the workers until you have merged its directory or the backup.";
-        (reason, OldLog::Unneeded)
+        let reason = "The primary has not waited for this replica, so it can lack the last records.";
+        (steps.say(reason), OldLog::MergedIfIntact)
     };
     candidates
-        .promote(steps.say(reason))
+        .promote(steps)
         .start_empty(old, candidates.best.address, old_log)
 }
 
@@ -175,28 +192,18 @@ pub(in crate::health) fn of_silent_server(down: Problem, address: &str, survey: 
     let steps = Steps::default();
     let steps = match survey.primary().map(Server::new).filter(|_| !has_other_steps) {
         None => steps.say(FOLLOW_OTHER_STEPS).say("Its log says why it has stopped."),
-        Some(primary) if primary.was_just_promoted() => {
-            steps
-                .say(format!("{} was promoted, and has no replica yet.", primary.address))
-                .start_empty(address, primary.address, backup_unless(primary.info.is_synchronous()))
-        }
-        // A primary that waits for a replica may have been replaced or reverted. Only the silent server's log could show that.
+        Some(primary) if primary.was_just_promoted() => steps
+            .say(format!("{} was promoted, and has no replica yet.", primary.address))
+            .start_empty(address, primary.address, primary.old_log_of_silent_server()),
         Some(primary) => steps
             .say(
                 "Start the server, or check its network, and keep its directory. Its log says why it has stopped. \
                  If it has no log, check that its volume is mounted. \
                  Continue here instead if its disk is lost, if its log is damaged, or if a promotion has replaced it.",
             )
-            .start_empty(address, primary.address, backup_unless(!primary.lacks_replicas())),
+            .start_empty(address, primary.address, primary.old_log_of_silent_server()),
     };
     steps.into_problem(down.severity, down.kind, down.cause)
-}
-
-fn backup_unless(is_unneeded: bool) -> OldLog {
-    match is_unneeded {
-        true => OldLog::Unneeded,
-        false => OldLog::MergedOrBackup,
-    }
 }
 
 /// An old primary that has been made a replica is ahead too, so only the log of `primary` shows which server to keep.

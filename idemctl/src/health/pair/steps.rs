@@ -1,5 +1,6 @@
 //! The wording and the order of the steps that change the roles of a pair.
 
+use super::logs::Server;
 use crate::health::problem::{Kind, Problem, Severity, problem};
 use crate::output::shell_word;
 
@@ -11,23 +12,32 @@ pub(super) const FOLLOW_OTHER_STEPS: &str = "Keep its directory, and follow the 
 pub(super) enum OldLog {
     /// It has no record that a client has seen and the primary lacks.
     Unneeded,
+    /// Its server answers, so the directory exists.
     Merged,
-    /// The directory may be lost, and the backup then takes its place.
-    MergedOrBackup,
+    /// The directory may be lost.
+    MergedIfIntact,
+    /// As [`OldLog::MergedIfIntact`], but only if its server has served without the primary. No log shows that, so the operator is asked.
+    Asked,
 }
 
 /// The operator's steps in their order, and the commands among them.
 ///
 /// A merge adds two steps by itself. The workers pause before the first action, which could let a primary serve without the
-/// merged records. The merge comes last, because a primary with `sync-replicas` accepts it only once it has its replicas.
+/// merged records. The merge comes last, because a pair's primary accepts it only once it has its replicas.
 #[derive(Default)]
 pub(super) struct Steps {
     /// The facts and conditions that the operator reads first.
     preface: Vec<String>,
     actions: Vec<String>,
     commands: Vec<String>,
-    /// Each directory to merge, and the primary that gets it.
-    merges: Vec<(OldLog, String)>,
+    merges: Vec<Merge>,
+}
+
+struct Merge {
+    old_log: OldLog,
+    /// The server whose directory is merged.
+    server: String,
+    primary: String,
 }
 
 impl Steps {
@@ -46,9 +56,13 @@ impl Steps {
         self
     }
 
-    pub(super) fn promote(self, replica: &str) -> Steps {
-        self.act(format!("Promote {replica} with REPLICAOF NO ONE."))
-            .run(redis_cli(replica, "REPLICAOF NO ONE"))
+    pub(super) fn promote(self, replica: Server<'_>) -> Steps {
+        let command = match replica.info.promotion_needs_force {
+            Some(true) => "REPLICAOF NO ONE FORCE",
+            _ => "REPLICAOF NO ONE",
+        };
+        self.act(format!("Promote {} with {command}.", replica.address))
+            .run(redis_cli(replica.address, command))
     }
 
     pub(super) fn send_address(self, replica: &str, primary: &str) -> Steps {
@@ -65,7 +79,11 @@ impl Steps {
 
     pub(super) fn start_empty(mut self, server: &str, primary: &str, old_log: OldLog) -> Steps {
         if old_log != OldLog::Unneeded {
-            self.merges.push((old_log, primary.to_owned()));
+            self.merges.push(Merge {
+                old_log,
+                server: server.to_owned(),
+                primary: primary.to_owned(),
+            });
         }
         self.act(format!(
             "Start {server} empty: while it is stopped, move the contents of its directory DIR to a new directory OLD, \
@@ -74,32 +92,50 @@ impl Steps {
         .prepare_replica(primary)
     }
 
+    fn add_merges(&mut self) {
+        let Some(Merge { server, primary, .. }) = self.merges.first() else {
+            return;
+        };
+        let merge = match self.merges.len() {
+            1 => format!("it follows, merge OLD into {primary}"),
+            _ => format!("they follow, merge each OLD into {primary}"),
+        };
+        let merge = format!("{merge}, and resume the workers as its verdict says.");
+        if self.merges.iter().all(|merge| merge.old_log == OldLog::Asked) {
+            self.preface.push(format!(
+                "Has {server} served clients without {primary}, since the two were last in step? It has, for example, if it served after \
+                 a promotion of its own, alone, or with another replica, or if {primary} was promoted with FORCE or has started on an old copy. \
+                 If it has, or if you cannot tell, pause the workers now."
+            ));
+            self.actions
+                .push(format!("If it has not, that is all. Otherwise, when {merge}"));
+            // The servers have every record of such a source, so a merge has nothing to confirm.
+            self.actions
+                .push("If the merge gives only the reason own_log, it has not.".to_owned());
+        } else {
+            self.actions.insert(0, "Pause the workers.".to_owned());
+            self.actions.push(format!("When {merge}"));
+        }
+        self.actions
+            .push("Leave out --original if OLD is a copy or an image.".to_owned());
+        // A merge of the backup can never say that the workers may resume, so that case has a procedure of its own.
+        if self.merges.iter().any(|merge| merge.old_log != OldLog::Merged) {
+            let lost = "If that directory is lost, see \"If no better source exists\" in undo-a-deletion.md instead.";
+            self.actions.push(lost.to_owned());
+        }
+        self.commands.push(format!(
+            "walctl merge OLD --to {} --original",
+            shell_word(primary)
+        ));
+    }
+
     pub(super) fn into_problem(
         mut self,
         severity: Severity,
         kind: Kind,
         cause: impl Into<String>,
     ) -> Problem {
-        if let Some((_, primary)) = self.merges.first() {
-            let merge = match self.merges.len() {
-                1 => "When it follows, merge OLD",
-                _ => "When they follow, merge each OLD",
-            };
-            self.actions.insert(0, "Pause the workers.".to_owned());
-            self.actions.push(format!(
-                "{merge} into {primary}, and resume the workers as its verdict says."
-            ));
-            self.commands
-                .push(format!("walctl merge OLD --to {}", shell_word(primary)));
-        }
-        if self
-            .merges
-            .iter()
-            .any(|(old_log, _)| *old_log == OldLog::MergedOrBackup)
-        {
-            self.actions
-                .push("If that directory is lost, merge the backup instead.".to_owned());
-        }
+        self.add_merges();
         Problem {
             chooses_a_log: !self.commands.is_empty(),
             commands: self.commands,
@@ -118,7 +154,7 @@ fn host_and_port(address: &str) -> (String, &str) {
     (shell_word(host.trim_matches(['[', ']'])), port)
 }
 
-fn redis_cli(server: &str, command: &str) -> String {
+pub(super) fn redis_cli(server: &str, command: &str) -> String {
     let (host, port) = host_and_port(server);
     format!("redis-cli -h {host} -p {port} {command}")
 }

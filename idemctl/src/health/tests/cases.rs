@@ -200,10 +200,47 @@ pub(super) fn cases() -> Vec<(String, Status)> {
             status("", &[WITHOUT_C, &format!("{REPLICA} replica_lag_ms:9000")]),
         ),
         (
+            "replica-counted-alone",
+            status(
+                "",
+                &[
+                    DOWN,
+                    &format!("{REPLICA} master_link_error:refused replica_is_counted:1"),
+                ],
+            ),
+        ),
+        (
+            "pair-serving-alone",
+            status(
+                "",
+                &["role:master sync_replicas_stored:1 replicas_caught_up:0", DOWN],
+            ),
+        ),
+        (
+            "pair-without-replica",
+            status(
+                "",
+                &["role:master sync_replicas:1 sync_replicas_missing:1 sync_replicas_stored:1"],
+            ),
+        ),
+        (
+            "pair-with-uncounted-replica",
+            status(
+                "",
+                &[
+                    &format!("{WITHOUT_C} sync_replicas_stored:1 replicas_caught_up:1"),
+                    &format!("{REPLICA} promotion_needs_force:1"),
+                ],
+            ),
+        ),
+        (
             "replica-alone",
             status(
                 "",
-                &[DOWN, &format!("{REPLICA} master_link_error:connection~refused")],
+                &[
+                    DOWN,
+                    &format!("{REPLICA} master_link_error:connection~refused promotion_needs_force:1"),
+                ],
             ),
         ),
         (

@@ -37,13 +37,18 @@ fn the_output_matches_the_golden_files() {
 }
 
 #[test]
-fn a_primary_without_its_replica_is_healthy_but_says_what_was_not_checked() {
-    let alone = status("", &["role:master"]);
+fn an_asynchronous_primary_without_its_replica_is_healthy_but_says_what_was_not_checked() {
+    assert!(status("", &["role:master"]).remarks().is_empty());
+    let alone = status("", &["role:master data_option_sync-replicas:0"]);
     let text = alone.to_string();
     assert!(alone.is_healthy() && text.contains("No replica is connected to this primary"));
     assert!(text.ends_with("$ idemctl status a:1,REPLICA --user operator"));
     // The replica is connected, or a problem names it.
-    for nodes in [&[WITHOUT_C][..], &["role:master", DOWN]] {
+    let with_replica = format!("{WITHOUT_C} data_option_sync-replicas:0");
+    for nodes in [
+        &[&*with_replica][..],
+        &["role:master data_option_sync-replicas:0", DOWN],
+    ] {
         assert!(status("", nodes).remarks().is_empty(), "{nodes:?}");
     }
     assert!(!status("", &["role:master", DOWN]).is_healthy());
