@@ -130,7 +130,8 @@ impl Node {
 
     /// The register names A in a new epoch, as after a switchover. Returns whether A takes the role.
     fn is_named_primary(&mut self, voters: &[Voter]) -> bool {
-        let register = self.coordinator.rules().propose_primary(A, false).unwrap();
+        let register = self.coordinator.rules().propose_primary(A, false);
+        let register = register.expect("A is a member");
         assert!(self.coordinator.learn(&register, voters));
         self.coordinator.status().is_primary
     }
