@@ -125,8 +125,8 @@ impl Local {
 
     /// Keeps the stored number of replicas, and a replica's mark, current.
     pub(super) fn store_pairing(&mut self) {
-        if let Some(change) = self.pairing.due_change(self.inputs.now) {
-            self.emit(Effect::TryStore(change));
+        if let Some(marks) = self.pairing.due_marks(self.inputs.now) {
+            self.emit(Effect::TryStore(ControlChange::Pair(marks)));
         }
     }
 

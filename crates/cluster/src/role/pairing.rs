@@ -16,8 +16,6 @@ use std::time::Duration;
 
 use idem_protocol::control::Control;
 
-use super::control_change::ControlChange;
-
 /// Each attempt to store blocks the clients for two syncs.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -151,9 +149,9 @@ impl Pairing {
         self.wanted == self.stored
     }
 
-    /// The update of the control file that is due.
-    pub(super) fn due_change(&self, now: Duration) -> Option<ControlChange> {
-        (!self.is_stored() && now >= self.retry_at).then_some(ControlChange::Pair(self.wanted))
+    /// The marks that are due to be stored.
+    pub(super) fn due_marks(&self, now: Duration) -> Option<PairMarks> {
+        (!self.is_stored() && now >= self.retry_at).then_some(self.wanted)
     }
 
     pub(super) fn note_stored(&mut self, marks: PairMarks) {

@@ -39,19 +39,21 @@ impl<'a> Candidates<'a> {
     /// Promotes the best replica, and makes the other ones follow it.
     fn promote(&self, steps: Steps) -> Steps {
         let best = self.best.address;
-        self.others.iter().fold(steps.promote(self.best), |steps, other| {
-            let address = other.address;
-            if !self.best.contains(*other) {
-                return steps
-                    .say(format!("{address} may have records that {best} lacks."))
-                    .start_empty(address, best, OldLog::Merged);
-            }
-            let steps = steps.say(format!("The log of {best} contains that of {address}."));
-            match other.info.upstream().as_deref() == Some(best) {
-                true => steps,
-                false => steps.send_address(address, best),
-            }
-        })
+        self.others
+            .iter()
+            .fold(steps.promote(best, self.best.info), |steps, other| {
+                let address = other.address;
+                if !self.best.contains(*other) {
+                    return steps
+                        .say(format!("{address} may have records that {best} lacks."))
+                        .start_empty(address, best, OldLog::Merged);
+                }
+                let steps = steps.say(format!("The log of {best} contains that of {address}."));
+                match other.info.upstream().as_deref() == Some(best) {
+                    true => steps,
+                    false => steps.send_address(address, best),
+                }
+            })
     }
 
     fn is_switch_unfinished(&self) -> bool {

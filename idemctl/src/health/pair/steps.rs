@@ -1,8 +1,8 @@
 //! The wording and the order of the steps that change the roles of a pair.
 
-use super::logs::Server;
 use crate::health::problem::{Kind, Problem, Severity, problem};
 use crate::output::shell_word;
+use crate::survey::Info;
 
 /// The step of a problem that the steps of another one end.
 pub(super) const FOLLOW_OTHER_STEPS: &str = "Keep its directory, and follow the other steps of this report.";
@@ -56,13 +56,13 @@ impl Steps {
         self
     }
 
-    pub(super) fn promote(self, replica: Server<'_>) -> Steps {
-        let command = match replica.info.promotion_needs_force {
+    pub(super) fn promote(self, replica: &str, info: &Info) -> Steps {
+        let command = match info.promotion_needs_force {
             Some(true) => "REPLICAOF NO ONE FORCE",
             _ => "REPLICAOF NO ONE",
         };
-        self.act(format!("Promote {} with {command}.", replica.address))
-            .run(redis_cli(replica.address, command))
+        self.act(format!("Promote {replica} with {command}."))
+            .run(redis_cli(replica, command))
     }
 
     pub(super) fn send_address(self, replica: &str, primary: &str) -> Steps {

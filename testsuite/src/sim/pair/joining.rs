@@ -3,29 +3,8 @@
 use idem_cluster::role::LinkState;
 use idem_protocol::control::Role;
 
-use super::Pair;
+use super::{JOIN_STEPS, Pair};
 use crate::sim::mix::MACHINES;
-
-/// A new replica copies, follows, has caught up in the eyes of its primary, and has stored that it counts.
-pub(super) const JOIN_STEPS: usize = 4;
-
-#[derive(Default)]
-pub(super) struct Joining {
-    /// The number of steps that each machine has taken since its disk was empty.
-    steps: [usize; MACHINES],
-    /// Some replica has stored that it counts.
-    pub(super) has_counted: bool,
-    /// The machine of a second replica.
-    pub(super) second: Option<usize>,
-    /// The operator has stopped one of two replicas, and has yet to lower the number.
-    has_stopped_one: bool,
-}
-
-impl Joining {
-    pub(super) fn begin(&mut self, machine: usize) {
-        self.steps[machine] = 0;
-    }
-}
 
 impl Pair<'_, '_> {
     /// Notices each further step of a new replica, and often lets it or its primary crash at once.

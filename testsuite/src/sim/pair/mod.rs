@@ -27,7 +27,6 @@ use idem_wal::storage::Dir;
 use idem_wal::storage::durable::list_lsns;
 use idem_wal::storage::sim::Image;
 
-use self::joining::{JOIN_STEPS, Joining};
 use super::clients::{Reply, Request};
 use super::env::{Actor, Coverage, Env};
 use super::machine::Machine;
@@ -44,6 +43,8 @@ const FAULTS_END_AT: u64 = 2 * HEALED_AT;
 const RECOVERY_MS: u64 = 60_000;
 /// No key expires during a run.
 const TTL_MS: u64 = 600_000;
+/// A new replica copies, follows, has caught up in the eyes of its primary, and has stored that it counts.
+const JOIN_STEPS: usize = 4;
 
 /// The events that runs have reached.
 #[derive(Clone, Copy, Debug, Default)]
@@ -98,6 +99,18 @@ pub fn simulate_pair(
     pair.coverage.direct_sends += pair.env.coverage.direct_sends_to_replicas;
     pair.coverage.returns_to_disk += pair.env.coverage.returns_to_disk;
     Ok(())
+}
+
+#[derive(Default)]
+struct Joining {
+    /// The number of steps that each machine has taken since its disk was empty.
+    steps: [usize; MACHINES],
+    /// Some replica has stored that it counts.
+    has_counted: bool,
+    /// The machine of a second replica.
+    second: Option<usize>,
+    /// The operator has stopped one of two replicas, and has yet to lower the number.
+    has_stopped_one: bool,
 }
 
 struct Pair<'a, 'c> {
@@ -172,7 +185,7 @@ impl<'a, 'c> Pair<'a, 'c> {
 
     fn give_empty_disk(&mut self, index: usize, role: Role) {
         let primary = self.primary;
-        self.joining.begin(index);
+        self.joining.steps[index] = 0;
         self.machines[index].kill(&mut self.env, 0);
         self.synced[index].clear();
         let node = self.machines[index].id;
