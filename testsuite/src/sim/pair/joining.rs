@@ -76,7 +76,11 @@ impl Pair<'_, '_> {
             let state = replica.role.upstream().map(|upstream| upstream.state());
             replica.role.is_counted() && state == Some(LinkState::Up)
         });
-        if is_whole && self.process(self.primary).is_some() && self.env.now < super::FAULTS_END_AT / 2 {
+        // Status gives a primary no new replica while it refuses: it may have lost records that only the absent one has.
+        let is_serving = self
+            .process(self.primary)
+            .is_some_and(|primary| primary.role.missing_replicas() == 0);
+        if is_whole && is_serving && self.env.now < super::FAULTS_END_AT / 2 {
             let spare = MACHINES - self.primary - self.replica;
             self.give_empty_disk(spare, Role::Replica);
             self.machines[spare].down_until = 0;
