@@ -22,6 +22,7 @@
 //! | 8 | [`Control::expired_until`] |
 //! | 4, … | the number of [`Control::ancestors`], and 16 bytes for each |
 //! | 1, 1 | from format 7 on: [`Control::sync_replicas`], [`Control::is_counted`] |
+//! | 1, …, 1, … | from format 7 on: [`Control::present_replicas`] and [`Control::replaced_replicas`], each as a count and 16 bytes per id |
 //! | 1, … | from format 7 on: [`Control::boot_mark`]: 0 none; 1, boot id (16), uptime in milliseconds (8), time (8) |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
 
@@ -38,7 +39,7 @@ pub const MAGIC: [u8; 8] = *b"IDEMCTL2";
 pub const SLOT_BYTES: usize = 64 << 10;
 /// Bytes before the body: magic, format, length.
 const PREFIX_BYTES: usize = 16;
-/// The first format that stores [`Control::sync_replicas`] and [`Control::is_counted`].
+/// The first format that stores the fields from [`Control::sync_replicas`] to [`Control::replaced_replicas`].
 const SYNC_REPLICAS_FORMAT: u32 = 7;
 /// The first format that stores [`Control::boot_mark`].
 const BOOT_MARK_FORMAT: u32 = 7;
@@ -190,6 +191,10 @@ pub struct Control {
     pub sync_replicas: u8,
     /// The primary has told this replica that it has every record that a client has seen, and that all further replies wait for it.
     pub is_counted: bool,
+    /// The replicas that were caught up when this primary last had exactly as many as it waits for.
+    pub present_replicas: Vec<NodeId>,
+    /// The replicas that have been among those and no longer are, the latest first.
+    pub replaced_replicas: Vec<NodeId>,
     /// The server's clock in terms of the boot clock, with which a start within the same boot measures its downtime.
     pub boot_mark: Option<BootMark>,
 }
@@ -270,6 +275,8 @@ impl ControlCopy {
         put_ancestors(&mut body, &control.ancestors);
         if self.format >= SYNC_REPLICAS_FORMAT {
             body.extend_from_slice(&[control.sync_replicas, control.is_counted.into()]);
+            put_nodes(&mut body, &control.present_replicas);
+            put_nodes(&mut body, &control.replaced_replicas);
         }
         if self.format >= BOOT_MARK_FORMAT {
             put_boot_mark(&mut body, control.boot_mark);
@@ -326,6 +333,8 @@ impl ControlCopy {
             ancestors: read_ancestors(&mut cursor)?,
             sync_replicas: 0,
             is_counted: false,
+            present_replicas: Vec::new(),
+            replaced_replicas: Vec::new(),
             boot_mark: None,
         };
         if format >= SYNC_REPLICAS_FORMAT {
@@ -335,6 +344,8 @@ impl ControlCopy {
                 1 => true,
                 other => return Err(BodyError::Reason(other)),
             };
+            control.present_replicas = read_nodes(&mut cursor)?;
+            control.replaced_replicas = read_nodes(&mut cursor)?;
         }
         if format >= BOOT_MARK_FORMAT {
             control.boot_mark = read_boot_mark(&mut cursor)?;
@@ -349,6 +360,15 @@ impl ControlCopy {
             Err(BodyError::TrailingBytes)
         }
     }
+}
+
+fn put_nodes(out: &mut Vec<u8>, nodes: &[NodeId]) {
+    out.push(u8::try_from(nodes.len()).expect("a primary bounds its lists of replicas"));
+    out.extend(nodes.iter().flat_map(|node| node.0));
+}
+
+fn read_nodes(cursor: &mut Cursor<'_>) -> Result<Vec<NodeId>, BodyError> {
+    (0..cursor.u8()?).map(|_| Ok(cursor.node()?)).collect()
 }
 
 fn put_boot_mark(out: &mut Vec<u8>, mark: Option<BootMark>) {

@@ -380,7 +380,7 @@ def results():
     return [("file", file), ("snapshot", rows), ("list-of-three-blocks", large)]
 
 
-def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, floor=0, horizon=0, expired=0, ids=(), sync=0, counted=0, uptime=None):
+def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, floor=0, horizon=0, expired=0, ids=(), sync=0, counted=0, replicas=([], []), uptime=None):
     """One of the two copies in a control file, without its padding."""
     body = u64(sequence, "sequence number") + raw(NODE_A, "node id") + raw(CLUSTER, "cluster id")
     body += u8(role, "role: " + ["primary", "replica", "cluster node"][role]) + string(address, "primary's address")
@@ -396,6 +396,10 @@ def control(sequence, role, address, newest, clock_offset, entries, snapshot_at,
     body += pending + u64(floor, "committed floor") + u8(horizon, "cause of a horizon that is due")
     body += u64(expired, "result files are removed up to this time, Unix ms") + ancestors(ids)
     body += u8(sync, "replicas that replies wait for") + u8(counted, "1 if this replica counts")
+    for nodes, what in zip(replicas, ["present", "replaced"]):
+        body += u8(len(nodes), f"count of {what} replicas")
+        for node in nodes:
+            body += raw(node, f"{what} replica: node id")
     body += u8(int(uptime is not None), "1 if a boot mark follows")
     if uptime is not None:
         body += raw(bytes(range(0x60, 0x70)), "boot id") + u64(uptime, "boot clock, ms") + u64(TIME, "server's clock, Unix ms")
@@ -412,7 +416,7 @@ def controls():
     restore = u8(4, "pending change: restore") + u64(TIME, "time of the restore, Unix ms")
     return [
         ("new-primary", control(1, 0, *new, none)),
-        ("replica", control(42, 1, *full, install, expired=TIME, ids=ANCESTORS, sync=2, counted=1, uptime=90_000)),
+        ("replica", control(42, 1, *full, install, expired=TIME, ids=ANCESTORS, sync=2, counted=1, replicas=([NODE_B], [NODE_A, NODE_B]), uptime=90_000)),
         ("cluster-node", control(2, 2, *new, none)),
         ("committed-floor", control(3, 2, *new, rewind, floor=6000)),
         ("horizon-due", control(4, 0, *new, restore, horizon=2)),

@@ -245,6 +245,8 @@ fn files_of_format_6() {
         copy.format = 6;
         copy.control.sync_replicas = 0;
         copy.control.is_counted = false;
+        copy.control.present_replicas.clear();
+        copy.control.replaced_replicas.clear();
         copy.control.boot_mark = None;
     }
     check("format-6/control", controls, ControlCopy::encode, |bytes| {

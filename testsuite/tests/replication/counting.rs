@@ -253,6 +253,74 @@ fn the_question_covers_a_replica_that_was_replaced_while_it_was_down() {
     Report::of([&pair.primary, &pair.replica, &successor]).assert_steps("no-primary", &steps);
 }
 
+/// Returns the first pair, whose replica is down, and the replica that has taken its place. Order 0 is paid.
+fn pair_and_successor(is_retired: bool) -> (Pair, Node) {
+    let pair = Pair::start(options());
+    if !is_retired {
+        pair.replica.kill();
+        assert_refuses(&pair.primary);
+    }
+    let successor = Node::replica(pair.primary.address, options());
+    successor.catch_up(&pair.primary);
+    if is_retired {
+        pair.replica.kill();
+        assert_refuses(&pair.primary);
+        assert_eq!(pair.primary.ask("CONFIG SET sync-replicas 1"), "OK");
+    }
+    pair.primary.wait_for("sync_replicas_missing", "0");
+    pay(&pair.primary, 0..1);
+    (pair, successor)
+}
+
+#[test]
+fn an_old_primary_forms_no_second_pair_with_a_replica_that_was_replaced_or_retired() {
+    for is_retired in [false, true] {
+        let (mut old, successor) = pair_and_successor(is_retired);
+        old.primary.kill();
+        successor.promote();
+        let third = Node::replica(successor.address, options());
+        third.catch_up(&successor);
+        successor.wait_for("sync_replicas_missing", "0");
+        pay(&successor, 1..2);
+
+        old.primary.start();
+        old.replica.start();
+        assert_needs_force(&old.replica);
+        old.primary.wait_for_contacts("REPLICAS", &old.replica, 2);
+        assert_eq!(old.replica.number("wal_lsn"), old.primary.number("wal_lsn"));
+        assert_refuses(&old.primary);
+        for node in [&old.primary, &old.replica] {
+            assert_eq!(node.ask(ASK), "nil");
+        }
+        let status = Report::of([&old.primary, &old.replica]);
+        assert!(status.text().contains("had taken its place"), "{}", status.text());
+    }
+}
+
+#[test]
+fn a_replaced_replica_counts_again_beside_its_successor_or_while_the_primary_serves_alone() {
+    let (mut pair, _successor) = pair_and_successor(false);
+    pair.replica.start();
+    pair.primary.wait_for("sync_replicas_stored", "2");
+    pair.wait_until_whole();
+    pay(&pair.primary, 1..2);
+
+    let (mut pair, mut successor) = pair_and_successor(false);
+    successor.kill();
+    assert_refuses(&pair.primary);
+    pair.replica.start();
+    pair.primary.wait_for("replicas_replaced", "1");
+    assert_eq!(pair.primary.ask("CONFIG SET sync-replicas 0"), "OK");
+    pair.primary.wait_for("sync_replicas", "1");
+    pair.wait_until_whole();
+    pay(&pair.primary, 1..2);
+    // The two have now changed places.
+    pair.replica.kill();
+    assert_refuses(&pair.primary);
+    successor.start();
+    pair.primary.wait_for("replicas_replaced", "1");
+}
+
 #[test]
 fn status_still_asks_when_a_second_replica_already_follows_the_promoted_one() {
     let mut pair = Pair::start(options());

@@ -178,6 +178,7 @@ fields! {
         memory_at_capacity: bool,
         sync_replicas_stored: u64,
         replicas_caught_up: u64,
+        replicas_replaced: u64,
         awaits_first_replica: bool,
         replica_is_counted: bool,
         promotion_needs_force: bool,

@@ -31,7 +31,7 @@ pub enum ControlChange {
     ClockOffset(i64),
     /// FAILOVER FORCE: this node's next epoch may lack acknowledged records, even if a restart comes first.
     ForcedFailover,
-    /// The number of replicas that a primary waits for, or whether a replica counts.
+    /// The replicas that a primary waits for, or whether a replica counts.
     Pair(PairMarks),
 }
 
@@ -52,7 +52,9 @@ impl ControlChange {
             ControlChange::LosslessPromotion => {
                 if control.role == Role::Replica {
                     let (_, voters) = NodeList::split(&control.primary_address);
-                    PairMarks::after_promotion(!voters.is_empty()).apply(control);
+                    let mut marks = PairMarks::of(control);
+                    marks.promote(!voters.is_empty());
+                    marks.apply(control);
                 }
                 (control.role, control.pending_change) = (Role::Primary, PendingChange::None);
                 control.primary_address.clear();

@@ -44,6 +44,11 @@ impl ConnectedReplica {
     pub fn is_caught_up(&self) -> bool {
         self.catch_up.is_done()
     }
+
+    /// Whether another replica has taken its place, and it has not been readmitted.
+    pub(super) fn is_replaced(&self, local: &Local) -> bool {
+        !self.is_caught_up() && local.pairing.has_replaced(self.node)
+    }
 }
 
 /// The other end of an incoming link.
@@ -94,12 +99,16 @@ impl Downstream {
         self.links.values().filter(is_external).count()
     }
 
-    pub(super) fn replicas(&self) -> impl Iterator<Item = &ConnectedReplica> {
+    pub(super) fn replicas(&self) -> impl Iterator<Item = &ConnectedReplica> + Clone {
         self.links.values().filter_map(|link| link.replica.as_ref())
     }
 
-    pub(super) fn caught_up(&self) -> impl Iterator<Item = &ConnectedReplica> {
+    pub(super) fn caught_up(&self) -> impl Iterator<Item = &ConnectedReplica> + Clone {
         self.replicas().filter(|replica| replica.is_caught_up())
+    }
+
+    pub(super) fn caught_up_ids(&self) -> impl Iterator<Item = NodeId> + Clone {
+        self.caught_up().map(|replica| replica.node)
     }
 
     /// The replicas that continue their logs, and have sent an ack.
@@ -113,8 +122,16 @@ impl Downstream {
 
     /// Decides which replicas are caught up. Returns true if one has newly caught up.
     pub(super) fn track_catch_up(&mut self, local: &Local) -> bool {
+        // The replaced replicas come last, so that none of them is readmitted beside a replica that times out in this very tick.
+        let has_newcomer = self.update_catch_up(local, |replica| !replica.is_replaced(local));
+        let has_readmitted = local.pairing.readmits(self.caught_up_ids())
+            && self.update_catch_up(local, |replica| replica.is_replaced(local));
+        has_newcomer || has_readmitted
+    }
+
+    fn update_catch_up(&mut self, local: &Local, is_selected: impl Fn(&ConnectedReplica) -> bool) -> bool {
         let mut has_newcomer = false;
-        for (_, replica) in self.following_mut() {
+        for (_, replica) in self.following_mut().filter(|(_, replica)| is_selected(replica)) {
             has_newcomer |= replica
                 .catch_up
                 .update(replica.durable, replica.last_contact, &local.inputs);
@@ -123,12 +140,14 @@ impl Downstream {
     }
 
     /// Tells each replica whether it counts, if that has changed. It counts while it has every record that a reply has revealed,
-    /// and the other replicas are too few for a further reply.
+    /// and the other replicas are too few for a further reply. A replaced replica does not count.
     pub(super) fn tell_counted(&mut self, local: &mut Local) {
         let caught_up = self.caught_up().count();
         for (id, replica) in self.following_mut() {
             let others = caught_up - usize::from(replica.is_caught_up());
-            let counts = others < usize::from(local.pairing.required()) && replica.durable >= local.revealed;
+            let counts = others < usize::from(local.pairing.required())
+                && replica.durable >= local.revealed
+                && !replica.is_replaced(local);
             // Without the stored number, a restart of the primary would break the promise.
             if replica.told != Some(counts) && (!counts || local.pairing.is_stored()) {
                 replica.told = Some(counts);

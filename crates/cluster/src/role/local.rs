@@ -185,7 +185,7 @@ impl Local {
                 self.offset_retry_at = self.inputs.now + OFFSET_RETRY_AFTER;
                 self.log(Level::Error, format!("cannot store the clock offset: {error}; retrying"));
             }
-            (ControlChange::Pair(marks), Ok(())) => self.pairing.note_stored(*marks),
+            (ControlChange::Pair(marks), Ok(())) => self.pairing.note_stored(marks),
             (ControlChange::Pair(_), Err(error)) => {
                 self.pairing.retry_later(self.inputs.now);
                 self.log(Level::Error, format!("cannot store the state of sync-replicas: {error}; retrying"));

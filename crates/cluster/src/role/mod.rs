@@ -295,6 +295,7 @@ impl RoleMachine {
         if has_newcomer && self.local.pairing.raise(self.downstream.caught_up().count()) {
             self.apply_sync_replicas(true);
         }
+        self.local.pairing.note_caught_up(self.downstream.caught_up_ids());
     }
 
     fn update_write_limit(&mut self) {
@@ -376,8 +377,7 @@ impl RoleMachine {
             return;
         };
         upstream.close(&mut self.local);
-        let marks = PairMarks::after_promotion(upstream.follows_cluster());
-        self.local.pairing.promote(marks);
+        self.local.pairing.promote(upstream.follows_cluster());
         // REPLICAOF has checked the clock against the log's time.
         self.local.doubts_clock = false;
         self.role = Role::Promoting;

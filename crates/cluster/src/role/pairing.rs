@@ -1,4 +1,4 @@
-//! What a server outside a cluster remembers of its pair: the number of replicas that it waits for as the primary, and whether
+//! What a server outside a cluster remembers of its pair: the replicas that it waits for as the primary, and whether
 //! its primary counts it as a replica. The control file stores both.
 //!
 //! | event | the number in effect | the stored number |
@@ -11,43 +11,59 @@
 //!
 //! The number in effect never falls by itself, because a primary cannot tell a dead replica from one that has been promoted. It counts only the
 //! replicas that are caught up at one time, so a rebuilt replica takes the place of its predecessor.
+//!
+//! # A replaced replica
+//!
+//! The predecessor still has the primary's address. If its successor has been promoted, and the two old servers return, they would
+//! form a second pair. Under `auto`, a replica that has been replaced or retired therefore counts again only beside all present
+//! replicas, or while the operator lets the primary serve alone.
 
 use std::time::Duration;
 
+use idem_protocol::NodeId;
 use idem_protocol::control::Control;
 
 /// Each attempt to store blocks the clients for two syncs.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// A replica that was replaced before this many others is taken for a new one.
+const REPLACED_MAX: usize = 64;
+
 /// The fields of the control file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PairMarks {
     /// See [`Control::sync_replicas`].
-    pub sync_replicas: u8,
+    sync_replicas: u8,
     /// See [`Control::is_counted`].
-    pub is_counted: bool,
+    is_counted: bool,
+    /// See [`Control::present_replicas`].
+    present: Vec<NodeId>,
+    /// See [`Control::replaced_replicas`].
+    replaced: Vec<NodeId>,
 }
 
 impl PairMarks {
-    fn of(control: &Control) -> PairMarks {
+    pub(super) fn of(control: &Control) -> PairMarks {
         PairMarks {
             sync_replicas: control.sync_replicas,
             is_counted: control.is_counted,
+            present: control.present_replicas.clone(),
+            replaced: control.replaced_replicas.clone(),
         }
     }
 
     /// The old primary may still run, or return. A server that waits for a replica of its own cannot serve beside it by accident.
     /// An external replica has no such partner, because it is promoted only when its whole cluster is lost.
-    pub(super) fn after_promotion(has_followed_cluster: bool) -> PairMarks {
-        PairMarks {
-            sync_replicas: u8::from(!has_followed_cluster),
-            is_counted: false,
-        }
+    pub(super) fn promote(&mut self, has_followed_cluster: bool) {
+        self.sync_replicas = u8::from(!has_followed_cluster);
+        self.is_counted = false;
     }
 
-    pub(super) fn apply(self, control: &mut Control) {
+    pub(super) fn apply(&self, control: &mut Control) {
         control.sync_replicas = self.sync_replicas;
         control.is_counted = self.is_counted;
+        control.present_replicas.clone_from(&self.present);
+        control.replaced_replicas.clone_from(&self.replaced);
     }
 }
 
@@ -76,7 +92,7 @@ impl Pairing {
     pub(super) fn new(control: &Control) -> Pairing {
         let stored = PairMarks::of(control);
         Pairing {
-            wanted: stored,
+            wanted: stored.clone(),
             stored,
             ..Pairing::default()
         }
@@ -108,9 +124,37 @@ impl Pairing {
         rises
     }
 
-    /// The control file has these marks already, because they are stored together with the role.
-    pub(super) fn promote(&mut self, marks: PairMarks) {
-        (self.wanted, self.stored) = (marks, marks);
+    /// If exactly as many replicas are `caught_up` as the replies need, they have taken the place of all earlier ones.
+    pub(super) fn note_caught_up(&mut self, caught_up: impl Iterator<Item = NodeId> + Clone) {
+        let PairMarks {
+            present, replaced, ..
+        } = &mut self.wanted;
+        let count = caught_up.clone().count();
+        let is_unchanged = count == present.len() && caught_up.clone().all(|node| present.contains(&node));
+        if count == 0 || count != usize::from(self.required) || is_unchanged {
+            return;
+        }
+        let earlier = std::mem::replace(present, caught_up.collect());
+        replaced.splice(..0, earlier);
+        replaced.retain(|node| !present.contains(node));
+        replaced.truncate(REPLACED_MAX);
+    }
+
+    /// Whether `node` must not count by itself. With a number in the configuration, any replica may.
+    pub(super) fn has_replaced(&self, node: NodeId) -> bool {
+        self.is_auto() && self.wanted.replaced.contains(&node)
+    }
+
+    /// Whether a replaced replica may begin to count beside those that are `caught_up`.
+    pub(super) fn readmits(&self, caught_up: impl Iterator<Item = NodeId>) -> bool {
+        let present = &self.wanted.present;
+        self.required == 0 || caught_up.filter(|node| present.contains(node)).count() == present.len()
+    }
+
+    /// The control file has the new marks already, because they are stored together with the role.
+    pub(super) fn promote(&mut self, has_followed_cluster: bool) {
+        self.wanted.promote(has_followed_cluster);
+        self.stored.promote(has_followed_cluster);
         self.change(match self.is_auto() {
             true => SyncChange::Restore,
             false => SyncChange::Set(self.required),
@@ -151,11 +195,11 @@ impl Pairing {
 
     /// The marks that are due to be stored.
     pub(super) fn due_marks(&self, now: Duration) -> Option<PairMarks> {
-        (!self.is_stored() && now >= self.retry_at).then_some(self.wanted)
+        (!self.is_stored() && now >= self.retry_at).then(|| self.wanted.clone())
     }
 
-    pub(super) fn note_stored(&mut self, marks: PairMarks) {
-        self.stored = marks;
+    pub(super) fn note_stored(&mut self, marks: &PairMarks) {
+        self.stored.clone_from(marks);
     }
 
     pub(super) fn retry_later(&mut self, now: Duration) {

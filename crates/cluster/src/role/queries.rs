@@ -188,6 +188,13 @@ impl RoleMachine {
         self.downstream.replicas()
     }
 
+    /// The number of connected replicas that do not count, because others have taken their place.
+    pub fn replaced_replicas(&self) -> usize {
+        self.replicas()
+            .filter(|replica| replica.is_replaced(&self.local))
+            .count()
+    }
+
     /// The replicas outside the cluster whose links still work. A second link with one of these ids comes from another server.
     pub fn live_replicas(&self) -> Vec<NodeId> {
         self.downstream.live_replicas(&self.local).collect()

@@ -56,10 +56,13 @@ fn of_serving_alone(primary: Server<'_>, caught_up: u64) -> Problem {
 
 /// Gives the operator's choices, unless another server shows that this primary may be outdated.
 fn of_missing_replicas(primary: Server<'_>, required: u64, missing: u64, survey: &Survey) -> Problem {
-    let cause = format!(
+    let mut cause = format!(
         "The primary waits for {}, and has {missing} too few, so it answers NOREPLICAS.",
         counted(required, "replica"),
     );
+    if primary.info.replicas_replaced > Some(0) {
+        cause += " A connected replica does not count, because another one had taken its place, and that one may have been promoted.";
+    }
     let contradicts = |info: &Info| info.is_serving() || info.replica_is_ahead == Some(true);
     if survey
         .answering()

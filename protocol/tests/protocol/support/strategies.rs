@@ -205,13 +205,14 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
     let epochs = (epoch(), any::<i64>(), prop::collection::vec(entry(), 0..4));
     // 2^64 − 1 encodes `None`.
     let position = || prop::option::of((0..u64::MAX).prop_map(Lsn::new));
+    let nodes = || prop::collection::vec(node(), 0..3);
     (
         names,
         epochs,
         (position(), position(), position()),
         (pending_change(), position()),
         (cause(), time(), prop::collection::vec(cluster(), 0..3)),
-        any::<(u8, bool)>(),
+        (any::<u8>(), any::<bool>(), nodes(), nodes()),
         prop::option::of((any::<[u8; 16]>(), any::<u64>(), time())),
     )
         .prop_map(
@@ -233,6 +234,8 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
                 ancestors: losses.2,
                 sync_replicas: sync.0,
                 is_counted: sync.1,
+                present_replicas: sync.2,
+                replaced_replicas: sync.3,
                 boot_mark: mark.map(|(id, uptime_ms, time)| BootMark {
                     boot: BootId(id),
                     uptime_ms,

@@ -225,6 +225,8 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
         ancestors: ancestors(),
         sync_replicas: 2,
         is_counted: true,
+        present_replicas: vec![node_b()],
+        replaced_replicas: vec![node_a(), node_b()],
         boot_mark: Some(BootMark {
             boot: BootId(*b"`abcdefghijklmno"),
             uptime_ms: 90_000,

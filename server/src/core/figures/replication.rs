@@ -93,6 +93,7 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
         page.field("sync_replicas_missing", machine.missing_replicas());
         let caught_up = machine.replicas().filter(|replica| replica.is_caught_up());
         page.field("replicas_caught_up", caught_up.count());
+        page.field("replicas_replaced", machine.replaced_replicas());
         page.field("awaits_first_replica", u8::from(machine.awaits_first_replica()));
         page.field("has_had_replica", u8::from(machine.has_had_replica()));
         page.field("replicaof_is_set", u8::from(options.replicaof.is_some()));
