@@ -28,8 +28,8 @@ pub enum LinkEvent {
     Acknowledged(Progress),
     /// On the primary: whether the replica's disk is nearly full.
     LacksSpace(bool),
-    /// On the primary: an observer has synced every record that a reply had revealed at this time.
-    BackedUp(Instant),
+    /// On the primary: the observer with this id has synced every record that a reply had revealed at this time.
+    BackedUp(NodeId, Instant),
     /// On the replica: the primary continues the local log.
     Following {
         /// The primary's id.

@@ -1,7 +1,7 @@
 //! Reports a backup that has stopped.
 //!
-//! A backup confirms its state to the primary, which remembers that until it stops. After a failover, only the former primary
-//! may know of the backup, so the newest confirmation to any node counts.
+//! A backup confirms its state to the primary, which reports the oldest of its backups until it stops. After a failover, the former
+//! primary's figure only grows, so the lowest one of any node counts.
 
 use super::Severity::{Notice, Warning};
 use super::problem::{Kind, Problem, problem};
@@ -24,7 +24,7 @@ pub(super) fn find(survey: &Survey) -> Option<Problem> {
         NOTICE_AGE_MS.. => Notice,
         _ => return None,
     };
-    let cause = format!("No backup has been current for {}.", duration(age_ms));
+    let cause = format!("A backup has not been current for {}.", duration(age_ms));
     let next = format!(
         "Read the log of walctl fetch, and start it again. It stops by itself if the server runs on a wrong or an old volume. \
          If you have retired the backup on purpose, send CONFIG RESETSTAT to {}.",

@@ -14,7 +14,7 @@ use idem_link::{LinkError, LinkEvent, Progress, Refusal};
 use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::snapshot_name;
-use idem_protocol::{Address, Lsn};
+use idem_protocol::{Address, Lsn, NodeId};
 use idem_transport::Stream;
 use idem_wal::results;
 use idem_wal::retention::Pin;
@@ -105,7 +105,9 @@ pub fn serve(
         stream: LogStream::new(tail, epoch, &source.role, CHUNK_BYTES, Duration::ZERO),
         requests: VecDeque::new(),
         began: Instant::now(),
-        backup_goal: (replica.kind == LinkKind::Observer).then(|| BackupGoal::at_position(&link.handle)),
+        // A full copy is no backup yet, and can run beside the one that it will replace.
+        backup_goal: (replica.kind == LinkKind::Observer && !is_copying)
+            .then(|| BackupGoal::at_position(node, &link.handle)),
         events,
         link,
         source,
@@ -132,13 +134,15 @@ fn client_address(replica: &Hello, peer: IpAddr) -> Result<Address, LinkError> {
 /// An observer that has synced `lsn` has every record that a reply had revealed at `set_at`.
 #[derive(Clone, Copy)]
 struct BackupGoal {
+    observer: NodeId,
     lsn: Lsn,
     set_at: Instant,
 }
 
 impl BackupGoal {
-    fn at_position(handle: &LinkHandle) -> BackupGoal {
+    fn at_position(observer: NodeId, handle: &LinkHandle) -> BackupGoal {
         BackupGoal {
+            observer,
             lsn: handle.position(),
             set_at: Instant::now(),
         }
@@ -363,8 +367,8 @@ impl Sender<'_> {
                 (self.events)(LinkEvent::Acknowledged(progress));
             }
             Some(goal) if progress.lsn >= goal.lsn && goal.set_at.elapsed() >= BACKUP_REPORT_EVERY => {
-                (self.events)(LinkEvent::BackedUp(goal.set_at));
-                self.backup_goal = Some(BackupGoal::at_position(&self.link.handle));
+                (self.events)(LinkEvent::BackedUp(goal.observer, goal.set_at));
+                self.backup_goal = Some(BackupGoal::at_position(goal.observer, &self.link.handle));
             }
             Some(_) => {}
         }

@@ -27,6 +27,7 @@ use super::serving::Serving;
 use super::state::State;
 use crate::clients::{ClientLine, client_bounds, clients_allowed};
 use crate::config::{Options, warnings};
+use crate::replication::Backups;
 
 impl Serving<'_> {
     /// Puts the current options into effect, in place of `old`. The caller must wake the core loop afterwards.
@@ -71,7 +72,7 @@ impl Serving<'_> {
         self.state.stats.reset_totals();
         self.state.acl.denials.reset_totals();
         // `idemctl status` would otherwise report a retired backup until the next restart. A running one confirms again at once.
-        self.state.backed_up_at = None;
+        self.state.backups = Backups::default();
         // As in Redis, the reset is the first call of the new period.
         let spec = command::spec(CommandId::Config);
         let subcommand = spec.subcommand(b"resetstat");

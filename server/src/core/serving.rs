@@ -20,7 +20,7 @@ use super::shards;
 use super::state::State;
 use super::timers::Timers;
 use crate::clients::{ClientLine, Wait};
-use crate::replication::Report;
+use crate::replication::{Confirmation, Report};
 use idem_store::StoreLog;
 
 /// The reason why a run ends without a signal or SHUTDOWN.
@@ -167,8 +167,11 @@ impl Serving<'_> {
 
     fn link_event(&mut self, link: LinkId, report: Report) {
         if let Some(event) = self.backend.links.receive(link, report) {
-            if let LinkEvent::BackedUp(at) = event {
-                self.state.backed_up_at = self.state.backed_up_at.max(Some(at));
+            if let LinkEvent::BackedUp(node, at) = event {
+                let is_open = |link| self.backend.links.is_incoming(link);
+                self.state
+                    .backups
+                    .confirm(Confirmation { node, link, at }, is_open);
                 return;
             }
             if let LinkEvent::Joined {

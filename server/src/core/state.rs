@@ -15,7 +15,7 @@ use crate::clients::{AuditLog, Client, ClientLog, Clients, Pause, Permits, clien
 use crate::config::Configuration;
 use crate::os::clock::{Clock, boot_time, wall_time};
 use crate::os::logging::Levels;
-use crate::replication::ControlStore;
+use crate::replication::{Backups, ControlStore};
 use crate::scrub::Scrubber;
 use crate::snapshot::Snapshots;
 use crate::stats::{Identity, Stats};
@@ -109,8 +109,8 @@ pub struct State {
     pub(crate) index: Option<Index>,
     /// The statistics of snapshots, and the clients that wait for one.
     pub snapshots: Snapshots,
-    /// The time of the newest state that `walctl fetch` has confirmed to this run. A new primary starts without one.
-    pub(crate) backed_up_at: Option<std::time::Instant>,
+    /// The states that `walctl fetch` has confirmed to this run. A new primary starts without one.
+    pub(crate) backups: Backups,
     /// The scrub schedule.
     pub(crate) scrubber: Scrubber,
     /// The server's clock.
@@ -140,7 +140,7 @@ impl State {
             store: Store::default(),
             index: None,
             snapshots: Snapshots::new(),
-            backed_up_at: None,
+            backups: Backups::default(),
             scrubber: Scrubber::new(std::time::Instant::now()),
             clock: Clock::start(wall_time(), UnixMs::ZERO, boot_time()),
             actions: Vec::new(),

@@ -7,6 +7,7 @@
 //! ```
 
 mod address;
+mod backups;
 mod control;
 mod direct;
 mod links;
@@ -15,6 +16,7 @@ mod receiver;
 mod report;
 
 pub(crate) use address::{announced_address, is_own_address};
+pub(crate) use backups::{Backups, Confirmation};
 pub use control::ControlStore;
 pub(crate) use links::Links;
 pub(crate) use peer_port::{PeerEvent, PeerPort};

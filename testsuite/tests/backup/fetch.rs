@@ -133,6 +133,22 @@ fn age_ms(node: &Node) -> i64 {
 }
 
 #[test]
+fn a_running_backup_does_not_hide_a_stopped_one_and_a_new_copy_takes_its_place() {
+    let node = Node::primary(options());
+    let start = |name| Fetch::start(&[node.address], &node.dir.path().join(name), "");
+    let (near, far) = (start("near"), start("far"));
+    for fetch in [&near, &far] {
+        fetch.assert_follows(&node);
+    }
+    // A backup confirms its first state only after it has followed for a moment.
+    wait_until("the primary knows of both", || node.number("backups") == 2);
+    drop(far);
+    wait_until("the stopped backup ages", || age_ms(&node) > 2500);
+    start("moved").assert_follows(&node);
+    assert_eq!(node.number("backups"), 2);
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_backup_follows_its_cluster_and_no_other() {
     let mut cluster = Cluster::three(&options());

@@ -263,7 +263,7 @@ impl Downstream {
             LinkEvent::LacksSpace(lacks_space) => link.replica.as_mut()?.lacks_space = lacks_space,
             LinkEvent::Ended(error) => self.end(id, &error, local),
             // A backup affects no role.
-            LinkEvent::BackedUp(_) => {}
+            LinkEvent::BackedUp(..) => {}
             _ => unreachable!("only the link to a primary reports this"),
         }
         None

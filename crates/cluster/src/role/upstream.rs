@@ -343,7 +343,7 @@ impl Upstream {
             LinkEvent::Joined { .. }
             | LinkEvent::Acknowledged(_)
             | LinkEvent::LacksSpace(_)
-            | LinkEvent::BackedUp(_) => {
+            | LinkEvent::BackedUp(..) => {
                 unreachable!("only a link to a replica reports this")
             }
         }

@@ -67,12 +67,13 @@ pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
             "The server's lead over the wall clock.",
         );
     page.field("clock_offset_ms", state.clock.offset_ms());
-    let backup_age = state.backed_up_at.map(|at| at.elapsed());
+    let (newest, oldest) = (state.backups.ages().min(), state.backups.ages().max());
+    page.field("backups", state.backups.ages().count());
     page.field(
         "backup_age_ms",
-        backup_age.map_or(-1, |age| age.as_millis().cast_signed()),
+        oldest.map_or(-1, |age| age.as_millis().cast_signed()),
     );
-    page.value(backup_age.map_or(f64::INFINITY, |age| age.as_secs_f64()))
+    page.value(newest.map_or(f64::INFINITY, |age| age.as_secs_f64()))
         .gauge(
             "idem_backup_age_seconds",
             "Age of the newest state that walctl fetch has confirmed to this node, or +Inf.",
