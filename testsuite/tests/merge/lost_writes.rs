@@ -106,6 +106,58 @@ fn a_lost_abort_and_a_lost_correction_count_until_they_are_repeated() {
 }
 
 #[test]
+fn a_lost_change_of_an_operation_counts_until_it_is_repeated() {
+    let completed = format!("{PENDING}; IDEM order COMPLETE f a receipt");
+    let held = format!("{PENDING} HOLD 60000");
+    for (kept, write) in [
+        (&*held, "IDEM order EXTEND f a HOLD 300000"),
+        (PENDING, "DEL order"),
+        (PENDING, "PERSIST order"),
+        (&completed, "DEL order"),
+        (&completed, "PERSIST order"),
+        (&completed, "PEXPIRE order 1"),
+    ] {
+        let (old, new) = promotion_after(kept, |old| assert_eq!(old.ask(write), ":1", "{write}"));
+        for flags in ["--original", "--original --no-undelete"] {
+            let report = merge(&old.data, &new, flags);
+            assert_eq!(reasons(&report), ["writes_left_out"], "{write}, {flags}");
+            assert!(explanation(&report).contains("such as: order"), "{report:?}");
+        }
+        assert_eq!(new.ask(write), ":1");
+        wait_until("the shortened result has expired", || {
+            write != "PEXPIRE order 1" || new.ask("EXISTS order") == ":0"
+        });
+        assert_stored(&merge(&old.data, &new, "--original --no-undelete"), 0, 0, 0);
+    }
+}
+
+#[test]
+fn a_lost_removal_of_operations_counts_unless_the_merge_undoes_it() {
+    let completed = format!("{PENDING}; IDEM order COMPLETE f a receipt");
+    for write in ["DEL order", "FLUSHALL"] {
+        let (old, new) = promotion_after(&completed, |old| assert!(!old.ask(write).starts_with('-')));
+        let report = merge(&old.data, &new, "--original --no-undelete");
+        assert_eq!(reasons(&report), ["writes_left_out"], "{write}");
+        assert_stored(&merge(&old.data, &new, "--original --undelete-since 1"), 0, 0, 0);
+    }
+}
+
+#[test]
+fn the_verdict_after_a_second_promotion_names_the_first() {
+    let (first, second) = promotion_after(PENDING, |old| fill(old, 0..3));
+    let third = Node::replica(second.address, asynchronous());
+    third.catch_up(&second);
+    second.kill();
+    third.promote();
+    let report = merge(&second.data, &third, "--original");
+    assert!(
+        format!("{report:?}").contains("the earlier event is still due"),
+        "{report:?}"
+    );
+    assert_stored(&merge(&first.data, &third, "--original"), INCOMPLETE, 3, 0);
+}
+
+#[test]
 fn a_write_that_has_left_the_log_is_found_in_the_snapshot() {
     let (source, target) = (Node::primary(options()), Node::primary(options()));
     source.ask("CONFIG SET wal-keep-bytes 0; INCRBY balance 100");

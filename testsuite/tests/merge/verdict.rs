@@ -516,8 +516,8 @@ fn a_merge_that_cannot_compare_the_results_does_not_say_that_none_was_corrected(
 fn an_all_clear_names_the_deletions_that_it_does_not_cover() {
     let old = Node::primary(options());
     fill(&old, 0..2);
-    let servers = restored(&old.data);
     old.ask("DEL op:0");
+    let servers = restored(&old.data);
     old.stop();
     let mut command = Command::new(binaries::walctl());
     command.arg("merge").arg(&old.data).current_dir(old.dir.path());

@@ -133,6 +133,13 @@ pub(super) fn is_only_own_log(source: &Preview<'_>, primaries: &Primaries) -> bo
     is_own_log(source, primaries) && recoveries_of(source, primaries).next().is_none()
 }
 
+/// Whether the source is the log before the servers' last recovery, and has itself had one that nobody has settled.
+pub(super) fn follows_recovery(source: &Preview<'_>, primaries: &Primaries) -> bool {
+    recoveries_of(source, primaries).next().is_some()
+        && source.offers.origin().has_recovery(None)
+        && source.offers.has_horizon()
+}
+
 /// The last recovery of `info`, if the source is from the log before it.
 fn recovery_of(source: &Preview<'_>, info: &Info) -> Option<Recovery> {
     let recovery = info.wal_recovery.flatten()?;

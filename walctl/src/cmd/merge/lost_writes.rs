@@ -6,29 +6,32 @@
 //!
 //! | a write in the lost log | counts |
 //! |---|---|
-//! | BEGIN, EXTEND, COMPLETE | never, because the merge offers the key's last record |
-//! | ABORT | while the servers have that attempt as pending |
+//! | BEGIN, COMPLETE | never, because the merge offers the key's last record |
+//! | ABORT, EXTEND, or a DEL, an EXPIRE or a PERSIST of an operation | while the servers have that attempt [without it](super::lost_changes) |
 //! | a new result for a completed operation | while the servers have another result of that attempt |
-//! | a DEL, an EXPIRE or a flush of operations | never, because [`left_out`](super::left_out) judges those |
+//! | a flush of operations | unless the lost log has a merge after it |
 //! | any other write, such as SET, INCRBY, ONCE or LIMIT | unless both the old and the new value have expired |
 //!
 //! The last row ignores the servers' values. An equal value proves nothing, because another order can have added the same amount.
+//!
+//! An EXTEND or a removal of operations counts only if the servers have had a part of this log, and if the merge does not undo it.
+//! Whether the servers should have the removed records is the question of [`left_out`](super::left_out).
 
 use std::collections::BTreeMap;
 
 use idem_cli::text::Escaped;
 use idem_protocol::idem::IdemState;
-use idem_protocol::idem::merge::Existing;
 use idem_protocol::wal::{DeleteReason, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::recovery::advice::shell_quote;
 
-use super::comparison::each_existing;
 use super::corrections::Corrections;
-use super::offers::{BATCH_OFFERS_MAX, Offers};
+use super::lost_changes::{self, Change, Kind, Name};
+use super::offers::Offers;
 use super::omissions::{Omission, Reason};
 use super::removals::is_lossy_flush;
 use super::replay;
+use super::selection::Selection;
 use super::target::Target;
 use crate::read::log::{Entry, Log, Part};
 use crate::read::state::{State, idem_record};
@@ -37,13 +40,11 @@ use crate::terminal::exit::Result;
 /// The verdict names this many keys.
 const EXAMPLES_MAX: usize = 3;
 
-/// A database and a key.
-type Name = (u8, Box<[u8]>);
-
 /// The omissions for the log of `offers` from the lsn `from` on. `corrections` has the keys whose results differ.
 pub(super) fn find(
     offers: &Offers<'_>,
     from: Lsn,
+    selection: Selection<'_>,
     corrections: &Corrections,
     target: &mut Target,
 ) -> Vec<Omission> {
@@ -52,26 +53,44 @@ pub(super) fn find(
     }
     let mut scan = Scan {
         now: offers.now(),
+        from,
+        selection,
         corrections,
         other: Writes::default(),
         replaced: Writes::default(),
-        aborted: BTreeMap::new(),
+        changes: BTreeMap::new(),
+        has_flush: false,
         unreadable: Vec::new(),
     };
     let path = offers.source().path();
-    if let Err(error) = scan.read(offers, from) {
+    if let Err(error) = scan.read(offers) {
         return vec![Omission::unreadable(format!("{}: {error}", path.display()))];
     }
     let mut omissions = Vec::from_iter(scan.unreadable.iter().map(Omission::unreadable));
-    let aborted = scan.still_pending(target).unwrap_or_else(|error| {
-        let detail = format!("walctl cannot check whether the servers have the source's aborts: {error}");
+    let missing = lost_changes::missing(&scan.changes, offers.clock_offset_ms(), target);
+    let missing = missing.unwrap_or_else(|error| {
+        let detail = format!(
+            "walctl cannot check whether the servers have the source's changes of operations: {error}"
+        );
         omissions.push(Omission::new(
             Reason::Unknown,
             detail,
             "Correct that, and repeat the command.",
         ));
-        Writes::default()
+        Vec::new()
     });
+    let [mut aborted, mut extended, mut edited] = <[Writes; 3]>::default();
+    if scan.has_flush {
+        edited.add(None);
+    }
+    for (key, kind) in missing {
+        let writes = match kind {
+            Kind::Abort => &mut aborted,
+            Kind::Hold(_) => &mut extended,
+            Kind::Deadline(_) | Kind::Deletion => &mut edited,
+        };
+        writes.add(Some(key));
+    }
     let dump = format!("walctl dump {} --from-lsn {from} --values", shell_quote(path));
     let repair_by_hand = format!(
         "`{dump}` prints the lost log. Repeat its other writes on the servers, as in \"Writes that a merge does not bring back\" in \
@@ -84,6 +103,14 @@ pub(super) fn find(
     omissions.extend(aborted.omission(
         "aborts of attempts that the servers have as pending",
         "Abort those attempts again with `idemctl resolve`, and repeat the command.",
+    ));
+    omissions.extend(extended.omission(
+        "extensions of holds that have not ended",
+        "Wait until those attempts have finished or their holds have ended, and repeat the command.",
+    ));
+    omissions.extend(edited.omission(
+        "deletions or new deadlines of operations",
+        &format!("If they were not intended, add --undelete-since with a time before them. Otherwise repeat them on the servers; `{dump}` prints them."),
     ));
     omissions.extend(scan.replaced.omission(
         "corrections or erasures of results",
@@ -126,17 +153,22 @@ impl Writes {
 struct Scan<'a> {
     /// The time that the source's clock would show now.
     now: UnixMs,
+    /// The start of the lost log.
+    from: Lsn,
+    selection: Selection<'a>,
     corrections: &'a Corrections,
     other: Writes,
     replaced: Writes,
-    /// The owner of each key whose last transition is an ABORT.
-    aborted: BTreeMap<Name, Box<[u8]>>,
+    /// The operations whose last change no offer carries.
+    changes: BTreeMap<Name, Change>,
+    /// A flush has removed operations, and is not undone.
+    has_flush: bool,
     unreadable: Vec<String>,
 }
 
 impl Scan<'_> {
-    fn read(&mut self, offers: &Offers<'_>, from: Lsn) -> Result<()> {
-        let source = offers.source();
+    fn read(&mut self, offers: &Offers<'_>) -> Result<()> {
+        let (source, from) = (offers.source(), self.from);
         let mut state = replay::base_near(source, from)?;
         // The source no longer has the start of the lost log, so any of these keys can be from there.
         if state.lsn > from {
@@ -173,72 +205,85 @@ impl Scan<'_> {
     /// A tombstone precedes each edit of a completed operation.
     fn note(&mut self, before: &State, entry: &Entry<'_>, part: &Part<'_>, edits_result: bool) {
         let old = part.key().and_then(|key| before.get(part.db, key));
-        let hits_operation = edits_result || old.and_then(idem_record).is_some();
-        let is_live = |deadline: Deadline| !deadline.has_expired(self.now);
+        let old_owner = old.and_then(idem_record).map(|record| record.owner);
+        let hits_operation = edits_result || old_owner.is_some();
+        let now = self.now;
+        let is_live = |deadline: Deadline| !deadline.has_expired(now);
         let was_live = old.map(|old| is_live(old.deadline()));
-        let counts = match part.record {
-            Record::IdempotencyPut { key, record, .. } => {
-                let name = (part.db, key.into());
-                match record.state {
-                    IdemState::Aborted | IdemState::Released(_) => {
-                        self.aborted.insert(name, record.owner.into())
-                    }
-                    _ => self.aborted.remove(&name),
-                };
-                false
-            }
-            // `idemctl replace` and PERSIST log a result as a string.
-            Record::StringPut { key, .. } if edits_result && part.completed().is_some() => {
-                if self.corrections.may_have(&(part.db, key.into())) {
+        let key = part.key().unwrap_or_default();
+        let has_common_log = self.from > Lsn::ZERO;
+        let edit_counts = has_common_log && !self.selection.undeletes(key, entry.raw.time);
+        let mut set_change = |kind: Option<Kind>, owner: Option<&[u8]>| {
+            let (name, owner) = ((part.db, key.into()), owner.map(Box::from));
+            match kind {
+                Some(kind) => self.changes.insert(name, Change { kind, owner }),
+                None => self.changes.remove(&name),
+            };
+        };
+        let counts = match (part.record, part.completed()) {
+            (put, Some((_, deadline, record))) if edits_result => {
+                set_change(
+                    edit_counts.then_some(Kind::Deadline(deadline)),
+                    Some(record.owner),
+                );
+                // `idemctl replace` and PERSIST log a result as a string.
+                if matches!(put, Record::StringPut { .. })
+                    && self.corrections.may_have(&(part.db, key.into()))
+                {
                     self.replaced.add(Some(key));
                 }
                 false
             }
-            Record::StringPut { deadline, .. } | Record::HashPut { deadline, .. } => {
+            (
+                Record::IdempotencyPut {
+                    record, is_merged, ..
+                },
+                _,
+            ) => {
+                let is_running = |until_ms: &u64| has_common_log && *until_ms > now.get();
+                let kind = match record.state {
+                    IdemState::Aborted | IdemState::Released(_) => Some(Kind::Abort),
+                    state => state.hold_until_ms().filter(is_running).map(Kind::Hold),
+                };
+                set_change(kind, Some(record.owner));
+                // A merge into the lost primary has undone its flush.
+                self.has_flush &= !is_merged;
+                false
+            }
+            (Record::DeadlinePut { deadline, .. }, _) if hits_operation => {
+                set_change(edit_counts.then_some(Kind::Deadline(deadline)), old_owner);
+                false
+            }
+            (Record::Delete { reason, .. }, _) if reason != DeleteReason::Command => false,
+            (Record::Delete { .. }, _) if hits_operation => {
+                set_change(edit_counts.then_some(Kind::Deletion), old_owner);
+                false
+            }
+            (Record::FlushDb | Record::FlushAll, _) if is_lossy_flush(entry) => {
+                self.has_flush |= edit_counts;
+                false
+            }
+            (Record::FlushDb | Record::FlushAll, _) => true,
+            (Record::StringPut { deadline, .. } | Record::HashPut { deadline, .. }, _) => {
                 is_live(deadline) || was_live == Some(true)
             }
             // A log in `diverged/` has no earlier state, so the old value can be unknown.
-            Record::DeadlinePut { deadline, .. } => {
-                !hits_operation && (is_live(deadline) || was_live != Some(false))
-            }
-            Record::Delete { reason, .. } => {
-                reason == DeleteReason::Command && !hits_operation && was_live != Some(false)
-            }
-            Record::FlushDb | Record::FlushAll => !is_lossy_flush(entry),
-            Record::Tombstone { .. }
-            | Record::Seal { .. }
-            | Record::DropFile { .. }
-            | Record::Transaction { .. }
-            | Record::EpochStart { .. }
-            | Record::Ownership { .. }
-            | Record::Clock
-            | Record::Horizon(_) => false,
+            (Record::DeadlinePut { deadline, .. }, _) => is_live(deadline) || was_live != Some(false),
+            (Record::Delete { .. }, _) => was_live != Some(false),
+            (
+                Record::Tombstone { .. }
+                | Record::Seal { .. }
+                | Record::DropFile { .. }
+                | Record::Transaction { .. }
+                | Record::EpochStart { .. }
+                | Record::Ownership { .. }
+                | Record::Clock
+                | Record::Horizon(_),
+                _,
+            ) => false,
         };
         if counts {
             self.other.add(part.key());
         }
-    }
-
-    /// The aborted attempts that the servers have as pending.
-    fn still_pending(&self, target: &mut Target) -> Result<Writes> {
-        let mut writes = Writes::default();
-        for batch in Vec::from_iter(&self.aborted).chunks(BATCH_OFFERS_MAX) {
-            let pending = each_existing(
-                target,
-                batch,
-                |((db, key), _)| (*db, key),
-                |&((_, key), owner), existing, _| match existing {
-                    Existing::Record(found) if found.record.state.is_pending() => {
-                        (found.record.owner == &**owner).then_some(key)
-                    }
-                    _ => None,
-                },
-            )?;
-            pending
-                .into_iter()
-                .flatten()
-                .for_each(|key| writes.add(Some(key)));
-        }
-        Ok(writes)
     }
 }

@@ -66,6 +66,7 @@ mod coverage;
 mod history;
 mod items;
 mod left_out;
+mod lost_changes;
 mod lost_writes;
 mod offers;
 mod omissions;
@@ -201,7 +202,13 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             for source in &sources {
                 omissions.extend(source.omissions(target, list));
                 if let Some(from) = coverage::lost_log_start(source, &primaries) {
-                    omissions.extend(lost_writes::find(&source.offers, from, corrections, target));
+                    omissions.extend(lost_writes::find(
+                        &source.offers,
+                        from,
+                        selection,
+                        corrections,
+                        target,
+                    ));
                 }
             }
             omissions.extend(coverage::find(
@@ -264,6 +271,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         source_end: sources[0].offers.end().time,
         last_operation: sources[0].offers.last_operation(),
         lost_log_end: coverage::lost_log_end(&sources, &primaries),
+        has_earlier_recovery: sources
+            .iter()
+            .any(|source| coverage::follows_recovery(source, &primaries)),
         is_own_log: sources
             .iter()
             .any(|source| coverage::is_only_own_log(source, &primaries)),

@@ -201,6 +201,10 @@ impl<'a> Offers<'a> {
         }
     }
 
+    pub(super) fn has_horizon(&self) -> bool {
+        self.last.state.keyspace.horizon().is_some()
+    }
+
     /// The time of the last flush, if the source's horizon still shows it. The log may no longer do so.
     pub(super) fn flush_time(&self) -> Option<UnixMs> {
         let horizon = self.last.state.keyspace.horizon()?;
