@@ -4,10 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use idem_testsuite::nodes::{Node, asynchronous, options, write_kib};
+use idem_testsuite::pair::Pair;
 use idem_testsuite::{files, walctl};
 
 use super::machines::{Machines, block};
 use crate::merge::support::{Backup, INCOMPLETE, assert_stored, consent, merge};
+use crate::replication::fixture::Report;
 use crate::results::support::{HOUR_MS, assert_replays, complete};
 
 /// Flips a bit of `text` in the log, and returns that segment.
@@ -117,6 +119,25 @@ fn an_old_copy_gets_a_new_log_and_a_horizon() {
         assert_stored(&merge(&newer, &node, &consent), code, 10, 0);
         assert_replays(&node, 0..20);
     }
+}
+
+#[test]
+fn a_primary_of_a_pair_still_waits_for_a_replica_after_a_repair_with_a_loss() {
+    let mut pair = Pair::start(options());
+    let begin = "IDEM lost-order BEGIN f a 600000";
+    assert_eq!(pair.primary.ask(begin), "[acquired]");
+    complete(&mut pair.primary.client(), 0..10, HOUR_MS);
+    pair.primary.stop();
+    damage(&pair.primary.data, b"lost-order");
+    let report = walctl::run("repair", &pair.primary.data, &["--yes"]);
+    assert!(
+        format!("{report:?}").contains("still waits for a replica"),
+        "{report:?}"
+    );
+    pair.primary.start();
+    assert!(pair.primary.ask(begin).starts_with("-NOREPLICAS"));
+    pair.replica.wait_for("replica_is_ahead", "1");
+    Report::of([&pair.replica, &pair.primary]).assert_steps("ahead", &["stop that server"]);
 }
 
 fn primary_and_old_copy() -> (Node, PathBuf) {

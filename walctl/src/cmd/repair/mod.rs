@@ -171,7 +171,7 @@ fn finish(
     } else if is_unused_new_log(report) {
         let state = state::build(&site.own, Target::End)?.state;
         // The new log cannot confirm the backup's id, and a printed id would be the consent to merge any deployment.
-        new_log::next_steps(args, &state, control.cluster)
+        new_log::next_steps(args, &state, control.cluster, control.sync_replicas)
     } else if has_other_nodes(report, &args.dir) {
         "Next: start the server. Only if all other nodes are lost for good, first repeat the command with --new-cluster.".to_owned()
     } else {

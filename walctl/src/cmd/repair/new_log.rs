@@ -22,10 +22,13 @@ use crate::write::new_directory::{Request, count_keys, fill, prepare};
 /// Previews the loss, asks, and replaces the log. `damaged` are the result files without an intact copy.
 pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Output) -> Result<Exit> {
     let own = &site.own;
+    // The replica of a pair has the lost records, and may have been promoted, so the new log must not serve by itself.
+    let control = own.control().filter(|_| !args.new_cluster);
     let request = Request {
         target: Target::Repair,
         same_deployment: false,
         verify: false,
+        sync_replicas: control.map_or(0, |control| control.sync_replicas),
     };
     let mut prepared = prepare(&request, own, damaged.iter().map(|file| file.id).collect())?;
     if prepared.state.history.is_empty() && prepared.state.lsn.get() == 0 {
@@ -74,7 +77,12 @@ pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Ou
         replaced: (!site.replaced.is_empty()).then_some(&site.replaced),
         old_files: site.used_folder(),
     });
-    let next = next_steps(args, &prepared.state, prepared.origin.cluster);
+    let next = next_steps(
+        args,
+        &prepared.state,
+        prepared.origin.cluster,
+        request.sync_replicas,
+    );
     report::print(summary, &next, out)?;
     Ok(exit)
 }
@@ -96,8 +104,8 @@ fn old_files(own: &Source, reused: &[ListedFile]) -> Result<Vec<(Dir, String)>> 
     Ok(old)
 }
 
-/// `state` and `cluster` are those of the new log.
-pub(super) fn next_steps(args: &Args, state: &State, cluster: ClusterId) -> String {
+/// `state`, `cluster` and `sync_replicas` are those of the new log.
+pub(super) fn next_steps(args: &Args, state: &State, cluster: ClusterId, sync_replicas: u8) -> String {
     let shard = state.keyspace.ownership().map(Arc::as_ref);
     let backup = args.from.as_deref().map_or("BACKUP".to_owned(), shell_quote);
     let merge = format!("walctl merge {backup} --to ADDR");
@@ -106,6 +114,7 @@ pub(super) fn next_steps(args: &Args, state: &State, cluster: ClusterId) -> Stri
         cluster,
         shard,
         retains_deployment: shard.is_some(),
+        waits_for_replica: sync_replicas > 0,
         merge: Some(merge),
     };
     steps.text()

@@ -106,6 +106,7 @@ impl Args {
             target: self.point.target().unwrap_or(Target::Repair),
             same_deployment: self.same_deployment,
             verify: self.verifies(),
+            sync_replicas: 0,
         }
     }
 

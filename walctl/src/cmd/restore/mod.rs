@@ -270,6 +270,7 @@ fn next_steps(dir: &Path, prepared: &Prepared) -> String {
         cluster: prepared.origin.cluster,
         shard: prepared.state.keyspace.ownership().map(Arc::as_ref),
         retains_deployment: prepared.retained_deployment.is_some(),
+        waits_for_replica: false,
         merge: None,
     };
     steps.text()

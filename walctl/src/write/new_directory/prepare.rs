@@ -24,6 +24,8 @@ pub(crate) struct Request {
     pub(crate) same_deployment: bool,
     /// Every result file is read first.
     pub(crate) verify: bool,
+    /// The number of replicas that the new directory waits for.
+    pub(crate) sync_replicas: u8,
 }
 
 /// A state that is ready to be written.
@@ -47,6 +49,7 @@ pub(crate) struct Prepared {
     /// The records that have expired since the state's time.
     pub(crate) expired: u64,
     clock_offset_ms: i64,
+    sync_replicas: u8,
 }
 
 impl Prepared {
@@ -110,6 +113,7 @@ pub(crate) fn prepare(
         retained_deployment,
         expired: expired::count(source, &state, source.present_time(state.time))?,
         clock_offset_ms: source.clock_offset_ms(),
+        sync_replicas: request.sync_replicas,
         verified: request.verify.then(|| state.totals()).transpose()?,
         reused_keys: snapshot_keys + plan.reused_keys(source, &state),
         new_bytes: write::required_bytes(&state) + plan.written_bytes(),
@@ -130,6 +134,7 @@ pub(crate) fn fill(storage: &impl Storage, prepared: &mut Prepared) -> Result<u6
     let mut control = write::write(storage, &prepared.state, &prepared.origin)?;
     // The deadlines are times of the source's clock. Without its offset, records could expire early.
     control.clock_offset_ms = prepared.clock_offset_ms;
+    control.sync_replicas = prepared.sync_replicas;
     write::confirm_date(storage, control)?;
     Ok(rebuilt.keys)
 }

@@ -101,6 +101,7 @@ pub(crate) struct NextSteps<'a> {
     pub(crate) cluster: ClusterId,
     pub(crate) shard: Option<&'a Ownership>,
     pub(crate) retains_deployment: bool,
+    pub(crate) waits_for_replica: bool,
     /// The command that adds the records of a backup.
     pub(crate) merge: Option<String>,
 }
@@ -114,6 +115,11 @@ impl NextSteps<'_> {
                 shell_quote(self.dir)
             ),
         ];
+        if self.waits_for_replica {
+            steps.push(
+                "It still waits for a replica. Run `idemctl status` with the addresses of the pair, and follow its steps.".to_owned(),
+            );
+        }
         if let Some(old) = self.shard.and_then(|shard| shard.restored_from) {
             steps.push(format!(
                 "The shard owns no slot yet:\n     idemctl shards adopt ADDR --replaces {old} --to LIVING_SHARD"
