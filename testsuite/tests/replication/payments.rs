@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use idem_protocol::repl::Message;
 use idem_testsuite::nodes::{Node, asynchronous, options, send, stop_and_compare};
 use idem_testsuite::pair::Pair;
 use idem_testsuite::process::tear;
 use idem_testsuite::{files, walctl};
 
-use crate::replication::fixture::{Report, pair_with};
+use crate::replication::fixture::{Matcher, Proxy, Report, pair_with, text};
 
 const BATCH: usize = 20;
 
@@ -159,6 +160,71 @@ fn a_default_pair_charges_no_order_twice() {
 
     assert!(shop.0.values().all(|charges| *charges == 1), "{:?}", shop.0);
     stop_and_compare(&a, &b);
+}
+
+/// The primary's messages that a new replica awaits: the first copy, the resumed link, the records since, and that it counts.
+const JOINING: [Matcher; 4] = [
+    |message| matches!(message, Message::LogData { .. }),
+    |message| matches!(message, Message::Continue { .. }),
+    |message| matches!(message, Message::LogData { .. }),
+    |message| matches!(message, Message::Counted(true)),
+];
+
+#[test]
+fn no_crash_at_any_step_of_a_joining_charges_an_order_twice() {
+    for step in 0..JOINING.len() {
+        for kills_primary in [false, true] {
+            println!("step {step}, kills the primary: {kills_primary}");
+            crash_in_joining(step, kills_primary);
+        }
+    }
+}
+
+fn crash_in_joining(last_step: usize, kills_primary: bool) {
+    let mut shop = Shop::default();
+    let options = options().without("auto-init").option("cluster-name", "idem");
+    let [mut primary, mut replica] = ["a", "b"].map(|name| Node::new(name, options.clone()));
+    let proxy = Proxy::to(primary.address);
+    let source = ["--replicaof", &proxy.address.to_string()];
+    assert_eq!(walctl::run("init", &primary.data, &[]).code, 0);
+    assert_eq!(walctl::run("init", &replica.data, &source).code, 0);
+    primary.start();
+    let mut joining = None;
+    for message in &JOINING[..=last_step] {
+        shop.work(&primary);
+        proxy.pause_before(*message);
+        joining.get_or_insert_with(|| replica.start_without_waiting());
+        proxy.wait_until_paused();
+    }
+    let has_stored = last_step == JOINING.len() - 1;
+    assert_eq!(primary.number("sync_replicas_stored"), u64::from(has_stored));
+
+    if kills_primary {
+        primary.kill();
+        let reply = text(&replica.client().ask("REPLICAOF NO ONE"));
+        assert!(
+            reply.starts_with("-LOADING") || reply.contains("FORCE"),
+            "{reply}"
+        );
+        primary.start();
+    } else {
+        joining = None;
+    }
+    if has_stored {
+        primary.wait_for("sync_replicas_missing", "1");
+    } else {
+        shop.work(&primary);
+    }
+    drop(joining);
+    proxy.resume();
+    replica.start();
+    let mut pair = Pair { primary, replica };
+    pair.wait_until_whole();
+    shop.work(&pair.primary);
+    pair.primary.kill();
+    pair.promote();
+    pair.start_replica_empty();
+    shop.work(&pair.primary);
 }
 
 #[test]
