@@ -188,7 +188,7 @@ func (s *RedisStore) readRoutes(ctx context.Context, address string) (routes, er
 		return routes{}, err
 	}
 	if reply == nil {
-		return routes{}, fmt.Errorf("%s knows no primary of the cluster %q; unless a failover is running, check that name", address, s.clusterName)
+		return routes{}, fmt.Errorf("%s knows no primary of the cluster %q; unless a failover is running or a pair lacks its replica, check that name", address, s.clusterName)
 	}
 	primary := net.JoinHostPort(item[string](reply, 0), item[string](reply, 1))
 	// The node may still name a paused primary.

@@ -94,7 +94,10 @@ class Router {
 
 async function readPrimary(ask, address, clusterName) {
   const reply = await ask(address, ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", clusterName]);
-  if (!reply) throw new Error(`${address} knows no primary of the cluster "${clusterName}"; unless a failover is running, check that name`);
+  if (!reply) {
+    const advice = "unless a failover is running or a pair lacks its replica, check that name";
+    throw new Error(`${address} knows no primary of the cluster "${clusterName}"; ${advice}`);
+  }
   const primary = joinAddress(String(reply[0]), String(reply[1]));
   // The node may still name a paused primary.
   await ask(primary, ["DEPLOYMENT"]);

@@ -363,7 +363,8 @@ class _Node:
             with _naming_errors(connection):
                 if primary := _request(connection, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):
                     return {"host": primary[0].decode(), "port": int(primary[1])}
-                raise redis.ConnectionError(f"the node knows no primary of {name!r}; check cluster_name")
+                advice = "unless a failover is running or a pair lacks its replica, check cluster_name"
+                raise redis.ConnectionError(f"the node knows no primary of {name!r}; {advice}")
         finally:
             connection.disconnect()
 
