@@ -191,7 +191,7 @@ pub struct Control {
     pub sync_replicas: u8,
     /// The primary has told this replica that it has every record that a client has seen, and that all further replies wait for it.
     pub is_counted: bool,
-    /// The replicas that were caught up when this primary last had exactly as many as it waits for.
+    /// The replicas that were caught up when this primary last had exactly as many as it waits for. A replica lists its primary.
     pub present_replicas: Vec<NodeId>,
     /// The replicas that have been among those and no longer are, the latest first.
     pub replaced_replicas: Vec<NodeId>,

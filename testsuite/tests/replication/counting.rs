@@ -183,8 +183,8 @@ fn status_names_three_ways_on_and_one_makes_a_single_server_for_good() {
     assert_refuses(&pair.primary);
     let ways = [
         "replica back",
-        "CONFIG SET sync-replicas 0",
         "REPLICAOF NO ONE SINGLE",
+        "CONFIG SET sync-replicas 0",
     ];
     Report::of([&pair.primary]).assert_steps("noreplicas", &ways);
     assert_eq!(pair.primary.ask("REPLICAOF NO ONE SINGLE"), "OK");
@@ -319,6 +319,44 @@ fn a_replaced_replica_counts_again_beside_its_successor_or_while_the_primary_ser
     assert_refuses(&pair.primary);
     successor.start();
     pair.primary.wait_for("replicas_replaced", "1");
+}
+
+#[test]
+fn a_promoted_server_accepts_a_replica_that_it_had_replaced_in_an_earlier_term() {
+    let (pair, successor) = pair_and_successor(false);
+    let (mut replaced, mut pair) = (
+        pair.replica,
+        Pair {
+            replica: successor,
+            ..pair
+        },
+    );
+    pair.switch();
+    pair.wait_until_whole();
+    pair.primary.kill();
+    pair.promote();
+    replaced.start();
+    pair.replica = replaced;
+    pair.wait_until_whole();
+    assert_paid(&pair.primary, 0..1);
+}
+
+#[test]
+fn a_demoted_primary_that_another_replica_has_replaced_does_not_count() {
+    let mut pair = Pair::start(options());
+    // The switch ends before the demoted server has followed.
+    pair.replica.pause();
+    pair.primary.follow(pair.replica.address);
+    pair.primary.kill();
+    pair.replica.resume();
+    pair.promote();
+    let spare = Node::replica(pair.primary.address, options());
+    spare.catch_up(&pair.primary);
+    spare.kill();
+    assert_refuses(&pair.primary);
+    pair.replica.start();
+    pair.primary.wait_for("replicas_replaced", "1");
+    assert_refuses(&pair.primary);
 }
 
 #[test]

@@ -215,9 +215,10 @@ fn crash_in_joining(last_step: usize, kills_primary: bool) {
     } else {
         shop.work(&primary);
     }
-    drop(joining);
     proxy.resume();
-    replica.start();
+    if !kills_primary {
+        replica.start();
+    }
     let mut pair = Pair { primary, replica };
     pair.wait_until_whole();
     shop.work(&pair.primary);
@@ -225,6 +226,7 @@ fn crash_in_joining(last_step: usize, kills_primary: bool) {
     pair.promote();
     pair.start_replica_empty();
     shop.work(&pair.primary);
+    drop(joining);
 }
 
 #[test]

@@ -57,6 +57,15 @@ impl PairMarks {
     pub(super) fn promote(&mut self, has_followed_cluster: bool) {
         self.sync_replicas = u8::from(!has_followed_cluster);
         self.is_counted = false;
+        // Other primaries have served since, so any replica may be the first one of this term.
+        self.replace_present(Vec::new());
+    }
+
+    fn replace_present(&mut self, new: Vec<NodeId>) {
+        let earlier = std::mem::replace(&mut self.present, new);
+        self.replaced.splice(..0, earlier);
+        self.replaced.retain(|node| !self.present.contains(node));
+        self.replaced.truncate(REPLACED_MAX);
     }
 
     pub(super) fn apply(&self, control: &mut Control) {
@@ -126,18 +135,16 @@ impl Pairing {
 
     /// If exactly as many replicas are `caught_up` as the replies need, they have taken the place of all earlier ones.
     pub(super) fn note_caught_up(&mut self, caught_up: impl Iterator<Item = NodeId> + Clone) {
-        let PairMarks {
-            present, replaced, ..
-        } = &mut self.wanted;
-        let count = caught_up.clone().count();
+        let (present, count) = (&self.wanted.present, caught_up.clone().count());
         let is_unchanged = count == present.len() && caught_up.clone().all(|node| present.contains(&node));
-        if count == 0 || count != usize::from(self.required) || is_unchanged {
-            return;
+        if count > 0 && count == usize::from(self.required) && !is_unchanged {
+            self.wanted.replace_present(caught_up.collect());
         }
-        let earlier = std::mem::replace(present, caught_up.collect());
-        replaced.splice(..0, earlier);
-        replaced.retain(|node| !present.contains(node));
-        replaced.truncate(REPLACED_MAX);
+    }
+
+    /// After a switch, the `primary` can be this server's replica, so a promotion must list it as replaced.
+    pub(super) fn note_primary(&mut self, primary: NodeId) {
+        self.wanted.replace_present(vec![primary]);
     }
 
     /// Whether `node` must not count by itself. With a number in the configuration, any replica may.

@@ -300,6 +300,9 @@ impl Upstream {
                 self.last_contact = local.inputs.now;
                 self.error.clear();
                 self.learn_nodes(&nodes, local);
+                if self.can_be_counted() {
+                    local.pairing.note_primary(node);
+                }
             }
             LinkEvent::Heartbeat(time) => return self.heartbeat(time, local),
             LinkEvent::Counted(is_counted) => {

@@ -37,8 +37,6 @@ pub(super) struct Report {
     pub(super) last_operation: Option<UnixMs>,
     /// See [`lost_log_end`](super::coverage::lost_log_end).
     pub(super) lost_log_end: Option<UnixMs>,
-    /// See [`follows_recovery`](super::coverage::follows_recovery).
-    pub(super) has_earlier_recovery: bool,
     /// The sources are the servers' own log, which shows only deletions.
     pub(super) is_own_log: bool,
 }
@@ -132,9 +130,6 @@ impl Report {
         if !self.has_compared_results {
             verdict += " walctl could not read all results of the servers, and may have missed corrections or erasures.";
         }
-        if self.has_earlier_recovery {
-            verdict += " This covers only the last promotion or restore, and the log has had an earlier one.";
-        }
         if self.skips_deletions {
             verdict += " This does not cover the deletions that --no-undelete has left out.";
         }
@@ -146,8 +141,6 @@ impl Report {
             "Remove the cause of the failed read, such as a user without +get, and repeat the merge. Then resume the workers"
         } else if self.corrections.is_some() {
             "Follow \"After a restore or a merge\" in correct-results.md, and then resume the workers"
-        } else if self.has_earlier_recovery {
-            "If the merge after the earlier event is still due, run it now. Then resume the workers"
         } else {
             "Resume the workers"
         };
