@@ -2,14 +2,17 @@
 //!
 //! Method: a replica stops, its primary writes and dies, and the replica is promoted. The old primary's directory is then merged.
 
+use std::time::UNIX_EPOCH;
+
 use idem_testsuite::nodes::{Node, asynchronous, options};
+use idem_testsuite::process::tear;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
 use super::support::{
     INCOMPLETE, assert_stored, explanation, merge, now_ms, reasons, replace_result, stop_with_consent,
 };
-use crate::results::support::fill;
+use crate::results::support::{assert_replays, fill};
 
 /// Both servers get the commands `kept`, and only the old primary runs `lose`. Returns that primary and the new one.
 fn promotion_after(kept: &str, lose: impl FnOnce(&Node)) -> (Node, Node) {
@@ -109,13 +112,17 @@ fn a_lost_abort_and_a_lost_correction_count_until_they_are_repeated() {
 fn a_lost_change_of_an_operation_counts_until_it_is_repeated() {
     let completed = format!("{PENDING}; IDEM order COMPLETE f a receipt");
     let held = format!("{PENDING} HOLD 60000");
+    let expire = format!(
+        "PEXPIREAT order {}",
+        UNIX_EPOCH.elapsed().unwrap().as_millis() + 300_000
+    );
     for (kept, write) in [
         (&*held, "IDEM order EXTEND f a HOLD 300000"),
         (PENDING, "DEL order"),
         (PENDING, "PERSIST order"),
         (&completed, "DEL order"),
         (&completed, "PERSIST order"),
-        (&completed, "PEXPIRE order 1"),
+        (&completed, &expire),
     ] {
         let (old, new) = promotion_after(kept, |old| assert_eq!(old.ask(write), ":1", "{write}"));
         for flags in ["--original", "--original --no-undelete"] {
@@ -124,9 +131,6 @@ fn a_lost_change_of_an_operation_counts_until_it_is_repeated() {
             assert!(explanation(&report).contains("such as: order"), "{report:?}");
         }
         assert_eq!(new.ask(write), ":1");
-        wait_until("the shortened result has expired", || {
-            write != "PEXPIRE order 1" || new.ask("EXISTS order") == ":0"
-        });
         assert_stored(&merge(&old.data, &new, "--original --no-undelete"), 0, 0, 0);
     }
 }
@@ -143,18 +147,66 @@ fn a_lost_removal_of_operations_counts_unless_the_merge_undoes_it() {
 }
 
 #[test]
-fn the_verdict_after_a_second_promotion_names_the_first() {
-    let (first, second) = promotion_after(PENDING, |old| fill(old, 0..3));
-    let third = Node::replica(second.address, asynchronous());
-    third.catch_up(&second);
-    second.kill();
-    third.promote();
-    let report = merge(&second.data, &third, "--original");
-    assert!(
-        format!("{report:?}").contains("the earlier event is still due"),
-        "{report:?}"
+fn a_later_attempt_does_not_hide_a_lost_abort() {
+    let (old, new) = promotion_after(PENDING, |old| {
+        assert_eq!(
+            old.ask("IDEM order ABORT f a; IDEM order BEGIN f b 600000"),
+            ":1; [acquired]"
+        );
+    });
+    assert_eq!(
+        reasons(&merge(&old.data, &new, "--original")),
+        ["writes_left_out"]
     );
-    assert_stored(&merge(&first.data, &third, "--original"), INCOMPLETE, 3, 0);
+    assert_eq!(new.ask("IDEM order ABORT f a"), ":1");
+    assert_stored(&merge(&old.data, &new, "--original"), 0, 0, 1);
+}
+
+#[test]
+fn a_lost_primary_whose_end_a_repair_has_cut_gives_no_all_clear() {
+    let (mut old, new) = promotion_after(PENDING, |old| fill(old, 0..3));
+    let used_bytes = tear::next_frame_offset(walctl::verify(&old.data).last());
+    files::truncate(&files::segments(&old.data).pop().unwrap(), used_bytes - 10);
+    assert_eq!(walctl::run("repair", &old.data, &["--yes"]).code, 0);
+    for _ in ["repaired", "started since"] {
+        assert_eq!(reasons(&merge(&old.data, &new, "--original")), ["replica"]);
+        old.start();
+        old.stop();
+    }
+}
+
+#[test]
+fn an_undone_deletion_does_not_hide_a_lost_extend() {
+    let (old, new) = promotion_after(&format!("{PENDING} HOLD 60000"), |old| {
+        assert_eq!(old.ask("IDEM order EXTEND f a HOLD 300000; DEL order"), ":1; :1");
+    });
+    let report = merge(&old.data, &new, "--original --undelete-since 1");
+    assert_eq!(reasons(&report), ["writes_left_out"]);
+}
+
+#[test]
+fn a_second_promotion_gives_no_all_clear_while_the_first_can_await_its_merge() {
+    for has_resumed in [false, true] {
+        let (first, second) = promotion_after(PENDING, |old| fill(old, 0..3));
+        if has_resumed {
+            assert_stored(&merge(&first.data, &second, "--original"), 0, 3, 0);
+            fill(&second, 3..4);
+        }
+        let third = Node::replica(second.address, asynchronous());
+        third.catch_up(&second);
+        second.kill();
+        third.promote();
+        let report = merge(&second.data, &third, "--original");
+        if has_resumed {
+            assert_stored(&report, 0, 0, 0);
+        } else {
+            assert_eq!(reasons(&report), ["other_recovery"]);
+            let report = merge(&first.data, &third, "--original");
+            assert_stored(&report, INCOMPLETE, 3, 0);
+            assert_eq!(reasons(&report), ["ends_early"]);
+        }
+        assert_replays(&third, 0..3);
+    }
 }
 
 #[test]

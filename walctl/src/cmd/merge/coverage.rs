@@ -17,6 +17,9 @@
 //! another shard. The servers know their last recovery, but not whether a merge has covered it, so it still gives 12. That ends only
 //! when it is [settled](ServerLog::is_recovery_settled), because the horizon is the servers' one durable note of a possible loss.
 //!
+//! **Two recoveries in a row.** The workers stay paused until a recovery is dealt with. So if the lost primary has had no operation
+//! since a recovery of its own, that one may still await its merge. Otherwise the operator has judged it, and resuming adds no risk.
+//!
 //! A primary knows the deletions of its own process, and each start or promotion begins an epoch. So a copy of its log shows all
 //! deletions only if it has the present epoch.
 //!
@@ -86,6 +89,7 @@ pub(super) fn find(
     if !selection.is_original {
         omissions.extend(sources.iter().find(covers_lost_log).map(may_be_copy));
     }
+    omissions.extend(sources.iter().filter(covers_lost_log).find_map(earlier_recovery));
     omissions.extend(gap);
     omissions
 }
@@ -131,13 +135,6 @@ pub(super) fn lost_log_start(source: &Preview<'_>, primaries: &Primaries) -> Opt
 /// Whether the source can cover only deletions.
 pub(super) fn is_only_own_log(source: &Preview<'_>, primaries: &Primaries) -> bool {
     is_own_log(source, primaries) && recoveries_of(source, primaries).next().is_none()
-}
-
-/// Whether the source is the log before the servers' last recovery, and has itself had one that nobody has settled.
-pub(super) fn follows_recovery(source: &Preview<'_>, primaries: &Primaries) -> bool {
-    recoveries_of(source, primaries).next().is_some()
-        && source.offers.origin().has_recovery(None)
-        && source.offers.has_horizon()
 }
 
 /// The last recovery of `info`, if the source is from the log before it.
@@ -206,6 +203,21 @@ fn other_recovery(address: &Address, info: &Info) -> Option<Omission> {
     })
 }
 
+fn earlier_recovery(source: &Preview<'_>) -> Option<Omission> {
+    let offers = &source.offers;
+    let time = offers
+        .outage_end()
+        .filter(|_| offers.origin().has_recovery(None))?;
+    (offers.last_operation() <= Some(time)).then(|| {
+        let detail = format!(
+            "the source was itself promoted or restored at {}, and has had no operation since",
+            Time::from(time)
+        );
+        let next = "Unless that earlier event has lost nothing, or a merge has covered it, merge the stopped directory of its lost primary too.";
+        Omission::new(Reason::OtherRecovery, detail, next)
+    })
+}
+
 fn not_stopped(source: &Preview<'_>) -> Option<Omission> {
     let files = source.offers.source();
     if files.is_backup() {
@@ -234,7 +246,7 @@ fn may_be_copy(source: &Preview<'_>) -> Omission {
 }
 
 fn replica() -> Omission {
-    let detail = "the source has followed another primary, or was made from its log, and that primary may have had later records";
+    let detail = "the source has followed a primary, or was restored or repaired from its log, and that primary may have had later records";
     Omission::new(Reason::Replica, detail, MERGE_LOST_PRIMARY)
 }
 

@@ -26,7 +26,7 @@ use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::recovery::advice::shell_quote;
 
 use super::corrections::Corrections;
-use super::lost_changes::{self, Change, Kind, Name};
+use super::lost_changes::{self, Attempt, Change};
 use super::offers::Offers;
 use super::omissions::{Omission, Reason};
 use super::removals::is_lossy_flush;
@@ -80,14 +80,11 @@ pub(super) fn find(
         Vec::new()
     });
     let [mut aborted, mut extended, mut edited] = <[Writes; 3]>::default();
-    if scan.has_flush {
-        edited.add(None);
-    }
-    for (key, kind) in missing {
-        let writes = match kind {
-            Kind::Abort => &mut aborted,
-            Kind::Hold(_) => &mut extended,
-            Kind::Deadline(_) | Kind::Deletion => &mut edited,
+    for (key, change) in missing {
+        let writes = match change {
+            Change::Abort => &mut aborted,
+            Change::Hold(_) => &mut extended,
+            Change::Deadline(_) | Change::Deletion => &mut edited,
         };
         writes.add(Some(key));
     }
@@ -110,8 +107,12 @@ pub(super) fn find(
     ));
     omissions.extend(edited.omission(
         "deletions or new deadlines of operations",
-        &format!("If they were not intended, add --undelete-since with a time before them. Otherwise repeat them on the servers; `{dump}` prints them."),
+        &format!("If they were not intended, add --undelete-since with a time before them. Otherwise repeat them on the servers, a deadline with PEXPIREAT; `{dump}` prints them."),
     ));
+    omissions.extend(scan.has_flush.then(|| {
+        let next = "If it was not intended, add --undelete-since with a time before it. Do not repeat it, because it would remove the later operations too.";
+        Omission::new(Reason::WritesLeftOut, "the lost log has a flush of operations", next)
+    }));
     omissions.extend(scan.replaced.omission(
         "corrections or erasures of results",
         "Follow \"After a restore or a merge\" in correct-results.md, and repeat the command.",
@@ -159,8 +160,8 @@ struct Scan<'a> {
     corrections: &'a Corrections,
     other: Writes,
     replaced: Writes,
-    /// The operations whose last change no offer carries.
-    changes: BTreeMap<Name, Change>,
+    /// The attempts whose last change no offer carries.
+    changes: BTreeMap<Attempt, Change>,
     /// A flush has removed operations, and is not undone.
     has_flush: bool,
     unreadable: Vec<String>,
@@ -213,19 +214,19 @@ impl Scan<'_> {
         let key = part.key().unwrap_or_default();
         let has_common_log = self.from > Lsn::ZERO;
         let edit_counts = has_common_log && !self.selection.undeletes(key, entry.raw.time);
-        let mut set_change = |kind: Option<Kind>, owner: Option<&[u8]>| {
-            let (name, owner) = ((part.db, key.into()), owner.map(Box::from));
-            match kind {
-                Some(kind) => self.changes.insert(name, Change { kind, owner }),
-                None => self.changes.remove(&name),
-            };
+        let attempt = |owner: Option<&[u8]>| Attempt {
+            db: part.db,
+            key: key.into(),
+            owner: owner.map(Box::from),
+        };
+        let mut note_edit = |change, owner| {
+            if edit_counts {
+                self.changes.insert(attempt(owner), change);
+            }
         };
         let counts = match (part.record, part.completed()) {
             (put, Some((_, deadline, record))) if edits_result => {
-                set_change(
-                    edit_counts.then_some(Kind::Deadline(deadline)),
-                    Some(record.owner),
-                );
+                note_edit(Change::Deadline(deadline), Some(record.owner));
                 // `idemctl replace` and PERSIST log a result as a string.
                 if matches!(put, Record::StringPut { .. })
                     && self.corrections.may_have(&(part.db, key.into()))
@@ -241,22 +242,29 @@ impl Scan<'_> {
                 _,
             ) => {
                 let is_running = |until_ms: &u64| has_common_log && *until_ms > now.get();
-                let kind = match record.state {
-                    IdemState::Aborted | IdemState::Released(_) => Some(Kind::Abort),
-                    state => state.hold_until_ms().filter(is_running).map(Kind::Hold),
+                let change = match record.state {
+                    IdemState::Aborted | IdemState::Released(_) => Some(Change::Abort),
+                    state => state.hold_until_ms().filter(is_running).map(Change::Hold),
                 };
-                set_change(kind, Some(record.owner));
+                self.changes.remove(&attempt(None));
+                self.changes.remove(&attempt(Some(record.owner)));
+                self.changes
+                    .extend(change.map(|change| (attempt(Some(record.owner)), change)));
+                // The servers do not let an offered attempt replace a pending one.
+                if old_owner.is_some_and(|old| old != record.owner) {
+                    self.changes.insert(attempt(old_owner), Change::Abort);
+                }
                 // A merge into the lost primary has undone its flush.
                 self.has_flush &= !is_merged;
                 false
             }
             (Record::DeadlinePut { deadline, .. }, _) if hits_operation => {
-                set_change(edit_counts.then_some(Kind::Deadline(deadline)), old_owner);
+                note_edit(Change::Deadline(deadline), old_owner);
                 false
             }
             (Record::Delete { reason, .. }, _) if reason != DeleteReason::Command => false,
             (Record::Delete { .. }, _) if hits_operation => {
-                set_change(edit_counts.then_some(Kind::Deletion), old_owner);
+                note_edit(Change::Deletion, old_owner);
                 false
             }
             (Record::FlushDb | Record::FlushAll, _) if is_lossy_flush(entry) => {

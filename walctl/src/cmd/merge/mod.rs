@@ -271,9 +271,6 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         source_end: sources[0].offers.end().time,
         last_operation: sources[0].offers.last_operation(),
         lost_log_end: coverage::lost_log_end(&sources, &primaries),
-        has_earlier_recovery: sources
-            .iter()
-            .any(|source| coverage::follows_recovery(source, &primaries)),
         is_own_log: sources
             .iter()
             .any(|source| coverage::is_only_own_log(source, &primaries)),

@@ -198,11 +198,17 @@ impl<'a> Offers<'a> {
             history: &self.last.state.history,
             end: self.last.state.lsn,
             tail_start: self.last.is_tail.then_some(self.start),
+            is_recovery_due: self
+                .source()
+                .control()
+                .is_some_and(|control| control.horizon_due.is_some()),
         }
     }
 
-    pub(super) fn has_horizon(&self) -> bool {
-        self.last.state.keyspace.horizon().is_some()
+    /// The time of the source's horizon, if an event such as a promotion or a restore has set it.
+    pub(super) fn outage_end(&self) -> Option<UnixMs> {
+        let horizon = self.last.state.keyspace.horizon()?;
+        horizon.survived.map(|_| horizon.time)
     }
 
     /// The time of the last flush, if the source's horizon still shows it. The log may no longer do so.

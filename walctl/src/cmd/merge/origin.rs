@@ -10,6 +10,8 @@ pub(super) struct Origin<'a> {
     pub(super) end: Lsn,
     /// The first lsn of a log in `diverged/`, which has only the records that its cluster has dropped, and no earlier history.
     pub(super) tail_start: Option<Lsn>,
+    /// The node was promoted or repaired, and has not begun its next epoch yet.
+    pub(super) is_recovery_due: bool,
 }
 
 impl Origin<'_> {
@@ -26,7 +28,7 @@ impl Origin<'_> {
     /// Whether an operator has promoted, restored or repaired the source, after `epoch` or at any time.
     pub(super) fn has_recovery(&self, after: Option<Epoch>) -> bool {
         let later = after.and_then(|epoch| self.after(epoch)).unwrap_or(self.history);
-        later.iter().any(|entry| entry.is_recovery)
+        self.is_recovery_due || later.iter().any(|entry| entry.is_recovery)
     }
 
     pub(super) fn reaches(&self, recovery: &Recovery) -> bool {
@@ -36,15 +38,13 @@ impl Origin<'_> {
     /// Whether the source has every record after the point that it [reaches](Origin::reaches).
     ///
     /// A node that has taken over by an election or a planned switch has all records of its predecessor. A node that was
-    /// promoted may not, so it is the lost primary only if it has written the epoch that the servers have left.
+    /// promoted may not, and one that was repaired can lack even its own.
     pub(super) fn is_lost_primary(&self, recovery: &Recovery) -> bool {
-        let has_written_epoch = self.node == recovery.left_node;
         match self.after(recovery.left_epoch) {
-            Some(_) => {
-                self.was_last_primary()
-                    && (has_written_epoch || !self.has_recovery(Some(recovery.left_epoch)))
+            Some(_) => self.was_last_primary() && !self.has_recovery(Some(recovery.left_epoch)),
+            None => {
+                self.node == recovery.left_node && self.history.iter().all(|entry| entry.node == self.node)
             }
-            None => has_written_epoch && self.history.iter().all(|entry| entry.node == self.node),
         }
     }
 
@@ -124,6 +124,14 @@ mod tests {
                 None,
                 false,
             ),
+            (
+                "repaired",
+                A,
+                vec![first, entry(2, A, 600, true)],
+                700,
+                None,
+                false,
+            ),
             ("other log", A, vec![entry(5, A, 0, false)], 700, None, false),
             ("its tail", A, vec![], 700, Some(500), true),
             ("a replica's tail", C, vec![], 700, Some(500), false),
@@ -134,6 +142,7 @@ mod tests {
                 history: &history,
                 end: Lsn::new(end),
                 tail_start: tail_start.map(Lsn::new),
+                is_recovery_due: false,
             };
             assert_eq!(
                 origin.reaches(&recovery) && origin.is_lost_primary(&recovery),
