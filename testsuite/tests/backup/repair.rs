@@ -131,7 +131,7 @@ fn a_primary_of_a_pair_still_waits_for_a_replica_after_a_repair_with_a_loss() {
     damage(&pair.primary.data, b"lost-order");
     let report = walctl::run("repair", &pair.primary.data, &["--yes"]);
     assert!(
-        format!("{report:?}").contains("still waits for a replica"),
+        format!("{report:?}").contains("It waits for a replica"),
         "{report:?}"
     );
     pair.primary.start();

@@ -23,12 +23,13 @@ use crate::write::new_directory::{Request, count_keys, fill, prepare};
 pub(super) fn run(args: &Args, site: &Site, damaged: &[ListedFile], out: &mut Output) -> Result<Exit> {
     let own = &site.own;
     // The replica of a pair has the lost records, and may have been promoted, so the new log must not serve by itself.
-    let control = own.control().filter(|_| !args.new_cluster);
+    // Without a control file, this may be such a primary.
+    let sync_replicas = own.control().map_or(1, |control| control.sync_replicas);
     let request = Request {
         target: Target::Repair,
         same_deployment: false,
         verify: false,
-        sync_replicas: control.map_or(0, |control| control.sync_replicas),
+        sync_replicas: if args.new_cluster { 0 } else { sync_replicas },
     };
     let mut prepared = prepare(&request, own, damaged.iter().map(|file| file.id).collect())?;
     if prepared.state.history.is_empty() && prepared.state.lsn.get() == 0 {

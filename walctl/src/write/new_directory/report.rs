@@ -117,7 +117,7 @@ impl NextSteps<'_> {
         ];
         if self.waits_for_replica {
             steps.push(
-                "It still waits for a replica. Run `idemctl status` with the addresses of the pair, and follow its steps.".to_owned(),
+                "It waits for a replica. In a pair, follow `idemctl status` with both addresses. To a single server, send REPLICAOF NO ONE SINGLE.".to_owned(),
             );
         }
         if let Some(old) = self.shard.and_then(|shard| shard.restored_from) {
