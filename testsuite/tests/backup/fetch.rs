@@ -144,7 +144,16 @@ fn a_running_backup_does_not_hide_a_stopped_one_and_a_new_copy_takes_its_place()
     wait_until("the primary knows of both", || node.number("backups") == 2);
     drop(far);
     wait_until("the stopped backup ages", || age_ms(&node) > 2500);
-    start("moved").assert_follows(&node);
+    drop(near);
+    let renewing = Fetch::start(&[node.address], &node.dir.path().join("near"), "--renew-after 1s");
+    wait_until("the running backup is renewed twice", || {
+        node.ask("INCR writes; SAVE");
+        renewing.log().matches("made a fresh copy").count() >= 2
+    });
+    assert!(age_ms(&node) > 2500);
+    drop(renewing);
+    let _both = [start("near"), start("moved")];
+    wait_until("both are current", || age_ms(&node) < 2000);
     assert_eq!(node.number("backups"), 2);
 }
 

@@ -179,6 +179,7 @@ fields! {
         sync_replicas_stored: u64,
         replicas_caught_up: u64,
         replicas_replaced: u64,
+        backups: u64,
         awaits_first_replica: bool,
         replica_is_counted: bool,
         promotion_needs_force: bool,

@@ -132,6 +132,18 @@ fn a_backup_is_a_warning_ten_minutes_after_its_last_confirmation_to_any_node() {
 }
 
 #[test]
+fn a_new_primary_that_has_seen_only_the_running_backup_does_not_hide_the_stopped_one() {
+    for (seen, problems) in [(1, vec![Kind::Backup]), (2, vec![])] {
+        let primary = format!("{PRIMARY} backups:{seen} backup_age_ms:100");
+        let status = status(CLUSTER, &[&primary, "backups:2 backup_age_ms:600000", ""]);
+        assert_eq!(
+            Vec::from_iter(status.problems.iter().map(|problem| problem.kind)),
+            problems
+        );
+    }
+}
+
+#[test]
 fn a_keyspace_at_its_capacity_is_critical_without_maxmemory() {
     let status = status("", &["role:master maxmemory:0 memory_at_capacity:1"]);
     assert!(status.to_string().contains("critical: memory"), "{status}");
