@@ -25,7 +25,7 @@ pub(super) fn find(survey: &Survey) -> Vec<Problem> {
         .reduce(Deletion::latest);
     let primary = survey.primary();
     let merge = format!(
-        "walctl merge DIR --to {}",
+        "walctl merge SOURCE --to {}",
         primary.map_or("PRIMARY", |(node, _)| &node.address)
     );
     let horizon = primary
@@ -146,7 +146,7 @@ fn of_outage(horizon: &Horizon, primary: &Info, merge: &str) -> Option<Problem> 
         false => "If you have not merged yet",
     };
     let next = format!(
-        "{condition}, pause the workers, and merge {source}. Leave out --original if DIR is a copy or an image. \
+        "{condition}, pause the workers, and merge {source}. Leave out --original if SOURCE is a copy or an image. \
          If that directory is lost, see \"If no better source exists\" in undo-a-deletion.md."
     );
     Some(problem(Notice, Kind::Lost, cause, &next).with_command(format!("{merge} --original")))

@@ -124,10 +124,11 @@ fn check_unused(args: &Args, destination: &Destination, report: &LogReport) -> R
         return Err(refusal(args, &problem));
     }
     if !recovery::is_unused(report) {
-        return Err(refusal(
-            args,
-            "already has a log or a cluster; start the server on it",
-        ));
+        let next = match args.replicaof {
+            Some(_) => "to start this server empty, first move the contents to another directory",
+            None => "start the server on it",
+        };
+        return Err(refusal(args, &format!("already has a log or a cluster; {next}")));
     }
     match destination.used_entry(true)? {
         Some(name) => Err(refusal(

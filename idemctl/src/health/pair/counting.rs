@@ -7,9 +7,9 @@ use crate::health::problem::{Kind, Problem, problem};
 use crate::output::counted;
 use crate::survey::{Info, Survey};
 
-const SINGLE: &str = "REPLICAOF NO ONE SINGLE";
-const BECOME_SINGLE: &str = "make this a single server: see that the replica never starts again, give the clients this server's address \
-    instead of a cluster name, and send REPLICAOF NO ONE SINGLE";
+/// The list of commands never has this step, because an operator may paste all of them.
+const BECOME_SINGLE: &str = "make this a single server: see that the replica never starts again, give the clients this server's address, \
+    remove its cluster-name, and send REPLICAOF NO ONE SINGLE";
 
 pub(super) fn of_primary(primary: Server<'_>, survey: &Survey) -> Option<Problem> {
     let info = primary.info;
@@ -41,17 +41,14 @@ pub(super) fn of_primary(primary: Server<'_>, survey: &Survey) -> Option<Problem
 
 fn of_serving_alone(primary: Server<'_>, caught_up: u64) -> Problem {
     let cause = "The primary of this pair serves alone, so new records may be on one disk only. After a restart, it waits for a replica.";
-    let (next, command) = match caught_up {
-        0 => (
-            format!("Start a replica. The primary waits for it again once it has caught up. Or {BECOME_SINGLE}."),
-            SINGLE.to_owned(),
-        ),
-        _ => (
-            "Its replica is connected. Unless you are about to stop that replica, let the primary wait for it again.".to_owned(),
-            set_number(caught_up),
-        ),
-    };
-    problem(Warning, Kind::Alone, cause, &next).with_command(redis_cli(primary.address, &command))
+    if caught_up == 0 {
+        let next = format!(
+            "Start a replica. The primary waits for it again once it has caught up. Or {BECOME_SINGLE}."
+        );
+        return problem(Warning, Kind::Alone, cause, &next);
+    }
+    let next = "Its replica is connected. Unless you are about to stop that replica, let the primary wait for it again.";
+    problem(Warning, Kind::Alone, cause, next).with_command(set_number(primary, caught_up))
 }
 
 /// Gives the operator's choices, unless another server shows that this primary may be outdated.
@@ -73,7 +70,6 @@ fn of_missing_replicas(primary: Server<'_>, required: u64, missing: u64, survey:
         return problem(Critical, Kind::Noreplicas, cause, next);
     }
     let present = required.saturating_sub(missing);
-    let mut commands = vec![set_number(present)];
     let mut choices = match present {
         0 => "serve alone until it is back, with CONFIG SET".to_owned(),
         _ => "retire it for good, with CONFIG SET".to_owned(),
@@ -81,20 +77,16 @@ fn of_missing_replicas(primary: Server<'_>, required: u64, missing: u64, survey:
     // A primary of version 0.5.0 stores no number.
     if present == 0 && primary.info.sync_replicas_stored.is_some() {
         choices += &format!(". Or {BECOME_SINGLE}");
-        commands.push(SINGLE.to_owned());
     }
     let next = format!(
         "Bring the replica back; status with the addresses of all servers names the steps. Or {choices}. Send no such command if \
          another server may have served clients without this one, because its operations would run again."
     );
-    Problem {
-        commands: Vec::from_iter(commands.iter().map(|command| redis_cli(primary.address, command))),
-        ..problem(Critical, Kind::Noreplicas, cause, &next)
-    }
+    problem(Critical, Kind::Noreplicas, cause, &next).with_command(set_number(primary, present))
 }
 
-fn set_number(number: u64) -> String {
-    format!("CONFIG SET sync-replicas {number}")
+fn set_number(primary: Server<'_>, number: u64) -> String {
+    redis_cli(primary.address, &format!("CONFIG SET sync-replicas {number}"))
 }
 
 /// The problem of a replica that follows its primary.
@@ -104,7 +96,7 @@ pub(super) fn of_replica(replica: &Info) -> Option<Problem> {
             Warning,
             Kind::Uncounted,
             "The primary does not wait for this replica, so a promotion could lose records.",
-            "Wait until it has caught up. If this lasts, check that the primary has this version, and waits for all of its replicas.",
+            "Wait until it has caught up. If this lasts, follow the primary's problem in this report, and check that the primary has this version.",
         )
     })
 }

@@ -172,7 +172,8 @@ final class Router {
                     settings.shards
                             ? "no shard has the key's slot"
                             : "the nodes know no primary of " + settings.clusterName
-                                    + "; check the nodes and clusterName"));
+                                    + "; unless a failover is running or a pair lacks its replica,"
+                                    + " check the nodes and clusterName"));
         }
         Link link = links.get(address);
         if (link == null || !link.isAlive()) {
