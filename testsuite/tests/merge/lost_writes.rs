@@ -136,14 +136,10 @@ fn a_lost_change_of_an_operation_counts_until_it_is_repeated() {
 }
 
 #[test]
-fn a_lost_removal_of_operations_counts_unless_the_merge_undoes_it() {
+fn a_lost_deletion_does_not_count_if_the_merge_undoes_it() {
     let completed = format!("{PENDING}; IDEM order COMPLETE f a receipt");
-    for write in ["DEL order", "FLUSHALL"] {
-        let (old, new) = promotion_after(&completed, |old| assert!(!old.ask(write).starts_with('-')));
-        let report = merge(&old.data, &new, "--original --no-undelete");
-        assert_eq!(reasons(&report), ["writes_left_out"], "{write}");
-        assert_stored(&merge(&old.data, &new, "--original --undelete-since 1"), 0, 0, 0);
-    }
+    let (old, new) = promotion_after(&completed, |old| assert_eq!(old.ask("DEL order"), ":1"));
+    assert_stored(&merge(&old.data, &new, "--original --undelete-since 1"), 0, 0, 0);
 }
 
 #[test]

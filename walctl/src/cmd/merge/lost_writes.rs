@@ -9,12 +9,12 @@
 //! | BEGIN, COMPLETE | never, because the merge offers the key's last record |
 //! | ABORT, EXTEND, or a DEL, an EXPIRE or a PERSIST of an operation | while the servers have that attempt [without it](super::lost_changes) |
 //! | a new result for a completed operation | while the servers have another result of that attempt |
-//! | a flush of operations | unless the lost log has a merge after it |
+//! | a flush of operations | never, because a restore leaves it out on purpose, and repeating it would remove later operations |
 //! | any other write, such as SET, INCRBY, ONCE or LIMIT | unless both the old and the new value have expired |
 //!
 //! The last row ignores the servers' values. An equal value proves nothing, because another order can have added the same amount.
 //!
-//! An EXTEND or a removal of operations counts only if the servers have had a part of this log, and if the merge does not undo it.
+//! An EXTEND, a DEL or a new deadline counts only if the servers have had a part of this log, and if the merge does not undo it.
 //! Whether the servers should have the removed records is the question of [`left_out`](super::left_out).
 
 use std::collections::BTreeMap;
@@ -59,7 +59,6 @@ pub(super) fn find(
         other: Writes::default(),
         replaced: Writes::default(),
         changes: BTreeMap::new(),
-        has_flush: false,
         unreadable: Vec::new(),
     };
     let path = offers.source().path();
@@ -109,10 +108,6 @@ pub(super) fn find(
         "deletions or new deadlines of operations",
         &format!("If they were not intended, add --undelete-since with a time before them. Otherwise repeat them on the servers, a deadline with PEXPIREAT; `{dump}` prints them."),
     ));
-    omissions.extend(scan.has_flush.then(|| {
-        let next = "If it was not intended, add --undelete-since with a time before it. Do not repeat it, because it would remove the later operations too.";
-        Omission::new(Reason::WritesLeftOut, "the lost log has a flush of operations", next)
-    }));
     omissions.extend(scan.replaced.omission(
         "corrections or erasures of results",
         "Follow \"After a restore or a merge\" in correct-results.md, and repeat the command.",
@@ -162,8 +157,6 @@ struct Scan<'a> {
     replaced: Writes,
     /// The attempts whose last change no offer carries.
     changes: BTreeMap<Attempt, Change>,
-    /// A flush has removed operations, and is not undone.
-    has_flush: bool,
     unreadable: Vec<String>,
 }
 
@@ -235,12 +228,7 @@ impl Scan<'_> {
                 }
                 false
             }
-            (
-                Record::IdempotencyPut {
-                    record, is_merged, ..
-                },
-                _,
-            ) => {
+            (Record::IdempotencyPut { record, .. }, _) => {
                 let is_running = |until_ms: &u64| has_common_log && *until_ms > now.get();
                 let change = match record.state {
                     IdemState::Aborted | IdemState::Released(_) => Some(Change::Abort),
@@ -254,8 +242,6 @@ impl Scan<'_> {
                 if old_owner.is_some_and(|old| old != record.owner) {
                     self.changes.insert(attempt(old_owner), Change::Abort);
                 }
-                // A merge into the lost primary has undone its flush.
-                self.has_flush &= !is_merged;
                 false
             }
             (Record::DeadlinePut { deadline, .. }, _) if hits_operation => {
@@ -267,11 +253,7 @@ impl Scan<'_> {
                 note_edit(Change::Deletion, old_owner);
                 false
             }
-            (Record::FlushDb | Record::FlushAll, _) if is_lossy_flush(entry) => {
-                self.has_flush |= edit_counts;
-                false
-            }
-            (Record::FlushDb | Record::FlushAll, _) => true,
+            (Record::FlushDb | Record::FlushAll, _) => !is_lossy_flush(entry),
             (Record::StringPut { deadline, .. } | Record::HashPut { deadline, .. }, _) => {
                 is_live(deadline) || was_live == Some(true)
             }
