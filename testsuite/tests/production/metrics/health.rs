@@ -18,7 +18,8 @@ fn expect_healthy_but(probe: Probe, reason: &str) {
 fn slow_reader(node: &Node) -> Client {
     let mut client = node.client();
     send(&mut client, &["GET large"; 24].join("; "));
-    client.receive().expect("the server replies");
+    let reply = client.receive().expect("the server replies");
+    assert_eq!(reply.as_bytes().map(<[u8]>::len), Some(900_000));
     client
 }
 
@@ -54,13 +55,15 @@ fn a_first_copy_is_healthy_and_not_ready() {
 
 #[test]
 fn the_port_outlives_a_restart_and_reports_a_shutdown() {
+    // The old primary must still send large replies after the promotion.
+    let options = || options().option("sync-replicas", "0");
     let node = Node::primary(options());
     node.client()
         .call(&[b"SET", b"large", &vec![b'x'; 900_000]])
         .unwrap();
     let primary = Node::replica(node.address, options());
     primary.catch_up(&node);
-    primary.promote_to_single();
+    primary.promote();
     outrun_the_log(&primary);
     let probe = Probe::of(&node);
     let client = slow_reader(&node);
