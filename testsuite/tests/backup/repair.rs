@@ -140,6 +140,18 @@ fn a_primary_of_a_pair_still_waits_for_a_replica_after_a_repair_with_a_loss() {
     Report::of([&pair.replica, &pair.primary]).assert_steps("ahead", &["stop that server"]);
 }
 
+#[test]
+fn a_primary_of_a_pair_still_waits_for_a_replica_after_the_repair_of_its_control_file() {
+    let mut pair = Pair::start(options());
+    complete(&mut pair.primary.client(), 0..10, HOUR_MS);
+    pair.primary.stop();
+    fs::remove_file(pair.primary.data.join("control")).unwrap();
+    assert_eq!(walctl::run("repair", &pair.primary.data, &["--yes"]).code, 0);
+    pair.primary.start();
+    let reply = pair.primary.ask("IDEM order BEGIN f a 600000");
+    assert!(reply.starts_with("-NOREPLICAS"), "{reply}");
+}
+
 fn primary_and_old_copy() -> (Node, PathBuf) {
     let node = Node::primary(options());
     complete(&mut node.client(), 0..10, HOUR_MS);
