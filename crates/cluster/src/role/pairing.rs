@@ -57,7 +57,7 @@ impl PairMarks {
     pub(super) fn promote(&mut self, has_followed_cluster: bool) {
         self.sync_replicas = u8::from(!has_followed_cluster);
         self.is_counted = false;
-        // Other primaries have served since, so any replica may be the first one of this term.
+        // Other primaries have served since, so even a replaced replica may be this primary's first.
         self.replace_present(Vec::new());
     }
 

@@ -123,7 +123,7 @@ The exit code of a finished merge says whether records can still be missing:
   12  yes; the last line names the next step
 
 After a promotion, a restore or a start on a wrong volume, only the lost primary's stopped directory gives 0 or 11, and only with \
---original. A merge brings back only IDEM records, so any other lost write gives 12. A source that the servers do not know gives 6, and nothing is merged.
+--original. A merge brings back only IDEM records, so any other lost write gives 12, except a flush of operations. A source that the servers do not know gives 6, and nothing is merged.
 
 Examples:
   walctl merge /var/lib/idemd --to 10.0.0.1:6379 --undelete-since 2026-01-31T14:05:00Z
