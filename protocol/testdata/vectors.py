@@ -170,6 +170,8 @@ ORIGIN = u64(TIME, "time of BEGIN, Unix ms") + u64(TIME - 5000, "creation time, 
 KEPT_TIMES = HOLD + u64(86_400_000, "TTL, ms") + ORIGIN
 KEPT = idem(4, FINGERPRINT, OWNER, fields=KEPT_TIMES + u8(1, "flags: replaces a released record"))
 FORGOTTEN = idem(4, FINGERPRINT, OWNER, fields=KEPT_TIMES + u8(2, "flags: forgotten"))
+LABEL = u16(6, "name length") + raw(b"charge", "name") + raw(b"order 17", "note")
+SLIDING = idem(4, FINGERPRINT, OWNER, fields=KEPT_TIMES + u8(4, "flags: sliding") + LABEL)
 RELEASED = idem(5, FINGERPRINT, OWNER, fields=ORIGIN)
 
 NONCE = u64(0x1122334455667788, "id of the Seal")
@@ -515,7 +517,7 @@ def main():
     write(
         "idem-record",
         "IDEM record: the string that an idempotency key holds (aborted: only inside opcode 53)",
-        [("pending", PENDING), ("completed", COMPLETED), ("completed-empty", EMPTY), ("aborted", ABORTED), ("held", HELD)],
+        [("pending", PENDING), ("completed", COMPLETED), ("completed-empty", EMPTY), ("aborted", ABORTED), ("held", HELD), ("sliding", SLIDING)],
     )
     write(
         "limit-record",

@@ -444,6 +444,7 @@ fn the_transitions_of_kept_records_are_checked_against_their_ttl() {
         origin,
         replaces_released: false,
         is_forgotten: false,
+        is_sliding: false,
     };
     let never = Deadline::KEPT.get() - START_MS;
     let completed = IdemState::Completed;
@@ -519,6 +520,7 @@ fn a_begin_may_replace_a_forgotten_record_within_its_hold() {
         },
         replaces_released: false,
         is_forgotten: true,
+        is_sliding: false,
     };
     for (created_ms, exit_code) in [(START_MS, 0), (START_MS + 1, 8)] {
         let granted = Kept {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use idem_protocol::idem::NEW_KEY_BYTES_MAX;
 use idem_protocol::idem::keep::{self, KeptBegin};
 use idem_protocol::idem::transition::{self, Abort, BeginFlags, Complete, Extend, Extension, Pending};
-use idem_protocol::idem::{IdemRecord, IdemState, fencing_token};
+use idem_protocol::idem::{IdemRecord, IdemState, Label, fencing_token};
 use idem_protocol::{Deadline, UnixMs};
 
 use crate::error::Error;
@@ -57,6 +57,7 @@ impl Entry {
             fingerprint: &self.fingerprint,
             owner: &self.owner,
             result: &self.result,
+            label: Label::NONE,
         }
     }
 }
@@ -182,6 +183,7 @@ impl Store for MemoryStore {
             ttl_ms,
             hold_ms,
             age_ms,
+            is_sliding: false,
         });
         let mut records = self.lock();
         // Read under the lock, so that tokens never fall and an ended hold stays ended.
@@ -215,7 +217,8 @@ impl Store for MemoryStore {
                     deadline_ms: now.saturating_add(ttl_ms),
                 };
                 if let Some(begin) = kept_begin {
-                    let (kept, deadline) = keep::begin(begin, live, None, UnixMs::new(now));
+                    let kept = keep::begin(begin, live, None, UnixMs::new(now));
+                    let deadline = keep::deadline(kept, UnixMs::new(now));
                     (entry.state, entry.deadline_ms) = (IdemState::Kept(kept), deadline.get());
                 }
                 let reply = if entry.state.is_forgotten() {

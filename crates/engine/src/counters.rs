@@ -19,8 +19,10 @@ pub struct Counters {
     pub evicted_keys: u64,
     /// One total per [`IdemMetric`].
     idem: [u64; IDEM_METRICS],
-    /// Pending records that have reached their deadline.
+    /// Pending records without KEEP that have reached their deadline.
     pub idem_expired_pending: u64,
+    /// Sliding records that have reached their deadline.
+    pub idem_expired_sliding: u64,
     /// Operations whose records an ordinary command has removed or weakened. No reset hides them from the alert.
     pub idem_destroyed: u64,
 }
@@ -137,6 +139,8 @@ pub enum IdemMetric {
     Replayed,
     /// BEGIN got OOM at the limit of its key prefix.
     Limited,
+    /// BEGIN got OOM at the limit of the sliding records.
+    SlidingLimited,
     /// BEGIN was in doubt, and wrote a forgotten record. Its reply counts too.
     InDoubt,
     /// COMPLETE stored a result; a repeated COMPLETE that finds it stored is not counted again.
@@ -169,9 +173,11 @@ impl Counters {
         self.idem[metric as usize] += 1;
     }
 
-    /// The OOM replies that were caused by the memory, and not by the limit of a key prefix.
+    /// The OOM replies that were caused by the memory, and not by the limit of a key prefix or of the sliding records.
     pub fn memory_refusals(&self) -> u64 {
-        self.errors.0[ErrorCode::Oom as usize] - self.idem(IdemMetric::Limited)
+        self.errors.0[ErrorCode::Oom as usize]
+            - self.idem(IdemMetric::Limited)
+            - self.idem(IdemMetric::SlidingLimited)
     }
 
     /// The counter for `metric`.

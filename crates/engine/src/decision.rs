@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 
 use idem_protocol::command::errors::Text;
-use idem_protocol::idem::Kept;
+use idem_protocol::idem::{IdemRecord, Kept};
 use idem_protocol::limit::{LimitRecord, RECORD_BYTES};
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
@@ -34,6 +34,8 @@ pub(crate) struct Effects<'c> {
     pub(crate) resolved: Option<Resolved>,
     /// The record is that of a BEGIN with KEEP.
     pub(crate) begins_kept: Option<BeginsKept>,
+    /// The record only postpones a sliding deadline. The reply is also true without it.
+    pub(crate) postpones: bool,
     /// After this IDEMMERGE, the key has the offered record, or another attempt that the merge reports.
     pub(crate) is_key_back: bool,
 }
@@ -136,6 +138,16 @@ impl<'a> Scratch<'a> {
 
     pub(crate) fn copy(&self, value: &[u8]) -> &[u8] {
         self.copy.get_or_init(|| value.to_vec())
+    }
+
+    /// A copy of a stored record, which a log record cannot borrow from the keyspace.
+    pub(crate) fn copy_idem(&self, record: IdemRecord<'_>) -> IdemRecord<'_> {
+        let packed = self.copy.get_or_init(|| {
+            let mut packed = Vec::new();
+            record.encode(&mut packed);
+            packed
+        });
+        IdemRecord::decode(packed).expect("a command copies only one value")
     }
 
     /// Stores the command's records together with their tombstones.

@@ -50,6 +50,7 @@ mod random;
 pub mod request;
 pub mod results;
 mod session;
+pub mod sliding;
 pub mod snapshot;
 pub mod space;
 mod transaction;

@@ -13,7 +13,7 @@ use idem_cli::parse::{self, Bytes};
 use idem_client::Encryption;
 use idem_client::internal::{OwnerKind, OwnerMarks, ring_mark};
 use idem_client::redis::{self, RedisResult, Value};
-use idem_protocol::idem::{IdemRecord, IdemState, TOKEN_BYTES_MAX};
+use idem_protocol::idem::{IdemRecord, IdemState, Label, TOKEN_BYTES_MAX};
 use serde::Serialize;
 
 use crate::confirm::confirm;
@@ -129,6 +129,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         fingerprint: attempt.fingerprint,
         owner: attempt.owner,
         result: &encrypted,
+        label: Label::NONE,
     }
     .encode(&mut new);
 

@@ -8,6 +8,9 @@
 //! * ABORT of an abandoned kept record leaves a *released* record. It is the proof that a resolver has allowed another
 //!   run, so it lifts the doubt. It also carries the creation time to the next attempt.
 //!
+//! SLIDING weakens the first rule for callers that give up, as HTTP clients do. Such a record expires, but only after its
+//! retries have ended: each one [postpones](postpone) the deadline.
+//!
 //! A forgotten record stands for a doubt, and not for an attempt. If the operator lowers the horizon, the next BEGIN
 //! therefore [judges it again](judge_again).
 //!
@@ -28,6 +31,12 @@ pub const AGE_MS_MAX: u64 = UnixMs::MAX.get();
 /// The owner of a forgotten record ends with these bytes.
 pub const FORGOTTEN_SUFFIX: &[u8] = b"-forgotten";
 
+/// A sliding record outlasts its last retry by this time, or by its TTL if that is longer.
+pub const IDLE_MS_MIN: u64 = 7 * 86_400_000;
+
+/// A sliding deadline is this much later than it must be, so that retries write at most this often.
+pub const SLIDE_MS: u64 = 3_600_000;
+
 /// The arguments of a BEGIN with KEEP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeptBegin<'a> {
@@ -39,9 +48,11 @@ pub struct KeptBegin<'a> {
     pub hold_ms: u64,
     /// The argument of AGE, at most [`AGE_MS_MAX`].
     pub age_ms: Option<u64>,
+    /// The command has SLIDING.
+    pub is_sliding: bool,
 }
 
-/// The record and the deadline that `begin` writes on a key without a record.
+/// The record that `begin` writes on a key without a record.
 ///
 /// `released` is the key's live released record. If the result is forgotten, its owner is [`forgotten_owner`], and the
 /// reply is that of any other pending record.
@@ -50,22 +61,40 @@ pub fn begin(
     released: Option<IdemRecord<'_>>,
     horizon: Option<UnixMs>,
     now: UnixMs,
-) -> (Kept, Deadline) {
+) -> Kept {
     let now_ms = now.get();
     let granted = grant(begin, released.and_then(|record| record.state.origin()), now);
     let is_lifted = released.is_some_and(|released| lifts_doubt(released, begin.fingerprint, horizon));
     if is_lifted || !is_in_doubt(begin, horizon, now) {
-        return (granted, Deadline::KEPT);
+        return granted;
     }
     // The forgotten worker may have begun just before the horizon, and may still run.
     let lost_hold_until_ms = horizon.map_or(0, |horizon| horizon.get() + begin.hold_ms);
-    let forgotten = Kept {
+    Kept {
         hold_until_ms: lost_hold_until_ms.max(now_ms),
         is_forgotten: true,
         ..granted
-    };
-    // The record may expire, because the next BEGIN finds the doubt again. A replayed topic thus fills no memory for good.
-    (forgotten, Deadline::at(now_ms + begin.ttl_ms))
+    }
+}
+
+/// The deadline with which a BEGIN at `now` writes `kept`.
+#[inline]
+pub fn deadline(kept: Kept, now: UnixMs) -> Deadline {
+    if kept.is_forgotten {
+        // The record may expire, because the next BEGIN finds the doubt again. A replayed topic thus fills no memory for good.
+        Deadline::at(now.get() + kept.ttl_ms)
+    } else if kept.is_sliding {
+        Deadline::at(now.get() + kept.ttl_ms.max(IDLE_MS_MIN) + SLIDE_MS)
+    } else {
+        Deadline::KEPT
+    }
+}
+
+/// The new deadline of a pending record with `state` that a retry has found at `now`, or `None` if the old one is late enough.
+#[inline]
+pub fn postpone(state: IdemState, old: Deadline, now: UnixMs) -> Option<Deadline> {
+    let new = deadline(state.kept().filter(|_| state.slides())?, now);
+    (new.get() - SLIDE_MS > old.get()).then_some(new)
 }
 
 /// The record with which a BEGIN with REPEAT replaces an abandoned one, or `None` if the operation has reached the age `repeat_ms`.
@@ -126,6 +155,7 @@ fn grant(begin: KeptBegin<'_>, earlier: Option<Origin>, now: UnixMs) -> Kept {
         },
         replaces_released: earlier.is_some(),
         is_forgotten: false,
+        is_sliding: begin.is_sliding,
     }
 }
 

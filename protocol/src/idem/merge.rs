@@ -150,7 +150,7 @@ pub fn decide(existing: Existing<'_>, offer: IdemRecord<'_>) -> Merge {
 /// Whether the offer has a later deadline for the very attempt that the server has.
 ///
 /// COMPLETE passes on the deadline of a pending record, so such an offer also prolongs its result. The deadline of a kept
-/// record stands for no time, and means nothing to any other record.
+/// record is not passed on, and means nothing to any other record.
 pub fn prolongs(existing: Existing<'_>, offer: Timed<'_>) -> bool {
     let Existing::Record(existing) = existing else {
         return false;

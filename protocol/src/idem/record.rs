@@ -7,11 +7,12 @@
 //! | 4 | 1 | state, 0–5 ([`IdemState`]) |
 //! | 5 | 1 | fingerprint length 1–128 |
 //! | 6 | 1 | owner length 1–128 |
-//! | 7 | 4 | length of the result, 0–4194304, or of the state's fields |
-//! | 11 | … | fingerprint, owner, and the result or the state's fields |
+//! | 7 | 4 | length of the result, 0–4194304, or of the state's fields and the label |
+//! | 11 | … | fingerprint, owner, and then the result, or the state's fields and a pending record's [`Label`] |
 //!
 //! The keyspace stores the record as an ordinary string.
 
+use super::label::{LABEL_BYTES_MAX, Label};
 use super::state::IdemState;
 use crate::cursor::u32_at;
 
@@ -74,6 +75,8 @@ pub struct IdemRecord<'a> {
     pub owner: &'a [u8],
     /// The result, 0–4194304 bytes; empty unless completed.
     pub result: &'a [u8],
+    /// The name and the note; empty unless pending.
+    pub label: Label<'a>,
 }
 
 impl<'a> IdemRecord<'a> {
@@ -84,10 +87,8 @@ impl<'a> IdemRecord<'a> {
 
     /// The size of the field after the owner.
     const fn tail_len(&self) -> usize {
-        match IdemState::field_bytes(self.state.to_byte()) {
-            Some(bytes @ 1..) => bytes,
-            _ => self.result.len(),
-        }
+        let field_bytes = IdemState::field_bytes(self.state.to_byte()).expect("each state has a size");
+        self.result.len() + field_bytes + self.label.encoded_len()
     }
 
     #[inline(always)]
@@ -106,6 +107,15 @@ impl<'a> IdemRecord<'a> {
         assert!(
             self.result.is_empty() || self.state == IdemState::Completed,
             "only a completed record has a result"
+        );
+        assert!(
+            self.label.text_bytes()
+                <= if self.state.is_pending() {
+                    LABEL_BYTES_MAX
+                } else {
+                    0
+                },
+            "only a pending record has a label, of at most 256 bytes"
         );
         let result = u32::try_from(self.tail_len())
             .expect("a result has at most 4 MiB")
@@ -139,6 +149,7 @@ impl<'a> IdemRecord<'a> {
         out.extend_from_slice(self.owner);
         out.extend_from_slice(self.result);
         self.state.put_fields(|field| out.extend_from_slice(field));
+        self.label.put_parts(|part| out.extend_from_slice(part));
     }
 
     /// Writes the packed record over `out`, which has exactly [`IdemRecord::encoded_len`] bytes.
@@ -156,10 +167,12 @@ impl<'a> IdemRecord<'a> {
         let (result, fields) = tail.split_at_mut(self.result.len());
         result.copy_from_slice(self.result);
         let mut at = 0;
-        self.state.put_fields(|field| {
+        let mut put = |field: &[u8]| {
             fields[at..at + field.len()].copy_from_slice(field);
             at += field.len();
-        });
+        };
+        self.state.put_fields(&mut put);
+        self.label.put_parts(put);
     }
 
     /// Decodes a record in any state.
@@ -189,7 +202,7 @@ impl<'a> IdemRecord<'a> {
         let result_lens = field_bytes..=if is_completed {
             RESULT_BYTES_MAX
         } else {
-            field_bytes
+            field_bytes + Label::ENCODED_BYTES_MAX
         };
         let token = |field, length: u8| {
             if (1..=TOKEN_BYTES_MAX).contains(&usize::from(length)) {
@@ -221,14 +234,30 @@ impl<'a> IdemRecord<'a> {
         };
         let (fingerprint, rest) = bytes[HEADER_BYTES..].split_at(fingerprint_len);
         let (owner, tail) = rest.split_at(owner_len);
-        let (fields, result) = tail.split_at(field_bytes);
+        let (fields, rest) = tail.split_at(field_bytes);
+        let state = IdemState::decode(bytes[4], fields).ok_or(bad_state)?;
+        let (result, label) = if state.is_pending() {
+            (&rest[..0], Label::decode(rest).ok_or(bad_length)?)
+        } else if is_completed || rest.is_empty() {
+            (rest, Label::NONE)
+        } else {
+            return Err(bad_length);
+        };
         let record = IdemRecord {
-            state: IdemState::decode(bytes[4], fields).ok_or(bad_state)?,
+            state,
             fingerprint,
             owner,
             result,
+            label,
         };
         Ok((record, after))
+    }
+
+    /// Whether the valid record with which `bytes` begin was begun with SLIDING. Each BEGIN asks this, so it decodes nothing else.
+    #[inline]
+    pub fn is_packed_sliding(bytes: &[u8]) -> bool {
+        let fields_at = HEADER_BYTES + usize::from(bytes[5]) + usize::from(bytes[6]);
+        IdemState::has_sliding_flag(bytes[4], &bytes[fields_at..])
     }
 
     /// Decodes a key's value. Rejects the aborted state.

@@ -18,6 +18,7 @@ const RELEASED_BYTES: usize = 16;
 
 const FLAG_REPLACES_RELEASED: u8 = 1;
 const FLAG_FORGOTTEN: u8 = 2;
+const FLAG_SLIDING: u8 = 4;
 
 /// The state of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -61,6 +62,8 @@ pub struct Kept {
     pub replaces_released: bool,
     /// No client has acquired this record. It stands for an attempt that the server may have forgotten.
     pub is_forgotten: bool,
+    /// BEGIN had SLIDING, so the record expires once its retries have ended.
+    pub is_sliding: bool,
 }
 
 impl IdemState {
@@ -103,6 +106,18 @@ impl IdemState {
             self,
             IdemState::Kept(Kept {
                 is_forgotten: true,
+                ..
+            })
+        )
+    }
+
+    /// Whether the operation can run again once this record has expired, because it was granted with SLIDING.
+    pub const fn slides(self) -> bool {
+        matches!(
+            self,
+            IdemState::Kept(Kept {
+                is_sliding: true,
+                is_forgotten: false,
                 ..
             })
         )
@@ -167,6 +182,12 @@ impl IdemState {
         }
     }
 
+    /// Whether the state `byte` with these valid `fields` is kept and sliding.
+    #[inline]
+    pub(super) fn has_sliding_flag(byte: u8, fields: &[u8]) -> bool {
+        byte == 4 && fields[KEPT_BYTES - 1] & FLAG_SLIDING != 0
+    }
+
     /// Passes the encoded fields to `put`, in order.
     #[inline]
     pub(super) fn put_fields(self, mut put: impl FnMut(&[u8])) {
@@ -216,7 +237,9 @@ impl Origin {
 impl Kept {
     fn flags(self) -> u8 {
         let flag = |is_set: bool, flag: u8| if is_set { flag } else { 0 };
-        flag(self.replaces_released, FLAG_REPLACES_RELEASED) | flag(self.is_forgotten, FLAG_FORGOTTEN)
+        flag(self.replaces_released, FLAG_REPLACES_RELEASED)
+            | flag(self.is_forgotten, FLAG_FORGOTTEN)
+            | flag(self.is_sliding, FLAG_SLIDING)
     }
 
     fn decode(fields: &[u8]) -> Option<Kept> {
@@ -227,6 +250,7 @@ impl Kept {
             origin: Origin::decode(&fields[16..])?,
             replaces_released: flags & FLAG_REPLACES_RELEASED != 0,
             is_forgotten: flags & FLAG_FORGOTTEN != 0,
+            is_sliding: flags & FLAG_SLIDING != 0,
         };
         (kept.flags() == flags).then_some(kept)
     }

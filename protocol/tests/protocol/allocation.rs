@@ -11,7 +11,7 @@
 use crate::support::formats::{FORMATS, fix_record_crc};
 use crate::support::golden;
 use idem_protocol::idem::transition::{Begin, abort, begin, complete};
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::wal::{PackedHash, Pair, RawRecord, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -165,6 +165,7 @@ fn encoding_into_a_buffer_with_capacity_does_not_allocate() {
         fingerprint: b"f",
         owner: b"o",
         result: b"result",
+        label: Label::NONE,
     };
     let transition = Record::IdempotencyPut {
         key: b"order:1",

@@ -4,7 +4,7 @@
 //! rule with the table; `contract/idemmerge.case` has an example for each row.
 
 use idem_protocol::idem::merge::{Existing, Merge, Shift, Timed, decide, is_offered, prolongs, stored};
-use idem_protocol::idem::{IdemRecord, IdemState, Kept, Origin};
+use idem_protocol::idem::{IdemRecord, IdemState, Kept, Label, Origin};
 use idem_protocol::{Deadline, UnixMs};
 
 const NOW: UnixMs = UnixMs::new(1000);
@@ -30,6 +30,7 @@ fn records() -> Vec<Timed<'static>> {
                 origin,
                 replaces_released: false,
                 is_forgotten,
+                is_sliding: false,
             }));
         }
     }
@@ -45,6 +46,7 @@ fn records() -> Vec<Timed<'static>> {
                             fingerprint,
                             owner,
                             result,
+                            label: Label::NONE,
                         },
                         deadline,
                     });

@@ -242,6 +242,7 @@ fn largest_and_smallest_idem_records() {
             fingerprint: token.clone(),
             owner: token,
             result,
+            label: Default::default(),
         };
         let mut bytes = record.encode();
         assert_eq!(IdemRecord::decode(&bytes), Ok(record.borrow()));

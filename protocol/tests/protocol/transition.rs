@@ -6,7 +6,7 @@
 use idem_protocol::idem::transition::{
     Abort, Begin, BeginFlags, Complete, Pending, abort, begin, complete, pending,
 };
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 
 const FINGERPRINTS: [&[u8]; 3] = [b"f", b"g", b"ff"];
 const OWNERS: [&[u8]; 3] = [b"o", b"p", b"oo"];
@@ -24,6 +24,7 @@ fn key_states() -> Vec<Option<IdemRecord<'static>>> {
                     fingerprint,
                     owner,
                     result: b"",
+                    label: Label::NONE,
                 }));
             }
             for result in RESULTS {
@@ -32,6 +33,7 @@ fn key_states() -> Vec<Option<IdemRecord<'static>>> {
                     fingerprint,
                     owner,
                     result,
+                    label: Label::NONE,
                 }));
             }
         }
@@ -157,6 +159,7 @@ fn an_aborted_record_permits_nothing() {
         fingerprint: b"f",
         owner: b"o",
         result: b"",
+        label: Label::NONE,
     });
     assert_eq!(begin(live, b"f"), Begin::Pending);
     assert_eq!(begin(live, b"g"), Begin::Conflict);
@@ -218,6 +221,7 @@ impl KeyState {
                         fingerprint,
                         owner,
                         result: b"",
+                        label: Label::NONE,
                     };
                     KeyState {
                         live: Some(record),
@@ -255,6 +259,7 @@ impl KeyState {
                             fingerprint,
                             owner,
                             result,
+                            label: Label::NONE,
                         };
                         KeyState {
                             live: Some(record),

@@ -89,10 +89,12 @@ pub enum ClientLine {
     ScrubFailed,
     /// A pending record has expired.
     ExpiredPending,
+    /// A sliding record has expired.
+    ExpiredSliding,
 }
 
 impl ClientLine {
-    const ALL: [ClientLine; 13] = [
+    const ALL: [ClientLine; 14] = [
         ClientLine::Refused,
         ClientLine::Handshake,
         ClientLine::ProtocolError,
@@ -106,6 +108,7 @@ impl ClientLine {
         ClientLine::ResultFailed,
         ClientLine::ScrubFailed,
         ClientLine::ExpiredPending,
+        ClientLine::ExpiredSliding,
     ];
 
     const fn lines_max(self) -> u32 {
@@ -113,7 +116,7 @@ impl ClientLine {
             // One address is enough to find the sender.
             ClientLine::Http => 1,
             // Each of these lines is the only trace of its key, and the workers of one machine die together.
-            ClientLine::ExpiredPending => 100,
+            ClientLine::ExpiredPending | ClientLine::ExpiredSliding => 100,
             _ => 10,
         }
     }
@@ -133,6 +136,7 @@ impl ClientLine {
             ClientLine::ResultFailed => tracing::error!("result files: … {count} more errors"),
             ClientLine::ScrubFailed => tracing::warn!("cannot scrub … {count} more files"),
             ClientLine::ExpiredPending => tracing::warn!("… {count} more pending operations have expired"),
+            ClientLine::ExpiredSliding => tracing::info!("… {count} more failed requests have expired"),
             ClientLine::Configured => tracing::warn!("CONFIG SET: … {count} more warnings"),
         }
     }

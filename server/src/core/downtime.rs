@@ -110,6 +110,7 @@ impl LongDowntime {
                 record
                     .state
                     .kept()
+                    .filter(|kept| !kept.is_sliding)
                     .map_or(*deadline, |kept| Deadline::at(kept.origin.begun_ms + kept.ttl_ms)),
             ),
             Record::Transaction { records } => records.iter().any(|(_, record)| self.is_live_put(&record)),

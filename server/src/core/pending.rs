@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Instant;
 
 use idem_engine::Node;
-use idem_engine::keyspace::KeyExcerpt;
+use idem_engine::keyspace::{Expired, KeyExcerpt};
 use idem_protocol::escape::escape;
 
 use super::state::State;
@@ -23,15 +23,19 @@ impl fmt::Display for Quoted<'_> {
 impl State {
     pub(super) fn log_expired_pending(&mut self, node: &mut Node, now: Instant) {
         let expired = node.take_expired_pending();
-        let log = &mut self.client_log;
+        self.log_expired(ClientLine::ExpiredPending, &expired.without_keep, now, |key| {
+            tracing::warn!(db = key.db, key = %Quoted(key), "a pending operation has expired and can run again");
+        });
+        self.log_expired(ClientLine::ExpiredSliding, &expired.sliding, now, |key| {
+            tracing::info!(db = key.db, key = %Quoted(key), "a failed request has expired after its last retry");
+        });
+    }
+
+    fn log_expired(&mut self, line: ClientLine, expired: &Expired, now: Instant, write: fn(&KeyExcerpt)) {
         for key in &expired.keys {
-            log.write(ClientLine::ExpiredPending, now, || {
-                tracing::warn!(db = key.db, key = %Quoted(key), "a pending operation has expired and can run again");
-            });
+            self.client_log.write(line, now, || write(key));
         }
-        log.suppress(
-            ClientLine::ExpiredPending,
-            expired.count - expired.keys.len() as u64,
-        );
+        self.client_log
+            .suppress(line, expired.count - expired.keys.len() as u64);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::wal::{DeleteReason, PackedHash, Pair, Record, SubRecords};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::batch::{NotReserved, Spare};
@@ -168,6 +168,7 @@ pub fn idem<'a>(
             fingerprint,
             owner,
             result,
+            label: Label::NONE,
         },
         is_merged: false,
     }

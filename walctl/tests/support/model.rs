@@ -8,7 +8,7 @@ use idem_engine::digest::digest;
 use idem_engine::keyspace::ValueRef;
 use idem_engine::snapshot::SnapshotCursor;
 use idem_harness::rng::Rng;
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::snapshot::{SnapshotItem, SnapshotTrailer};
 use idem_protocol::wal::{DeleteReason, PackedHash, RawRecord, Record, SubRecords, snapshot_name};
 use idem_protocol::{Deadline, Epoch, Lsn, UnixMs};
@@ -318,6 +318,7 @@ fn random_record(rng: &mut Rng, ms: u64, long: &[u8], take: &mut dyn FnMut(&Reco
         fingerprint: b"fp",
         owner: b"worker",
         result: b"",
+        label: Label::NONE,
     };
     let idem = IdemRecord {
         result: if idem.state == IdemState::Completed {

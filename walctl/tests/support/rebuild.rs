@@ -2,7 +2,7 @@
 
 use idem_engine::Keyspace;
 use idem_protocol::escape::unescape;
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::wal::{DeleteReason, Record};
 use idem_protocol::{Deadline, UnixMs};
 use serde_json::Value as Json;
@@ -51,6 +51,7 @@ pub fn apply_line(keyspace: &mut Keyspace, line: &Json) {
                 fingerprint: &fingerprint,
                 owner: &owner,
                 result: &result,
+                label: Label::NONE,
             },
             is_merged: false,
         },

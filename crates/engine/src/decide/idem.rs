@@ -4,7 +4,7 @@
 //! # Why a torn completion keeps a deadline
 //!
 //! COMPLETE gives a key a result and a deadline. Without KEEP, the deadline is that of the pending record. With KEEP, the
-//! pending record has [`Deadline::KEPT`], which never passes, and COMPLETE replaces it with its own time plus the TTL. If
+//! pending record has [`Deadline::KEPT`], which never passes, or a sliding deadline. COMPLETE replaces it with its own time plus the TTL. If
 //! the result and the deadline were two log records, a crash between them would leave a result that never expires, or
 //! one without a deadline, which IDEM rejects. The sabotages `EternalResult` and `DeadlineInSecondRecord` are those bugs.
 //!
@@ -37,7 +37,7 @@
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::idem::transition::{self, Abort, Complete, Extend, Extension};
-use idem_protocol::idem::{HEADER_BYTES, IdemRecord, IdemState, RESULT_BYTES_MAX, keep};
+use idem_protocol::idem::{HEADER_BYTES, IdemRecord, IdemState, Label, RESULT_BYTES_MAX, keep};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
@@ -73,6 +73,7 @@ fn complete<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> 
         fingerprint,
         owner,
         result,
+        label: Label::NONE,
     };
     if record.encoded_len() > view.bulk_bytes_max() {
         let room = view
@@ -118,6 +119,7 @@ fn abort<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
                     fingerprint,
                     owner,
                     result: &[],
+                    label: Label::NONE,
                 };
                 let record = Record::IdempotencyPut {
                     key,
@@ -151,15 +153,11 @@ fn extend<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     Ok(
         match transition::extend(live, fingerprint, owner, extension, view.now().get()) {
             Extend::Store { state, deadline_ms } => {
+                let (pending, _) = found.expect("only a live record is extended");
                 let record = Record::IdempotencyPut {
                     key,
                     deadline: Deadline::at(deadline_ms),
-                    record: IdemRecord {
-                        state,
-                        fingerprint,
-                        owner,
-                        result: &[],
-                    },
+                    record: call.scratch.copy_idem(IdemRecord { state, ..pending }),
                     is_merged: false,
                 };
                 Decision::record(call.db, record, Reply::Int(1)).counted(IdemMetric::Extended)
@@ -215,10 +213,15 @@ pub(super) fn inspection<'k>(
         .state
         .origin()
         .map(|origin| ("created_ms", int(origin.created_ms)));
+    let label = [("name", record.label.name), ("note", record.label.note)]
+        .into_iter()
+        .filter(|(_, text)| !text.is_empty())
+        .map(|(field, text)| (field, Reply::Bulk(text)));
     pairs
         .into_iter()
         .chain(hold)
         .chain(created)
+        .chain(label)
         .map(|(name, value)| (Reply::text(name), value))
 }
 

@@ -1,46 +1,25 @@
-//! `IDEM key BEGIN fingerprint owner ttl_ms [HOLD hold_ms [KEEP [AGE age_ms] [REPEAT repeat_ms]]] [RETRYABLE] [FENCE]`.
+//! The decision of BEGIN. `begin_args.rs` has its syntax.
 
-use idem_protocol::command::errors::{self, Text};
-use idem_protocol::idem::keep::{self, KeptBegin};
+use idem_protocol::command::errors::Text;
+use idem_protocol::idem::keep;
 use idem_protocol::idem::transition::{self, Begin, BeginFlags, Pending};
 use idem_protocol::idem::{IdemRecord, IdemState, Kept, NEW_KEY_BYTES_MAX, fencing_token};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
 
+use super::begin_args::Arguments;
 use super::call::{Call, Decided};
-use super::idem_args::{duration_ms, tokens};
 use crate::counters::IdemMetric;
 use crate::decision::Decision;
 use crate::prefixes::KeyPrefix;
+use crate::sliding::SlidingGroup;
 use crate::view::View;
 
-/// The index of the first option, and the number of arguments with all options.
-const FIRST_OPTION: usize = 6;
-const ARGUMENTS_MAX: usize = 15;
-
-#[derive(Clone, Copy, Default)]
-struct Options {
-    hold_ms: Option<u64>,
-    age_ms: Option<u64>,
-    repeat_ms: Option<u64>,
-    has_keep: bool,
-    has_fence: bool,
-    is_retryable: bool,
-}
-
-#[derive(Clone, Copy)]
-struct Arguments<'c> {
-    key: &'c [u8],
-    fingerprint: &'c [u8],
-    owner: &'c [u8],
-    ttl_ms: u64,
-    options: Options,
-}
-
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    let args = Arguments::parse(call, view)?;
-    let live = view.idem(call.db, args.key)?.map(|(record, _)| record);
+    let args = &Arguments::parse(call, view)?;
+    let found = view.idem(call.db, args.key)?;
+    let live = found.map(|(record, _)| record);
     // A transaction with DEL and BEGIN replaces a record, which a refusal would leave deleted.
     let is_new = live.is_none() && !view.follows_deletion;
     Ok(match transition::begin(live, args.fingerprint) {
@@ -52,11 +31,11 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
         }
         Begin::Acquire => match args.kept() {
             Some(begin) => {
-                let (kept, deadline) = keep::begin(begin, live, horizon(view), view.now());
-                if is_new && let Some(refusal) = refuse_at_limit(args.key, kept.is_forgotten, view) {
+                let kept = keep::begin(begin, live, horizon(view), view.now());
+                if is_new && let Some(refusal) = refuse_kept(call, args, kept, view) {
                     return Ok(refusal);
                 }
-                put_kept(call, args, (kept, deadline), view)?
+                put_kept(call, args, kept, view)?
             }
             None => {
                 if is_new && let Some(refusal) = refuse_at_limit(args.key, false, view) {
@@ -70,7 +49,23 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
             }
         },
         Begin::Conflict => Decision::reply(word("conflict")).counted(IdemMetric::Conflict),
-        Begin::Pending => answer_pending(call, args, live.expect("only a live record is pending"), view)?,
+        Begin::Pending => {
+            let (record, deadline) = found.expect("only a live record is pending");
+            let mut decision = answer_pending(call, args, record, view)?;
+            if decision.effects.record.is_none()
+                && let Some(deadline) = keep::postpone(record.state, deadline, view.now())
+            {
+                let postponed = Record::IdempotencyPut {
+                    key: args.key,
+                    deadline,
+                    record: call.scratch.copy_idem(record),
+                    is_merged: false,
+                };
+                decision.effects.record = Some((call.db, postponed));
+                decision.effects.postpones = true;
+            }
+            decision
+        }
         Begin::Completed { result } => {
             Decision::reply(Reply::bulks(&[b"completed", result])).counted(IdemMetric::Replayed)
         }
@@ -79,6 +74,30 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 
 fn horizon(view: &mut View<'_>) -> Option<UnixMs> {
     view.horizon().map(|horizon| horizon.time)
+}
+
+/// The error for a new kept record that meets the limit of its prefix, or that of the sliding records.
+#[inline]
+fn refuse_kept<'c, 'k>(
+    call: Call<'c>,
+    args: &Arguments<'c>,
+    kept: Kept,
+    view: &mut View<'k>,
+) -> Option<Decision<'c, 'k>> {
+    let group = SlidingGroup {
+        name: args.options.label().name,
+        is_forgotten: kept.is_forgotten,
+    };
+    if kept.is_sliding
+        && let Some(limit_bytes) = view.sliding_limit_of(call.db, group)
+    {
+        let error = format!(
+            "OOM failed requests have reached their limit of {limit_bytes} bytes, and this name has too many of them; \
+             resolve them, or raise maxmemory"
+        );
+        return Some(Decision::error(error).counted(IdemMetric::SlidingLimited));
+    }
+    refuse_at_limit(args.key, kept.is_forgotten, view)
 }
 
 /// The error for a new operation whose prefix is at its limit.
@@ -109,12 +128,12 @@ fn limit_error(prefix: &KeyPrefix, kind: &str) -> String {
 /// Writes a kept or a forgotten record.
 fn put_kept<'c: 'k, 'k>(
     call: Call<'c>,
-    args: Arguments<'c>,
-    (kept, deadline): (Kept, Deadline),
+    args: &Arguments<'c>,
+    kept: Kept,
     view: &mut View<'k>,
 ) -> Decided<'c, 'k> {
     let now = view.now();
-    let state = IdemState::Kept(kept);
+    let (state, deadline) = (IdemState::Kept(kept), keep::deadline(kept, now));
     let mut decision = if kept.is_forgotten {
         let owner = call.scratch.copy(&keep::forgotten_owner(args.owner));
         let (reply, metric) = if now.get() < kept.hold_until_ms {
@@ -134,7 +153,7 @@ fn put_kept<'c: 'k, 'k>(
 /// The reply to a BEGIN that finds the pending `record` with its fingerprint.
 fn answer_pending<'c: 'k, 'k>(
     call: Call<'c>,
-    args: Arguments<'c>,
+    args: &Arguments<'c>,
     record: IdemRecord<'k>,
     view: &mut View<'k>,
 ) -> Decided<'c, 'k> {
@@ -142,9 +161,9 @@ fn answer_pending<'c: 'k, 'k>(
         && let Some(begin) = args.kept()
         && let Some(kept) = keep::judge_again(begin, record.state, horizon(view), view.now())
     {
-        return match refuse_at_limit(args.key, false, view) {
+        return match refuse_kept(call, args, kept, view) {
             Some(refusal) => Ok(refusal),
-            None => put_kept(call, args, (kept, Deadline::KEPT), view),
+            None => put_kept(call, args, kept, view),
         };
     }
     let flags = BeginFlags {
@@ -171,7 +190,7 @@ fn answer_pending<'c: 'k, 'k>(
                     if keep::may_hide_takeover(record.state, hold_ms, horizon(view), view.now()) {
                         return Ok(Decision::reply(word("pending")).counted(IdemMetric::Pending));
                     }
-                    return put_kept(call, args, (kept, Deadline::KEPT), view);
+                    return put_kept(call, args, kept, view);
                 }
                 view.depend_on_hold_end(since_ms);
                 Decision::reply(abandoned(call, record.owner, since_ms)).counted(IdemMetric::Abandoned)
@@ -184,7 +203,7 @@ fn answer_pending<'c: 'k, 'k>(
 #[inline(always)]
 fn acquired<'c: 'k, 'k>(
     call: Call<'c>,
-    args: Arguments<'c>,
+    args: &Arguments<'c>,
     time: UnixMs,
     view: &View<'k>,
 ) -> Result<Reply<'k>, Text> {
@@ -203,97 +222,4 @@ fn abandoned<'c: 'k, 'k>(call: Call<'c>, owner: &'k [u8], since_ms: u64) -> Repl
 
 fn word<'k>(word: &'static str) -> Reply<'k> {
     Reply::bulks(&[word.as_bytes()])
-}
-
-impl<'c> Arguments<'c> {
-    #[inline(always)]
-    fn parse(call: Call<'c>, view: &View<'_>) -> Result<Self, Text> {
-        let (key, fingerprint, owner) = tokens(call)?;
-        let ttl_ms = duration_ms(call, 5, "ttl_ms", view)?;
-        let options = Options::parse(call, ttl_ms)?;
-        if options.age_ms.is_some() && keep::is_own_forgotten_owner(owner) {
-            return Err("ERR with AGE, an owner that ends with -forgotten must have 1 to 127 bytes".into());
-        }
-        Ok(Arguments {
-            key,
-            fingerprint,
-            owner,
-            ttl_ms,
-            options,
-        })
-    }
-
-    #[inline(always)]
-    fn kept(self) -> Option<KeptBegin<'c>> {
-        let hold_ms = self.options.hold_ms.filter(|_| self.options.has_keep)?;
-        Some(KeptBegin {
-            fingerprint: self.fingerprint,
-            ttl_ms: self.ttl_ms,
-            hold_ms,
-            age_ms: self.options.age_ms,
-        })
-    }
-
-    /// The record that replaces an abandoned one, if REPEAT allows that.
-    fn repeat(self, abandoned: IdemState, now: UnixMs) -> Option<Kept> {
-        keep::repeat(self.kept()?, self.options.repeat_ms?, abandoned, now)
-    }
-
-    #[inline(always)]
-    fn put(self, state: IdemState, owner: &'c [u8], deadline: Deadline) -> Record<'c> {
-        Record::IdempotencyPut {
-            key: self.key,
-            deadline,
-            record: IdemRecord {
-                state,
-                fingerprint: self.fingerprint,
-                owner,
-                result: &[],
-            },
-            is_merged: false,
-        }
-    }
-}
-
-impl Options {
-    /// Parses the options in any order.
-    #[inline(always)]
-    fn parse(call: Call<'_>, ttl_ms: u64) -> Result<Options, Text> {
-        let mut options = Options::default();
-        let count = call.args.len();
-        if count > ARGUMENTS_MAX {
-            return Err(errors::wrong_arguments(call.name()));
-        }
-        let mut indexes = FIRST_OPTION..count;
-        while let Some(at) = indexes.next() {
-            let is = |name: &[u8]| call.arg(at).eq_ignore_ascii_case(name);
-            let mut value_at = || indexes.next().ok_or_else(|| errors::wrong_arguments(call.name()));
-            if options.hold_ms.is_none() && is(b"hold") {
-                options.hold_ms = Some(call.positive(value_at()?, "hold_ms", ttl_ms)?);
-            } else if !options.has_keep && is(b"keep") {
-                options.has_keep = true;
-            } else if options.age_ms.is_none() && is(b"age") {
-                options.age_ms = Some(call.age_ms(value_at()?)?);
-            } else if options.repeat_ms.is_none() && is(b"repeat") {
-                options.repeat_ms = Some(call.positive(value_at()?, "repeat_ms", keep::AGE_MS_MAX)?);
-            } else if !options.is_retryable && is(b"retryable") {
-                options.is_retryable = true;
-            } else if !options.has_fence && is(b"fence") {
-                options.has_fence = true;
-            } else {
-                return Err(
-                    "ERR syntax error: only HOLD hold_ms, KEEP, AGE age_ms, REPEAT repeat_ms, RETRYABLE and FENCE may follow ttl_ms, each once"
-                        .into(),
-                );
-            }
-        }
-        if options.has_keep && options.hold_ms.is_none() {
-            return Err("ERR syntax error: KEEP needs HOLD".into());
-        } else if options.age_ms.is_some() && !options.has_keep {
-            return Err("ERR syntax error: AGE needs KEEP".into());
-        } else if options.repeat_ms.is_some() && !options.has_keep {
-            return Err("ERR syntax error: REPEAT needs KEEP".into());
-        }
-        Ok(options)
-    }
 }

@@ -1,8 +1,11 @@
-//! `IDEMSCAN cursor [MATCH pattern] [COUNT count] [ABANDONED]`.
+//! `IDEMSCAN cursor [MATCH pattern] [NAME name] [COUNT count] [ABANDONED]`.
 //!
 //! The cursor has the guarantees of SCAN's. A step reads whole partitions until it has examined `count` entries, and stops
 //! earlier once it has found `count` records, or has reached [`KEY_BYTES_MAX`] or [`COMPARISONS_ENOUGH`]. Pending records
 //! never leave the table, so no step reads a result file.
+//!
+//! Each run of a server orders its keys differently. A cursor therefore names its run, and one from another run begins the
+//! scan again. A client can thus ignore restarts and failovers, and still misses no record.
 
 use idem_protocol::command::args::parse_u64;
 use idem_protocol::command::errors;
@@ -20,6 +23,9 @@ const KEY_BYTES_MAX: usize = 1 << 20;
 /// A step ends once MATCH has compared this many bytes. Only a key above BEGIN's limit can then make the step fail.
 const COMPARISONS_ENOUGH: usize = 1 << 20;
 
+/// A cursor has the position in its lower 32 bits, and the run above them. It stays below 2^53, which JavaScript needs.
+const RUN_MASK: u64 = (1 << 53) - (1 << 32);
+
 pub(super) fn decide<'c: 'k, 'k>(
     call: Call<'c>,
     view: &mut View<'k>,
@@ -27,7 +33,8 @@ pub(super) fn decide<'c: 'k, 'k>(
 ) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
     let mut filter = filter(call)?;
-    let mut next = position_of(cursor);
+    let run = view.order_id() & RUN_MASK;
+    let mut next = position_of(cursor ^ run).or(Some(0));
     let mut examined = 0;
     let mut found = Vec::new();
     let mut key_bytes = 0;
@@ -46,7 +53,7 @@ pub(super) fn decide<'c: 'k, 'k>(
                 || filter.comparisons() >= COMPARISONS_ENOUGH;
             // A cursor cannot point between two records with one position.
             if has_enough && last_position != Some(pending.position) {
-                return Ok(step(cursor_of(pending.position), Reply::Array(found)));
+                return Ok(step(run | cursor_of(pending.position), Reply::Array(found)));
             }
             last_position = Some(pending.position);
             if !(filter.try_match(pending.key)? && is_wanted(pending, &filter, view)) {
@@ -58,11 +65,13 @@ pub(super) fn decide<'c: 'k, 'k>(
             key_bytes += pending.key.len();
         }
     }
-    Ok(step(next.map_or(0, cursor_of), Reply::Array(found)))
+    let cursor = next.map_or(0, |position| run | cursor_of(position));
+    Ok(step(cursor, Reply::Array(found)))
 }
 
 fn is_wanted(pending: PendingRef<'_>, filter: &Filter<'_>, view: &mut View<'_>) -> bool {
-    if view.is_expired(pending.deadline) {
+    if filter.name.is_some_and(|name| name != pending.record.label.name) || view.is_expired(pending.deadline)
+    {
         return false;
     }
     if !filter.only_abandoned {

@@ -6,6 +6,7 @@
 //!
 //! Commands validate their arguments before they read keys, so that argument errors do not wait for the log.
 
+mod begin_args;
 pub(crate) mod call;
 mod connection;
 mod counter;

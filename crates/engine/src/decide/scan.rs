@@ -32,6 +32,8 @@ pub(super) struct Filter<'c> {
     type_name: Option<&'c [u8]>,
     pub(super) count: usize,
     pub(super) only_abandoned: bool,
+    /// The name of the wanted operations. It is empty for those without a name.
+    pub(super) name: Option<&'c [u8]>,
 }
 
 impl Filter<'_> {
@@ -92,6 +94,7 @@ pub(super) fn filter<'c>(call: Call<'c>) -> Result<Filter<'c>, Text> {
         type_name: None,
         count: COUNT_DEFAULT,
         only_abandoned: false,
+        name: None,
     };
     // A request can repeat MATCH many times. Only the last pattern is compiled.
     let mut pattern = None;
@@ -109,6 +112,8 @@ pub(super) fn filter<'c>(call: Call<'c>) -> Result<Filter<'c>, Text> {
             pattern = Some(limits::pattern(value)?);
         } else if command == CommandId::Scan && is(word, "TYPE") {
             filter.type_name = Some(value);
+        } else if command == CommandId::Idemscan && is(word, "NAME") {
+            filter.name = Some(value);
         } else if is(word, "COUNT") {
             let count = parse_i64(value).ok_or_else(errors::not_an_integer)?;
             if count < 1 {

@@ -22,6 +22,7 @@ use self::header::{
 use self::residents::{Residents, SUFFIX_BYTES};
 use super::arena::{Arena, Defrag, Handle};
 use super::wheel::Location;
+use crate::sliding::SlidingGroup;
 
 /// A value to store under a key.
 pub(super) enum Content<'a> {
@@ -277,9 +278,26 @@ impl<'a> EntryRef<'a> {
         self.is_pending() && self.idem_state().is_some_and(|state| state.kept().is_none())
     }
 
+    /// The group of a record that was begun with SLIDING.
+    #[inline]
+    pub(super) fn sliding_group(&self) -> Option<SlidingGroup<'a>> {
+        if !self.is_pending() || !IdemRecord::is_packed_sliding(&self.cell[self.value_at()..]) {
+            return None;
+        }
+        let record = self.idem()?;
+        Some(SlidingGroup {
+            name: record.label.name,
+            is_forgotten: record.state.is_forgotten(),
+        })
+    }
+
     fn idem_state(&self) -> Option<IdemState> {
+        self.idem().map(|record| record.state)
+    }
+
+    fn idem(&self) -> Option<IdemRecord<'a>> {
         match self.value() {
-            ValueRef::String(value) => IdemRecord::decode_stored(value).ok().map(|record| record.state),
+            ValueRef::String(value) => IdemRecord::decode_stored(value).ok(),
             ValueRef::Hash(_) => None,
         }
     }

@@ -4,7 +4,7 @@ use idem_protocol::UnixMs;
 
 use super::entry::EntryRef;
 
-/// [`ExpiredPending`] keeps this many keys.
+/// [`Expired`] keeps this many keys.
 const EXPIRED_KEYS_MAX: usize = 100;
 
 /// The bytes of a key that a [`KeyExcerpt`] keeps.
@@ -31,9 +31,18 @@ impl KeyExcerpt {
     }
 }
 
-/// Pending records without KEEP that have reached their deadline. Their operations can run again.
+/// Pending records that have reached their deadline. Their operations can run again.
 #[derive(Debug, Default)]
 pub struct ExpiredPending {
+    /// The records without KEEP, whose callers may still retry.
+    pub without_keep: Expired,
+    /// The sliding records, whose retries have ended long ago.
+    pub sliding: Expired,
+}
+
+/// The expired records of one kind.
+#[derive(Debug, Default)]
+pub struct Expired {
     /// The number of records.
     pub count: u64,
     /// The keys of the first 100 records.
@@ -49,15 +58,23 @@ pub(super) struct ExpiryWatch {
 }
 
 impl ExpiryWatch {
+    /// Notes the expiry of a pending record. That of a forgotten one lets nothing run again.
     #[cold]
     pub(super) fn note(&mut self, db: u8, entry: EntryRef<'_>) {
+        let found = if entry.is_pending_without_keep() {
+            &mut self.found.without_keep
+        } else if entry.sliding_group().is_some_and(|group| !group.is_forgotten) {
+            &mut self.found.sliding
+        } else {
+            return;
+        };
         if self
             .after
             .is_some_and(|after| !entry.deadline().has_expired(after))
         {
-            self.found.count += 1;
-            if self.found.keys.len() < EXPIRED_KEYS_MAX {
-                self.found.keys.push(KeyExcerpt::new(db, entry.key()));
+            found.count += 1;
+            if found.keys.len() < EXPIRED_KEYS_MAX {
+                found.keys.push(KeyExcerpt::new(db, entry.key()));
             }
         }
     }

@@ -41,6 +41,7 @@ mod prefix_counts;
 mod prefixes;
 mod ring;
 mod scan;
+mod sliding;
 mod slot;
 mod slot_counts;
 mod table;
@@ -58,7 +59,7 @@ use smallvec::SmallVec;
 
 pub(crate) use self::apply::is_completed;
 pub use self::entry::{EntryRef, ValueRef};
-pub use self::expired::{ExpiredPending, KeyExcerpt};
+pub use self::expired::{Expired, ExpiredPending, KeyExcerpt};
 pub(crate) use self::pending::{PendingPart, PendingRef};
 pub(crate) use self::scan::{cursor_of, position_of};
 

@@ -164,12 +164,16 @@ impl Node {
             .record
             .as_ref()
             .map_or(0, |(_, record)| record.encoded_len());
+        let joins_group = group::eligible(session, request.route.spec);
+        if decision.effects.postpones && !self.has_space_for(bytes, joins_group, attempt, log)? {
+            (decision.effects.record, bytes) = (None, 0);
+        }
         // A BEGIN that replaces a released record adds no key to the memory, but its result will need the disk.
         let reuses_entry = decision
             .effects
             .begins_kept
             .is_some_and(|kept| kept.replaces_released);
-        let needs_memory = request.needs_memory() && !reuses_entry;
+        let needs_memory = request.needs_memory() && !reuses_entry && !decision.effects.postpones;
         if bytes > RECORD_BYTES_MAX {
             let error =
                 format!("ERR the command needs {bytes} bytes of the log, the limit is {RECORD_BYTES_MAX}");
@@ -185,7 +189,7 @@ impl Node {
             log,
             bytes,
             dependency.needs_clock,
-            group::eligible(session, request.route.spec),
+            joins_group,
             if bytes == 0 && dependency.ends_hold {
                 Write::Completion
             } else {
@@ -226,6 +230,7 @@ impl Node {
             session,
             bulk_bytes_max: self.config.bulk_bytes_max,
             ttl_ms_max: self.ttl_ms_max,
+            sliding_bytes_max: self.memory_limit.sliding_bytes_max(),
         };
         View::new(state, now)
     }

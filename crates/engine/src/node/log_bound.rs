@@ -1,7 +1,7 @@
 //! An upper bound of a transaction's record size, computed before any of its commands runs.
 //!
-//! A record contains the command's arguments and a few computed bytes per key. Each key can need a tombstone. Only HSET and a deadline
-//! edit copy stored data into their records.
+//! A record contains the command's arguments and a few computed bytes per key. Each key can need a tombstone. Only HSET, a deadline
+//! edit, and a BEGIN or an EXTEND that rewrites a pending record copy stored data into their records.
 //!
 //! A bound that is too small ends the process, because the log asserts its reservation. `tests/node/log_bound.rs` checks
 //! every write command in the table.
@@ -9,7 +9,8 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::UnixMs;
-use idem_protocol::command::{self, CommandId, Flags};
+use idem_protocol::command::{self, CommandId, Flags, SubcommandId};
+use idem_protocol::idem::{Label, TOKEN_BYTES_MAX};
 use idem_protocol::wal::{HASH_BYTES_MAX, RECORD_HEADER_BYTES};
 
 use crate::decide::call::Call;
@@ -28,6 +29,8 @@ const LENGTH_BYTES: u64 = 4;
 const KEY_OVERHEAD_BYTES: u64 = 64;
 /// A Tombstone sub-record without its key.
 const TOMBSTONE_BYTES: u64 = 19;
+/// The owner and the label of a pending record.
+const PENDING_BYTES_MAX: u64 = (TOKEN_BYTES_MAX + Label::ENCODED_BYTES_MAX) as u64;
 
 #[derive(Debug, Default)]
 pub(super) struct LogBound {
@@ -60,6 +63,11 @@ pub(super) fn log_bound(transaction: &Transaction, clock: UnixMs, view: &mut Vie
         bound.bytes += bytes;
         if request.route.spec.id == CommandId::Hset {
             bound.bytes += HASH_BYTES_MAX as u64;
+        } else if matches!(
+            request.subcommand(),
+            Some(SubcommandId::IdemBegin | SubcommandId::IdemExtend)
+        ) {
+            bound.bytes += PENDING_BYTES_MAX;
         } else if edits_deadline(request.route.spec.id) {
             let stored = view
                 .clone()

@@ -83,6 +83,24 @@ impl Node {
         is_granted
     }
 
+    /// Whether the disk takes a record of `bytes` that its command can do without.
+    #[cold]
+    pub(super) fn has_space_for<L: Log>(
+        &self,
+        bytes: u64,
+        joins_group: bool,
+        attempt: Attempt,
+        log: &mut L,
+    ) -> Result<bool, Obstacle> {
+        if !attempt.can_write || self.files_verdict(Write::NewData) != Verdict::Run {
+            return Ok(false);
+        }
+        match reserve(log, bytes, false, joins_group, Write::NewData) {
+            Err(Obstacle::NoSpace) => Ok(false),
+            reserved => reserved.map(|()| true),
+        }
+    }
+
     /// Checks whether a write may proceed. Returns the error reply if it must be refused.
     #[inline]
     pub(super) fn check_write(

@@ -70,7 +70,8 @@ impl Node {
     /// The pending records that have expired since the last call. Adds them to the counters.
     pub fn take_expired_pending(&mut self) -> ExpiredPending {
         let expired = self.keyspace.take_expired_pending();
-        self.counters.idem_expired_pending += expired.count;
+        self.counters.idem_expired_pending += expired.without_keep.count;
+        self.counters.idem_expired_sliding += expired.sliding.count;
         expired
     }
 

@@ -25,6 +25,7 @@ use crate::keyspace::{Keyspace, PendingPart};
 use crate::prefixes::{KeyPrefix, PendingCounts};
 use crate::results::Lookup;
 use crate::session::Session;
+use crate::sliding::SlidingGroup;
 use crate::transaction::watch::{Watch, WatchedKey};
 
 /// The parts of a node that a [`View`] reads.
@@ -35,6 +36,7 @@ pub(crate) struct State<'k> {
     pub(crate) session: &'k Session,
     pub(crate) bulk_bytes_max: usize,
     pub(crate) ttl_ms_max: u64,
+    pub(crate) sliding_bytes_max: u64,
 }
 
 /// What the log must contain before a reply may be sent.
@@ -252,6 +254,19 @@ impl<'k> View<'k> {
         prefix.pending_max?;
         self.depend_on_everything();
         Some((prefix, keyspace.pending_of_prefix(index)))
+    }
+
+    /// The limit of the sliding records in bytes, if it refuses a further record of `group`.
+    pub(crate) fn sliding_limit_of(&mut self, db: u8, group: SlidingGroup<'_>) -> Option<u64> {
+        self.depend_on_everything();
+        let (keyspace, limit_bytes) = (self.state.keyspace, self.state.sliding_bytes_max);
+        let own_bytes = keyspace.sliding_bytes_of(db, group);
+        (keyspace.sliding_usage().refuses(own_bytes, limit_bytes)).then_some(limit_bytes)
+    }
+
+    /// A number that differs between two servers whose keys have a different order.
+    pub(crate) fn order_id(&self) -> u64 {
+        self.state.keyspace.key_hash(b"")
     }
 
     /// The number of entries in a database. As in Redis, it includes expired entries that are still in memory or in a live file.

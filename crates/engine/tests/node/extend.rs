@@ -46,7 +46,7 @@ fn only_a_later_time_is_written_and_the_record_expires_at_its_new_deadline() {
             &mut world,
             &format!("@{now}\n!tick\n!sync\n!tick\nDBSIZE => {records}"),
         );
-        assert_eq!(world.node.take_expired_pending().count, 1 - records);
+        assert_eq!(world.node.take_expired_pending().without_keep.count, 1 - records);
     }
 }
 

@@ -275,5 +275,5 @@ fn the_reports_count_each_kind_and_warn_of_no_expiry() {
     assert_eq!(keyspace.idem_records(), 1);
     assert_eq!(keyspace.idem_pending_records(), 1);
     assert_eq!(keyspace.idem_released_records(), 0);
-    assert_eq!(world.node.take_expired_pending().count, 0);
+    assert_eq!(world.node.take_expired_pending().without_keep.count, 0);
 }

@@ -37,6 +37,8 @@ const WRITES: &[&str] = &[
     "HSET $k f $v a 1 b 2 c 3",
     "IDEM $k ABORT $t $t",
     "IDEM $k BEGIN $t $t 30",
+    "IDEM $k BEGIN $t o 9",
+    "IDEM $k BEGIN f o 9 HOLD 1 KEEP SLIDING NAME $t NOTE $t",
     "IDEM $k BEGIN $t $t 30 HOLD 1",
     "IDEM $k COMPLETE $t $t $v",
     "IDEM $k EXTEND $t $t HOLD 50",
@@ -68,6 +70,7 @@ const SETUPS: &[&str] = &[
     "HSET $k f $v n -9000000000000000000",
     "IDEM $k BEGIN $t $t 20",
     "IDEM $k BEGIN $t $t 100 HOLD 1",
+    "IDEM $k BEGIN $t $t 100 HOLD 1 KEEP SLIDING NAME $t NOTE $t",
 ];
 
 /// Commands that change which state a later write meets.

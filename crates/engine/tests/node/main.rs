@@ -23,6 +23,7 @@ mod prefixes;
 mod recovery;
 mod results;
 mod sabotage;
+mod sliding;
 mod space;
 mod strings;
 mod support;

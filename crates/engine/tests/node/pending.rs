@@ -244,7 +244,10 @@ fn a_restart_reports_the_expiries_of_its_downtime_and_of_the_last_moments() {
     world.line("IDEM late BEGIN f o 9000");
     world.line("IDEM during BEGIN f o 15000");
     run_for(&mut world, 2000);
-    assert_eq!(world.node.take_expired_pending().keys[0].bytes, b"early");
+    assert_eq!(
+        world.node.take_expired_pending().without_keep.keys[0].bytes,
+        b"early"
+    );
     // No tick has seen this expiry, but the log's time has passed it.
     world.now += 7001;
     world.line("SET other write");
@@ -252,7 +255,7 @@ fn a_restart_reports_the_expiries_of_its_downtime_and_of_the_last_moments() {
         world.now += 20_000;
         check_in(&mut world, "!restart");
         run_for(&mut world, 1000);
-        let keys = world.node.take_expired_pending().keys;
+        let keys = world.node.take_expired_pending().without_keep.keys;
         assert_eq!(
             keys.iter().map(|key| &key.bytes[..]).collect::<Vec<_>>(),
             expected
@@ -267,7 +270,7 @@ fn the_report_of_a_mass_expiry_is_bounded() {
         world.line(&format!("IDEM {number}{} BEGIN f o 1", "k".repeat(1000)));
     }
     run_for(&mut world, 1000);
-    let expired = world.node.take_expired_pending();
+    let expired = world.node.take_expired_pending().without_keep;
     assert_eq!((expired.count, expired.keys.len()), (300, 100));
     assert!(
         expired
@@ -356,7 +359,7 @@ proptest! {
         }
         run_for(&mut world, 11_000);
         expired.extend(model.into_keys());
-        let reported = world.node.take_expired_pending().keys.into_iter();
+        let reported = world.node.take_expired_pending().without_keep.keys.into_iter();
         let mut reported: Vec<_> = reported.map(|key| (key.db, String::from_utf8(key.bytes).unwrap())).collect();
         expired.sort();
         reported.sort();

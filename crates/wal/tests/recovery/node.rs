@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{FrameHeader, PackedHash, RawRecord, Record, SegmentHeader};
@@ -374,6 +374,7 @@ pub(crate) fn begin(key: &[u8]) -> Record<'_> {
             fingerprint: b"f",
             owner: b"o",
             result: b"",
+            label: Label::NONE,
         },
         is_merged: false,
     }
@@ -389,6 +390,7 @@ pub(crate) fn complete<'a>(key: &'a [u8], result: &'a [u8]) -> Record<'a> {
             fingerprint: b"f",
             owner: b"o",
             result,
+            label: Label::NONE,
         },
         is_merged: false,
     }

@@ -77,7 +77,7 @@ pub(super) const IDEM: CommandSpec = CommandSpec {
     categories: Categories::WRITE,
     summary: "Runs an operation at most once: begins, extends, completes, aborts or inspects its record.",
     family: "idempotency",
-    syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [AGE age-ms] [REPEAT repeat-ms] [RETRYABLE] [FENCE] | COMPLETE fingerprint owner result | ABORT fingerprint owner | EXTEND fingerprint owner <HOLD hold-ms | TTL ttl-ms> | INSPECT>",
+    syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [SLIDING] [AGE age-ms] [REPEAT repeat-ms] [RETRYABLE] [FENCE] [NAME name] [NOTE note] | COMPLETE fingerprint owner result | ABORT fingerprint owner | EXTEND fingerprint owner <HOLD hold-ms | TTL ttl-ms> | INSPECT>",
     joins_group: true,
     subcommand_at: 2,
     subcommands: &[ABORT, BEGIN, COMPLETE, EXTEND, HELP, INSPECT],
@@ -90,8 +90,8 @@ const BEGIN: SubcommandSpec = SubcommandSpec {
     arity: -6,
     flags: Flags::WRITE.with(Flags::DENYOOM),
     categories: Categories::WRITE,
-    summary: "Replies acquired, pending, abandoned, completed or conflict. KEEP needs HOLD, and AGE and REPEAT need KEEP.",
-    syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [AGE age-ms] [REPEAT repeat-ms] [RETRYABLE] [FENCE]",
+    summary: "Replies acquired, pending, abandoned, completed or conflict. KEEP needs HOLD, and SLIDING, AGE and REPEAT need KEEP.",
+    syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [KEEP] [SLIDING] [AGE age-ms] [REPEAT repeat-ms] [RETRYABLE] [FENCE] [NAME name] [NOTE note]",
     ..SUBCOMMAND
 };
 
@@ -176,7 +176,7 @@ pub(super) const IDEMSCAN: CommandSpec = CommandSpec {
     categories: Categories::READ.with(Categories::SLOW),
     summary: "Iterates over the pending operations of the database whose keys the user may read.",
     family: "idempotency",
-    syntax: "cursor [MATCH pattern] [COUNT count] [ABANDONED]",
+    syntax: "cursor [MATCH pattern] [NAME name] [COUNT count] [ABANDONED]",
     tips: super::generic::SCAN.tips,
     ..BASE
 };

@@ -1,7 +1,7 @@
 //! Owned counterparts of the borrowed types, for generating and comparing values.
 
 use idem_protocol::horizon::{Horizon, Loss};
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::results::{FileId, Place};
 use idem_protocol::shard::Ownership;
 use idem_protocol::wal::{DeleteReason, EpochReason, PackedHash, Record, SubRecords};
@@ -14,6 +14,8 @@ pub(crate) struct OwnedIdem {
     pub(crate) fingerprint: Vec<u8>,
     pub(crate) owner: Vec<u8>,
     pub(crate) result: Vec<u8>,
+    /// The name and the note.
+    pub(crate) label: (Vec<u8>, Vec<u8>),
 }
 
 impl OwnedIdem {
@@ -23,6 +25,7 @@ impl OwnedIdem {
             fingerprint: record.fingerprint.to_vec(),
             owner: record.owner.to_vec(),
             result: record.result.to_vec(),
+            label: (record.label.name.to_vec(), record.label.note.to_vec()),
         }
     }
 
@@ -32,12 +35,14 @@ impl OwnedIdem {
             fingerprint,
             owner,
             result,
+            label: (name, note),
         } = self;
         IdemRecord {
             state: *state,
             fingerprint,
             owner,
             result,
+            label: Label { name, note },
         }
     }
 

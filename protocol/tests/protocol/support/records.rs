@@ -46,6 +46,7 @@ fn transaction() -> Owned {
         fingerprint: b"f".to_vec(),
         owner: b"o".to_vec(),
         result: Vec::new(),
+        label: Default::default(),
     };
     Owned::Transaction(vec![
         (0, string_put(b"a", 0, b"1")),
@@ -83,6 +84,7 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
             origin,
             replaces_released: !is_forgotten,
             is_forgotten,
+            is_sliding: false,
         };
         idem(IdemState::Kept(kept), b"")
     };

@@ -73,13 +73,14 @@ fn origin() -> impl Strategy<Value = Origin> {
 }
 
 fn kept() -> impl Strategy<Value = Kept> {
-    (number(), time(), origin(), any::<[bool; 2]>()).prop_map(
-        |(hold_until_ms, ttl, origin, [replaces_released, is_forgotten])| Kept {
+    (number(), time(), origin(), any::<[bool; 3]>()).prop_map(
+        |(hold_until_ms, ttl, origin, [replaces_released, is_forgotten, is_sliding])| Kept {
             hold_until_ms,
             ttl_ms: ttl.get().max(1),
             origin,
             replaces_released,
             is_forgotten,
+            is_sliding,
         },
     )
 }
@@ -94,19 +95,27 @@ pub(crate) fn idem() -> impl Strategy<Value = OwnedIdem> {
         Just(IdemState::Completed),
         Just(IdemState::Aborted)
     ];
-    (state, token(), token(), bytes()).prop_map(|(state, fingerprint, owner, result)| {
-        let result = if state == IdemState::Completed {
-            result
-        } else {
-            Vec::new()
-        };
-        OwnedIdem {
-            state,
-            fingerprint,
-            owner,
-            result,
-        }
-    })
+    let text = || prop_oneof![Just(Vec::new()), token()];
+    (state, token(), token(), bytes(), (text(), text())).prop_map(
+        |(state, fingerprint, owner, result, label)| {
+            let result = if state == IdemState::Completed {
+                result
+            } else {
+                Vec::new()
+            };
+            OwnedIdem {
+                state,
+                fingerprint,
+                owner,
+                result,
+                label: if state.is_pending() {
+                    label
+                } else {
+                    Default::default()
+                },
+            }
+        },
+    )
 }
 
 /// A record that a transaction may contain.

@@ -6,7 +6,7 @@ use super::snapshot::SnapshotFile;
 use idem_protocol::clock::{BootId, BootMark};
 use idem_protocol::control::{Control, ControlCopy, PendingChange, Rewind, Role};
 use idem_protocol::horizon::HorizonCause;
-use idem_protocol::idem::IdemState;
+use idem_protocol::idem::{IdemState, Kept, Origin};
 use idem_protocol::limit::{LimitRecord, Usage};
 use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::results::FileId;
@@ -81,16 +81,35 @@ pub(crate) fn idem(state: IdemState, result: &[u8]) -> OwnedIdem {
         fingerprint,
         owner,
         result: result.to_vec(),
+        label: Default::default(),
     }
 }
 
 pub(crate) fn idem_records() -> Vec<(&'static str, OwnedIdem)> {
+    let sliding = IdemState::Kept(Kept {
+        hold_until_ms: DEADLINE - 1000,
+        ttl_ms: 86_400_000,
+        origin: Origin {
+            begun_ms: TIME,
+            created_ms: TIME - 5000,
+        },
+        replaces_released: false,
+        is_forgotten: false,
+        is_sliding: true,
+    });
     vec![
         ("pending", idem(IdemState::Pending, b"")),
         ("completed", idem(IdemState::Completed, b"paid\r\n\x00\xff")),
         ("completed-empty", idem(IdemState::Completed, b"")),
         ("aborted", idem(IdemState::Aborted, b"")),
         ("held", idem(HELD, b"")),
+        (
+            "sliding",
+            OwnedIdem {
+                label: (b"charge".to_vec(), b"order 17".to_vec()),
+                ..idem(sliding, b"")
+            },
+        ),
     ]
 }
 

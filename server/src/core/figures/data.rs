@@ -8,6 +8,7 @@ use idem_engine::counters::IdemMetric;
 use idem_protocol::UnixMs;
 use idem_wal::storage::Dir;
 
+use super::sliding;
 use crate::core::State;
 use crate::os::{disk, procfs};
 use crate::stats::{Metric, Page, approximate};
@@ -199,6 +200,7 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
             "idem_expired_pending_records_total",
             "Pending operations that have expired and can run again.",
         );
+    sliding::write(page, node);
     let horizon = keyspace.horizon();
     page.field("idem_horizon_ms", horizon.map_or(0, |horizon| horizon.time.get()));
     page.field(

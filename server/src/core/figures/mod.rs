@@ -11,6 +11,7 @@ mod prefixes;
 mod process;
 mod replication;
 mod shards;
+mod sliding;
 
 use idem_engine::Node;
 

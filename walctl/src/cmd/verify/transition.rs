@@ -212,13 +212,9 @@ fn check_kept_begin(
     let hold_ms = kept.hold_until_ms.saturating_sub(time.get());
     // The hold of a forgotten record may have ended already.
     let hold_ms = Some(hold_ms).filter(|hold_ms| *hold_ms > 0 || !kept.is_forgotten);
-    let expected_deadline = match kept.is_forgotten {
-        true => Deadline::at(time.get() + kept.ttl_ms),
-        false => Deadline::KEPT,
-    };
     let earlier = replaced.and_then(|replaced| replaced.state.origin());
     let created_ms_max = earlier.map_or(time.get(), |earlier| earlier.created_ms);
-    if deadline != expected_deadline {
+    if deadline != keep::deadline(kept, time) {
         invalid("deadline_out_of_bounds", "BEGIN with KEEP has a wrong deadline")
     } else if kept.origin.begun_ms != time.get()
         || kept.origin.created_ms > created_ms_max

@@ -145,7 +145,7 @@ impl Database {
 
     fn free(&mut self, handle: Handle, context: &mut ExpiryContext<'_>) {
         let entry = self.entries.get(handle);
-        if entry.is_pending_without_keep() {
+        if entry.is_pending() {
             context.watch.note(context.db, entry);
         }
         let hash = context.hasher.hash(entry.key());

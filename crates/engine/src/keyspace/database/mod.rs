@@ -8,6 +8,7 @@ use super::arena::Handle;
 use super::entry::{Content, Entries, EntryRef};
 use super::lazy_free::FlushedDatabase;
 use super::prefix_counts::{Counts, CountsByPrefix};
+use super::sliding::SlidingCounts;
 use super::slot::{Slot, upper};
 use super::slot_counts::SlotCounts;
 use super::table::{Ordered, Table};
@@ -24,12 +25,13 @@ pub(super) struct Database {
     slot_counts: Option<SlotCounts>,
 }
 
-/// The entries that are IDEM records, and the pending and released ones among them.
+/// The entries that are IDEM records, and the pending, released and sliding ones among them.
 #[derive(Debug, Default)]
 struct IdemCounts {
     all: u64,
     pending: u64,
     released: u64,
+    sliding: SlidingCounts,
 }
 
 impl IdemCounts {
@@ -38,6 +40,7 @@ impl IdemCounts {
         self.all += u64::from(entry.is_idem());
         self.pending += u64::from(entry.is_pending());
         self.released += u64::from(entry.is_released());
+        self.sliding.add(entry);
     }
 
     #[inline]
@@ -45,6 +48,7 @@ impl IdemCounts {
         self.all -= u64::from(entry.is_idem());
         self.pending -= u64::from(entry.is_pending());
         self.released -= u64::from(entry.is_released());
+        self.sliding.remove(entry);
     }
 }
 
@@ -81,6 +85,10 @@ impl Database {
         self.idem_counts.released
     }
 
+    pub(super) fn sliding_counts(&self) -> &SlidingCounts {
+        &self.idem_counts.sliding
+    }
+
     pub(super) fn wheel(&self) -> &Wheel {
         &self.wheel
     }
@@ -91,12 +99,16 @@ impl Database {
 
     /// Bytes used by the entries, the table and the wheel.
     pub(super) fn used_bytes(&self) -> u64 {
-        count(self.entries.used_bytes() + self.table.memory_bytes() + self.wheel.memory_bytes())
+        count(self.entries.used_bytes() + self.index_bytes())
     }
 
     /// Bytes allocated, including free cells.
     pub(super) fn held_bytes(&self) -> u64 {
-        count(self.entries.held_bytes() + self.table.memory_bytes() + self.wheel.memory_bytes())
+        count(self.entries.held_bytes() + self.index_bytes())
+    }
+
+    fn index_bytes(&self) -> usize {
+        self.table.memory_bytes() + self.wheel.memory_bytes() + self.idem_counts.sliding.memory_bytes()
     }
 
     pub(super) fn find(&self, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
@@ -140,7 +152,7 @@ impl Database {
 
     /// Stores an entry. `time` is the record's time.
     ///
-    /// `on_expired` gets the replaced entry if that was a pending record without KEEP, past its deadline.
+    /// `on_expired` gets the replaced entry if that was a pending record, past its deadline.
     pub(super) fn put(
         &mut self,
         hash: u64,
@@ -183,7 +195,7 @@ impl Database {
                 self.entries.set_location(handle, old_location);
             }
         } else {
-            if (1..=time).contains(&old_deadline) && old.is_pending_without_keep() {
+            if (1..=time).contains(&old_deadline) && old.is_pending() {
                 on_expired(old);
             }
             self.unlink(old_deadline, old_location);

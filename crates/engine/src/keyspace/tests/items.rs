@@ -1,6 +1,6 @@
 //! The queue of the items stays exact under releases, removals and defragmentation.
 
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::wal::{DeleteReason, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
@@ -17,6 +17,7 @@ fn filled(result_bytes: usize) -> Keyspace {
         fingerprint: b"f",
         owner: b"o",
         result: &result,
+        label: Label::NONE,
     };
     for number in 0..KEYS {
         let key = &number.to_be_bytes()[..];

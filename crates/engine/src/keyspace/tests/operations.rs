@@ -1,6 +1,6 @@
 //! Generates random logs of owned records. They have no items, whose edits need the tombstones of a node.
 
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::wal::{DeleteReason, PackedHash, Record, SubRecords};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use proptest::prelude::*;
@@ -95,6 +95,7 @@ pub(crate) fn idem(state: IdemState, result: &[u8]) -> IdemRecord<'_> {
         fingerprint: b"fingerprint",
         owner: b"owner",
         result,
+        label: Label::NONE,
     }
 }
 

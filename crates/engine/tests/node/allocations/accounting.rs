@@ -1,7 +1,7 @@
 //! Checks that `memory_bytes` and `held_bytes` are within 5 percent of the real allocations.
 
 use idem_engine::Keyspace;
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::wal::{DeleteReason, PackedHash, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
@@ -15,6 +15,7 @@ fn idem(keyspace: &mut Keyspace, key: u32, state: IdemState, result: &[u8]) {
         fingerprint: &[1; 64],
         owner: &[2; 32],
         result,
+        label: Label::NONE,
     };
     keyspace.apply(
         Lsn::ZERO,

@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use idem_engine::Keyspace;
 use idem_engine::keyspace::ValueRef;
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::wal::{PackedHash, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
@@ -37,6 +37,7 @@ fn lookups_allocate_nothing() {
             fingerprint: b"f",
             owner: b"o",
             result: &result[..100],
+            label: Label::NONE,
         };
         put_record(&mut keyspace, now, &key.to_be_bytes(), record);
     }
@@ -45,6 +46,7 @@ fn lookups_allocate_nothing() {
         fingerprint: b"f",
         owner: b"o",
         result: &result,
+        label: Label::NONE,
     };
     put_record(&mut keyspace, now, b"large", record);
     let packed = PackedHash::pack([(&b"first"[..], &b"value"[..]), (b"second", b"value")]).unwrap();
@@ -89,6 +91,7 @@ fn records_share_their_allocations() {
             fingerprint: &[1; 64],
             owner: &[2; 32],
             result,
+            label: Label::NONE,
         };
         put_record(keyspace, now, &key.to_be_bytes(), record);
     };

@@ -7,7 +7,7 @@ mod member;
 mod model;
 mod moves;
 
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_wal::storage::sim::SplitMix;
 
 use self::commands::{OTHERS, READERS};
@@ -40,6 +40,7 @@ pub(crate) fn packed(result: &str) -> String {
         fingerprint: b"f",
         owner: b"o",
         result: result.as_bytes(),
+        label: Label::NONE,
     }
     .encode(&mut bytes);
     format!("\"{}\"", bytes.escape_ascii())
