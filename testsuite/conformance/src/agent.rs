@@ -184,6 +184,21 @@ impl Executor {
         self.began(key).returns(7).expect("executed 7");
     }
 
+    /// Begins a sweep of the operations with this name.
+    pub fn sweep(&self, name: &str) -> Call {
+        self.agent
+            .request(json!({"do": "sweep", "executor": self.id, "name": name}))
+    }
+
+    /// How often the executor has counted `outcome`.
+    #[track_caller]
+    pub fn count(&self, outcome: &str) -> u64 {
+        let mut call = self
+            .agent
+            .request(json!({"do": "count", "executor": self.id, "outcome": outcome}));
+        call.expect_any("count")["value"].as_u64().unwrap()
+    }
+
     /// Begins to wait for the confirmer.
     pub fn idle(&self) -> Call {
         self.agent.request(json!({"do": "idle", "executor": self.id}))

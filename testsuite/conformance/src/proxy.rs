@@ -38,7 +38,7 @@ impl Fault {
     }
 }
 
-/// `IDEM key action …`, as a client has sent it.
+/// `IDEM key action …` or `IDEMSCAN …`, as a client has sent it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Command(pub(crate) Vec<Vec<u8>>);
 
@@ -47,9 +47,10 @@ impl Command {
         String::from_utf8_lossy(&self.0[index]).into_owned()
     }
 
-    /// The action, such as `BEGIN`.
+    /// The action, such as `BEGIN`, or `IDEMSCAN`.
     pub(crate) fn name(&self) -> String {
-        self.word(2).to_uppercase()
+        let is_action = self.0[0].eq_ignore_ascii_case(b"IDEM");
+        self.word(if is_action { 2 } else { 0 }).to_uppercase()
     }
 
     pub(crate) fn owner(&self) -> String {
@@ -64,7 +65,7 @@ impl Command {
     /// A BEGIN's `ttl_ms` and options in a fixed order, without the value of AGE: `60000 HOLD 5000 KEEP AGE`.
     pub(crate) fn terms(&self) -> String {
         let hold = self.after("HOLD").map(|hold_ms| format!("HOLD {hold_ms}"));
-        let flags = ["KEEP", "AGE", "RETRYABLE", "FENCE"].map(str::to_owned);
+        let flags = ["KEEP", "SLIDING", "AGE", "RETRYABLE", "FENCE"].map(str::to_owned);
         let flags = flags.into_iter().filter(|flag| self.position(flag).is_some());
         Vec::from_iter([self.word(5)].into_iter().chain(hold).chain(flags)).join(" ")
     }
@@ -254,7 +255,7 @@ impl Proxy {
     }
 
     fn record(&self, command: Command) -> Option<Fault> {
-        if command.0.len() < 3 || !command.0[0].eq_ignore_ascii_case(b"IDEM") {
+        if command.0.len() < 3 || !matches!(command.word(0).to_uppercase().as_str(), "IDEM" | "IDEMSCAN") {
             return None;
         }
         let (name, mut state) = (command.name(), self.state());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use idem_harness::cluster::Cluster;
 use idem_harness::nodes::{Node, options, text};
+use idem_harness::pair::Pair;
 use idem_harness::process::{Client, IdemdOptions};
 use idem_harness::shards::{Shard, Shards};
 use idem_harness::wait::wait_until;
@@ -70,6 +71,11 @@ impl Scene {
         let (cluster, addresses) = self.cluster(options);
         self.store = store("cluster", addresses);
         cluster.start()
+    }
+
+    /// Later executors use `pair`, without the proxy.
+    pub(crate) fn use_pair(&mut self, pair: &Pair) {
+        self.store = store("cluster", pair.addresses());
     }
 
     /// Like [`Scene::use_cluster`], for shards of one or three nodes.
@@ -173,7 +179,15 @@ impl Scene {
     /// Like [`Scene::abandon`], with another owner.
     #[track_caller]
     pub(crate) fn abandon_as(&self, key: &str, owner: &str) {
-        self.ask(&format!("IDEM {key} BEGIN - {owner} 600000 HOLD 1 KEEP"));
+        self.abandon_with(key, owner, &[]);
+    }
+
+    /// Like [`Scene::abandon_as`], with further options of BEGIN.
+    #[track_caller]
+    pub(crate) fn abandon_with(&self, key: &str, owner: &str, options: &[&str]) {
+        let begin = format!("IDEM {}{key} BEGIN - {owner} 600000 HOLD 1 KEEP", self.prefix);
+        let words = begin.split(' ').chain(options.iter().copied());
+        self.call(&Vec::from_iter(words.map(str::as_bytes)));
         self.wait_until_abandoned(key);
     }
 

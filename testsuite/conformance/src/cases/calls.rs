@@ -38,7 +38,7 @@ fn a_run_takes_two_commands_and_a_repeat_one(scene: &mut Scene) {
     let begins = scene.proxy.commands("BEGIN");
     assert_eq!(
         [begins[0].word(3), begins[0].terms()],
-        ["-", "86400000 HOLD 60000 KEEP"]
+        ["-", "86400000 HOLD 60000 KEEP RETRYABLE"]
     );
     assert!(begins[0].0[4].len() >= 16 && begins[0].0[4] != begins[1].0[4]);
     once.idle().expect("idle");
@@ -110,16 +110,28 @@ fn options_reach_the_server(scene: &mut Scene) {
         (
             json!({"hold_ms": 30_000, "retention_ms": 90_000}),
             None,
-            "90000 HOLD 30000 KEEP",
+            "90000 HOLD 30000 KEEP RETRYABLE",
         ),
-        (json!({"hold_ms": 30_000}), Some(25_000), "25000 HOLD 25000 KEEP"),
-        (json!({"retention_ms": 40_000}), None, "40000 HOLD 40000 KEEP"),
-        (json!({"keep_unresolved": false}), None, "86400000 HOLD 60000"),
+        (
+            json!({"hold_ms": 30_000}),
+            Some(25_000),
+            "25000 HOLD 25000 KEEP RETRYABLE",
+        ),
+        (
+            json!({"retention_ms": 40_000}),
+            None,
+            "40000 HOLD 40000 KEEP RETRYABLE",
+        ),
+        (
+            json!({"keep_unresolved": false}),
+            None,
+            "86400000 HOLD 60000 RETRYABLE",
+        ),
         // This hold overflows a timer of 32 bits.
         (
             json!({"hold_ms": month, "retention_ms": quarter, "max_retention_ms": quarter}),
             None,
-            "7776000000 HOLD 2592000000 KEEP",
+            "7776000000 HOLD 2592000000 KEEP RETRYABLE",
         ),
     ] {
         let fields = json!({"fingerprint": "é", "retention_ms": retention_ms});

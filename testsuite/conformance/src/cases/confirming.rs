@@ -23,7 +23,7 @@ list!(confirming, Scene:
 );
 
 fn a_lost_begin_is_given_back_and_never_resent(scene: &mut Scene) {
-    let once = scene.open(json!({}));
+    let once = scene.open(json!({"retry_for_ms": 0}));
     scene.proxy.once("BEGIN", Fault::LoseReply);
     scene.proxy.once("ABORT", Fault::LoseCommand);
     once.run("k").expect("error store");
@@ -36,7 +36,7 @@ fn a_lost_begin_is_given_back_and_never_resent(scene: &mut Scene) {
 }
 
 fn a_begin_that_arrives_after_its_abort_is_removed(scene: &mut Scene) {
-    let once = scene.open(json!({}));
+    let once = scene.open(json!({"retry_for_ms": 0}));
     scene.proxy.once("BEGIN", Fault::LoseCommand);
     once.run("k").expect("error store");
     // The second ABORT shows that the first one has its reply.
@@ -50,7 +50,7 @@ fn a_begin_that_arrives_after_its_abort_is_removed(scene: &mut Scene) {
 }
 
 fn a_retry_does_not_wait_for_the_next_abort(scene: &mut Scene) {
-    let once = scene.open(json!({}));
+    let once = scene.open(json!({"retry_for_ms": 0}));
     scene.proxy.once("BEGIN", Fault::LoseCommand);
     once.run("k").expect("error store");
     // The next ABORT is due in 7 s.
@@ -60,7 +60,7 @@ fn a_retry_does_not_wait_for_the_next_abort(scene: &mut Scene) {
 }
 
 fn a_refused_begin_needs_no_abort(scene: &mut Scene) {
-    let once = scene.open(json!({}));
+    let once = scene.open(json!({"retry_for_ms": 0}));
     scene.ask("HSET hash field value");
     once.run("hash").expect("error store");
     for code in ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "IOERR"] {
@@ -114,7 +114,7 @@ fn a_rejected_complete_is_final(scene: &mut Scene) {
 
 fn a_result_survives_a_restart_during_the_work(scene: &mut Scene) {
     let mut node = scene.use_own_server();
-    let once = scene.open(json!({"confirm_for_ms": 200}));
+    let once = scene.open(json!({"retry_for_ms": 0, "confirm_for_ms": 200}));
     let mut call = once.began("k");
     node.kill();
     call.returns(7).expect("error unconfirmed 7");
@@ -150,7 +150,7 @@ fn a_kept_record_is_confirmed_for_one_retention(scene: &mut Scene) {
 
 fn a_silent_server_causes_a_timeout(scene: &mut Scene) {
     scene.store["timeout_ms"] = 3000.into();
-    let once = scene.open(json!({}));
+    let once = scene.open(json!({"retry_for_ms": 0}));
     scene.proxy.once("BEGIN", Fault::Silence);
     once.run("k").expect("error store");
     // The silent connection must not be used again.

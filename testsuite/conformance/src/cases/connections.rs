@@ -74,7 +74,7 @@ fn lost_replies_are_confirmed_on_the_next_primary(scene: &mut Scene) {
 
 /// A relay forgets an idle connection, for example while Lambda has frozen the process.
 fn a_forgotten_connection_fails_no_call(scene: &mut Scene) {
-    let once = scene.open(json!({}));
+    let once = scene.open(json!({"retry_for_ms": 0}));
     once.executes("before");
     scene.proxy.forget_connections();
     // A library trusts an idle connection for five seconds.
@@ -124,7 +124,7 @@ fn complete_outlasts_a_failed_login_over_tls(scene: &mut Scene) {
 
 fn a_foreign_deployment_gets_no_command(scene: &mut Scene) {
     let (once, foreign) = (
-        scene.open(json!({"confirm_for_ms": 200})),
+        scene.open(json!({"retry_for_ms": 0, "confirm_for_ms": 200})),
         Node::primary(options()),
     );
     let mut call = once.began("k");
@@ -148,7 +148,10 @@ fn a_configured_deployment_is_the_only_one(scene: &mut Scene) {
         (node.ask("DEPLOYMENT"), "began"),
     ] {
         scene.store["deployment"] = id.into();
-        scene.open(json!({})).run("k").expect(first_event);
+        scene
+            .open(json!({"retry_for_ms": 0}))
+            .run("k")
+            .expect(first_event);
     }
     assert_eq!(scene.proxy.take(), "BEGIN");
 }
@@ -158,7 +161,7 @@ fn no_error_contains_a_password(scene: &mut Scene) {
     for url in vector_list("/passwords/urls") {
         scene.store["urls"] = json!([url]);
         let error = scene
-            .try_open(json!({}))
+            .try_open(json!({"retry_for_ms": 0}))
             .map_or_else(|error| error, |once| once.run("k").next_event());
         assert!(summary(&error).starts_with("error"), "{error}");
         let texts = error.to_string() + &agent.process.stderr();

@@ -1,11 +1,13 @@
 //! The cases. Each file lists its own.
 
 mod calls;
+mod campaign;
 mod confirming;
 mod connections;
 mod encryption;
 mod forgetting;
 mod holds;
+mod labels;
 mod operations;
 mod payments;
 mod refusals;
@@ -13,6 +15,7 @@ mod renewal;
 mod repeats;
 mod retries;
 mod superseded;
+mod sweeps;
 
 /// A function that panics if the library misbehaves.
 pub type Case = crate::case::Case<crate::scene::Scene>;
@@ -21,7 +24,9 @@ pub type Case = crate::case::Case<crate::scene::Scene>;
 pub fn cases() -> impl Iterator<Item = Case> {
     let files = [
         renewal::CASES,
+        campaign::CASES,
         connections::CASES,
+        sweeps::CASES,
         refusals::CASES,
         forgetting::CASES,
         repeats::CASES,
@@ -32,6 +37,7 @@ pub fn cases() -> impl Iterator<Item = Case> {
         holds::CASES,
         superseded::CASES,
         encryption::CASES,
+        labels::CASES,
         calls::CASES,
     ];
     files.into_iter().flatten().copied()

@@ -51,6 +51,6 @@ fn keys_equal_the_vectors(scene: &mut Scene) {
         call.expect(&format!("derived {}", vector["derived"]));
         call.returns(7).expect("executed 7");
         let begin = scene.proxy.commands("BEGIN").pop().unwrap();
-        assert_eq!(begin.terms(), "70000 HOLD 50000 KEEP FENCE");
+        assert_eq!(begin.terms(), "70000 HOLD 50000 KEEP RETRYABLE FENCE");
     }
 }

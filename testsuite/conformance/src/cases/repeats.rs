@@ -117,7 +117,7 @@ fn a_repeatable_call_takes_two_commands(scene: &mut Scene) {
     once.run("k").expect("pending");
     call.returns(7).expect("executed 7");
     let begin = scene.proxy.commands("BEGIN").remove(0);
-    assert_eq!(begin.terms(), format!("{WEEK_MS} HOLD 60000 KEEP"));
+    assert_eq!(begin.terms(), format!("{WEEK_MS} HOLD 60000 KEEP RETRYABLE"));
     assert!(
         begin.owner().starts_with("idemd1:repeatable-"),
         "{}",
@@ -195,7 +195,7 @@ fn an_operation_is_repeatable_only_for_repeat_for(scene: &mut Scene) {
 
 /// The earlier attempt may have charged. A released record would let a retry run after `repeat_for`.
 fn only_a_first_attempt_aborts(scene: &mut Scene) {
-    let once = repeating(scene, json!({}));
+    let once = repeating(scene, json!({"retry_for_ms": 0}));
     once.began("first").tell("no_effect").expect("error no_effect");
     assert_eq!(scene.proxy.take(), "BEGIN ABORT");
 

@@ -8,6 +8,7 @@ use crate::proxy::Fault;
 use crate::scene::{Scene, vector_list};
 
 list!(retries, Scene:
+    a_restart_fails_no_call,
     a_late_copy_of_begin_is_removed,
     a_token_whose_hold_has_ended_is_replaced,
     a_refused_begin_does_not_start_the_hold,
@@ -35,6 +36,22 @@ fn refuse_for_a_hold(scene: &Scene) {
             .proxy
             .once("BEGIN", Fault::refuse("MISCONF The disk is full"))
     });
+}
+
+fn a_restart_fails_no_call(scene: &mut Scene) {
+    let mut node = scene.use_own_server();
+    let once = scene.open(json!({}));
+    once.executes("before");
+    node.kill();
+    let mut call = once.run("k");
+    let address = scene.store["urls"][0]
+        .as_str()
+        .unwrap()
+        .trim_start_matches("redis://");
+    scene.agent.process.logged(address);
+    node.start();
+    call.returns(7).expect("began");
+    call.expect("executed 7");
 }
 
 /// The first BEGIN is still in the network when an ABORT with its token replies 1.

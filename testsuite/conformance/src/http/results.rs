@@ -5,6 +5,7 @@ use idem_harness::nodes::reserve_port;
 use super::framework::Framework;
 use super::shop::{PAYMENTS, Shop};
 use crate::case::list;
+use crate::proxy::Fault;
 
 list!(results, Shop:
     a_payment_is_replayed,
@@ -16,6 +17,8 @@ list!(results, Shop:
     a_chosen_status_is_a_result,
     a_crash_stays_pending,
     a_failed_request_is_kept_by_default,
+    a_failed_request_has_the_name_of_its_route,
+    a_request_outlasts_a_restart,
     a_missing_response_is_no_result,
     a_refused_connection_releases_the_key,
     a_listed_status_releases_the_key,
@@ -139,8 +142,32 @@ fn a_crash_stays_pending(shop: &mut Shop) {
 fn a_failed_request_is_kept_by_default(shop: &mut Shop) {
     shop.fail(PAYMENTS);
     let terms = shop.proxy.commands("BEGIN")[0].terms();
-    assert!(terms.contains("KEEP"), "BEGIN has {terms}");
+    assert!(terms.contains("KEEP SLIDING"), "BEGIN has {terms}");
     assert_eq!(shop.state(), "pending");
+}
+
+/// A URL can name a customer, and would make a name of each request.
+fn a_failed_request_has_the_name_of_its_route(shop: &mut Shop) {
+    shop.reset_with("crash", 500);
+    assert_eq!(shop.send(&shop.request("/payments?customer=ada")).status(), 500);
+    let name = match shop.framework {
+        Framework::Gateway => "shop POST",
+        Framework::Spring => "charge POST /payments",
+        _ => "shop POST /payments",
+    };
+    assert_eq!(shop.field("name"), name);
+    assert!(!shop.field("note").contains("ada"));
+}
+
+fn a_request_outlasts_a_restart(shop: &mut Shop) {
+    shop.proxy.once("BEGIN", Fault::LoseCommand);
+    shop.proxy.once(
+        "BEGIN",
+        Fault::refuse("LOADING The server is loading the dataset"),
+    );
+    let response = shop.send(&shop.payment());
+    shop.proxy.heal();
+    assert_eq!((response.status(), shop.charges()), (201, 1), "{response:?}");
 }
 
 /// Without idemd, Go would send an empty 200.
