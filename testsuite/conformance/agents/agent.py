@@ -14,6 +14,7 @@ import sys
 import threading
 import time
 import traceback
+from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
 
@@ -25,6 +26,7 @@ BLOCKING = {"blocking": True, "asyncio": False}[sys.argv[1]]
 TLS_OPTIONS = {"ca": "ssl_ca_certs", "cert": "ssl_certfile", "key": "ssl_keyfile"}
 ERROR_FIELDS = ("key", "value", "forgotten")
 executors, refusals, requests, printing = {}, {}, {}, threading.Lock()
+outcomes = defaultdict(list)
 
 
 class WorkError(Exception):
@@ -94,7 +96,7 @@ class Request:
         given = options(fields.get("options") or {})
         if given.pop("repeat_unlimited", False):
             given["repeat_for"] = math.inf
-        executors[id] = (idemd.Executor if BLOCKING else idemd.AsyncExecutor)(store, **given)
+        executors[id] = (idemd.Executor if BLOCKING else idemd.AsyncExecutor)(store, on_outcome=outcomes[id].append, **given)
         refusals[id] = RefusedError("the provider refused the request")
         self.print("opened")
 
@@ -102,13 +104,32 @@ class Request:
         await awaited(executors[executor].idle())
         self.print("idle")
 
+    async def count(self, executor, outcome, **_):
+        self.print("count", value=outcomes[executor].count(outcome))
+
+    async def sweep(self, executor, name, **_):
+        reports = executors[executor].sweep(name, native(self.resolve))
+        if BLOCKING:
+            for swept in reports:
+                self.report(swept)
+        else:
+            async for swept in reports:
+                self.report(swept)
+        self.print("done")
+
+    def report(self, swept):
+        details = {"value": swept.value} if swept.outcome == "completed" else {}
+        if swept.error:
+            details["message"] = describe(swept.error)["message"]
+        self.print("swept", key=swept.key, note=swept.note, outcome=swept.outcome, **details)
+
     async def digest(self, value, **_):
         self.print("digest", value=idemd.digest(value))
 
     async def run(self, executor, key, operation=False, value_only=False, **fields):
         method = f"{'run' if value_only else 'execute'}_{'operation' if operation else 'once'}"
         call = getattr(executors[executor], method)
-        given = options(fields, "fingerprint", "retention_ms", "created_at_ms")
+        given = options(fields, "fingerprint", "retention_ms", "created_at_ms", "name", "note")
         given["no_effect_for"] = NO_EFFECT_FOR[fields.get("no_effect_for")]
         if fields.get("resolver"):
             given["resolve_abandoned"] = native(self.resolve)
@@ -147,6 +168,7 @@ class Request:
 
     async def resolve(self, abandoned):
         operation = {"key": abandoned.key, "derived": abandoned.derive("bank")}
+        operation |= {"name": abandoned.name, "note": abandoned.note, "trace_id": abandoned.trace_id}
         if abandoned.created_at:
             operation["created_at_ms"] = round(1000 * abandoned.created_at.timestamp())
         self.print("resolving", owner=abandoned.owner.decode(), forgotten=abandoned.forgotten, **operation)
@@ -169,7 +191,7 @@ class Request:
 
 
 def dispatch(fields):
-    if fields["do"] in ("open", "run", "idle", "digest"):
+    if fields["do"] in ("open", "run", "sweep", "count", "idle", "digest"):
         request = requests[fields["id"]] = Request(fields)
         if BLOCKING:
             threading.Thread(target=native(request.serve)).start()

@@ -46,6 +46,7 @@ from ._outcomes import (
     RunAgain,
 )
 from ._store import Store
+from ._sweep import Swept
 
 __all__ = [
     "Abandoned",
@@ -81,6 +82,7 @@ __all__ = [
     "Store",
     "StoreError",
     "SupersededError",
+    "Swept",
     "UnconfirmedError",
     "UndecodableError",
     "UnstorableError",

@@ -24,6 +24,7 @@ from ._age import Age
 from ._confirmer import Confirmation, Confirmer
 from ._encryption import Encryption, EncryptionKey
 from ._errors import InvalidError, StoreError
+from ._label import Label
 from ._memory import MemoryStore
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending, Record, Resolution, RunAgain
 from ._router import ClusterClient
@@ -32,9 +33,10 @@ from ._store import Store
 
 # ABORT can overtake a delayed BEGIN, so a reply of 0 is not final. These pauses end 1, 3 and 10 s after it.
 RECHECKS = (1.0, 2.0, 7.0)
-# The pauses between two BEGINs, EXTENDs or INSPECTs. The last one repeats.
+# The pauses between two tries of BEGIN, EXTEND, INSPECT or IDEMSCAN. The last one repeats.
 PAUSES = (0.01, 0.02, 0.04, 0.08, 0.16, 0.25)
-RETRY_FOR_CLUSTER = 15
+RETRY_FOR_DEFAULT = 15
+NO_LABEL = Label()
 # An ABORT lifts the doubt about an operation, unless the aborted record is older than the horizon. The next BEGIN then
 # finds the operation forgotten, and the second ABORT lifts that doubt.
 RESOLUTIONS_MAX = 2
@@ -65,6 +67,8 @@ class Attempt:
     wait: float = 0
     """The seconds for which the call asks again while the operation is pending."""
     keep: bool = False
+    is_sliding: bool = False
+    label: Label = NO_LABEL
     age: Age | None = None
     fenced: bool = False
     is_http: bool = False
@@ -72,6 +76,8 @@ class Attempt:
     """Makes the attempt repeatable: it takes an abandoned record over while the operation is younger."""
     is_takeover: bool = False
     """BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the work run at any age."""
+    was_resolved: bool = False
+    """The server has stored the result of this call's own resolver."""
     encryption_key: EncryptionKey | None = None
     owner: bytes = b""
     tries: int = 0
@@ -118,9 +124,7 @@ class Attempts:
         self.store = store
         validate.callback("on_outcome", on_outcome)
         self._on_outcome = on_outcome
-        if retry_for is None:
-            retry_for = RETRY_FOR_CLUSTER if self.store.is_cluster else 0
-        self._retry_for = validate.seconds_or_zero("retry_for", retry_for)
+        self._retry_for = validate.seconds_or_zero("retry_for", RETRY_FOR_DEFAULT if retry_for is None else retry_for)
 
     def count(self, outcome: str) -> None:
         try:
@@ -157,25 +161,25 @@ class Attempts:
             if not isinstance(reply, Abandoned) or (has_decided and not reply.forgotten):
                 break
             abandoned = replace(attempt, owner=reply.owner, unanswered=False)
-            match await resolve(reply):
+            match checked(await resolve(reply)):
                 case None:
                     break
                 case Overtaken():
                     pass
                 case Completed(result):
                     has_decided = True
-                    if await self._complete_abandoned(abandoned, result):
+                    if await self.complete_abandoned(abandoned, result):
+                        attempt.was_resolved = True
                         return Completed(result)
                 case RunAgain():
                     has_decided = True
-                    await self._abort(abandoned)
-                case _:
-                    raise InvalidError("resolve_abandoned must return Completed(value), RunAgain() or None")
+                    if await self._abort(abandoned):
+                        self.count("run_again")
             # Another caller may have resolved the operation first.
             reply = await self._begin(attempt)
         return reply
 
-    async def _complete_abandoned(self, abandoned: Attempt, result: bytes) -> bool:
+    async def complete_abandoned(self, abandoned: Attempt, result: bytes) -> bool:
         try:
             return await self.complete(abandoned, result, logs_loss=False)
         except StoreError as error:
@@ -198,14 +202,29 @@ class Attempts:
             return await self._abort(attempt)
         return False
 
-    async def inspect(self, key: bytes, *, retry_until: float = 0) -> Record | None:
+    async def inspect(self, key: bytes, *, retry_until: float) -> Record | None:
         """Repeats INSPECT after a transient error until that monotonic time, and then raises `StoreError`."""
+        command = partial(self.store.inspect, key)
+        return await self._repeat("INSPECT", command, retry_until, lambda error: error.transient)
+
+    async def inspect_abandoned(self, key: bytes, abandoned: Abandoned) -> Record | None:
+        """Returns the record for a resolver, or `None` if it no longer belongs to the abandoned attempt."""
+        record = await self.read("INSPECT", partial(self.store.inspect, key))
+        return record if record and record.is_pending and record.owner == abandoned.owner else None
+
+    async def read[T](self, action: str, command: Callable[[], T]) -> T:
+        """Sends a command that changes nothing, and repeats it for `retry_for` like a BEGIN."""
+        return await self._repeat(action, command, monotonic() + self._retry_for, lambda error: error.unavailable)
+
+    async def _repeat[T](
+        self, action: str, command: Callable[[], T], until: float, may_pass: Callable[[StoreError], bool]
+    ) -> T:
         pauses = growing_pauses()
         while True:
             try:
-                return await self._reply("INSPECT", self.runtime.start(partial(self.store.inspect, key)))
+                return await self._reply(action, self.runtime.start(command))
             except StoreError as error:
-                if not (error.transient and await self._pause(pauses, retry_until)):
+                if not (may_pass(error) and await self._pause(pauses, until)):
                     raise
 
     async def idle(self, timeout: float | None, busy: Callable[[], bool] = lambda: False) -> bool:
@@ -315,6 +334,9 @@ class Attempts:
                     keep=attempt.keep,
                     age_ms=age_ms,
                     repeat_ms=repeat_ms,
+                    sliding=attempt.is_sliding,
+                    name=attempt.label.name,
+                    note=attempt.label.note,
                 )
             except BaseException as error:
                 attempt.unanswered |= not isinstance(error, StoreError) or error.reply_lost
@@ -360,6 +382,12 @@ class Attempts:
         abort = partial(self.store.abort, attempt.key, attempt.fingerprint, attempt.owner)
         command = (lambda: False) if attempt.is_takeover else abort
         return Confirmation(attempt.key, command, len(attempt.key), attempt.confirm_until())
+
+
+def checked(resolution: Resolution[bytes] | Overtaken) -> Resolution[bytes] | Overtaken:
+    if not isinstance(resolution, Completed | RunAgain | Overtaken | None):
+        raise InvalidError("resolve_abandoned must return Completed(value), RunAgain() or None")
+    return resolution
 
 
 def open_store(store: StoreLike, deployment: str | None) -> Store | MemoryStore:

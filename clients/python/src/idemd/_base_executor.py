@@ -9,14 +9,16 @@ from ._age import Instant, age_since
 from ._attempts import Attempt, Attempts, StoreLike, open_store
 from ._codec import Codec
 from ._encryption import Encryption
-from ._errors import CallKey, IdemError
+from ._errors import CallKey, IdemError, InvalidError
 from ._key_ring import KeyRing
+from ._label import new_label
 from ._no_effect import note_leaving
 from ._result_type import codec_for
 from ._runner import ResolveAbandoned, Runner, value_of
 from ._runtime import Asyncio, Runtime
+from ._sweep import Scan, Sweep
 from ._task_key import TaskKeys
-from ._tracing import Span
+from ._tracing import Span, current_trace_id
 from ._validate import DAY, WEEK, Duration
 
 HOLD_MS_DEFAULT = 60_000
@@ -30,6 +32,8 @@ class Options(TypedDict, total=False):
     no_effect_for: Sequence[type[Exception]]
     created_at: Instant | None
     renew_for: Duration | None
+    name: str | None
+    note: str | None
 
 
 class CallOptions(NamedTuple):
@@ -45,6 +49,8 @@ class CallOptions(NamedTuple):
     repeatable: bool | None = None
     repeat_for: Duration | None = None
     wait: Duration | None = None
+    name: str | None = None
+    note: str | None = None
     is_task: bool = False
 
 
@@ -97,7 +103,7 @@ class BaseExecutor:
                 one retention after BEGIN, and the work can then run again. `created_at` needs `True`.
             renew_for: How long a call renews its hold while the work runs: 15 minutes by default, and at most the
                 retention minus the hold. With 0, the hold is fixed.
-            retry_for: How long a call repeats BEGIN during an outage: 15 s for a cluster or shards, otherwise 0.
+            retry_for: How long a call waits for an unavailable server before the work: 15 s by default.
             wait: How long a call asks again while the operation is pending: 0 by default, except in `task`.
             confirm_for: How long a call waits for repeats of COMPLETE.
             abort_on_error: Frees the key when the work raises or is cancelled. A retry then runs the work again.
@@ -110,6 +116,7 @@ class BaseExecutor:
             key_file: The path of a key file, instead of `key_ring`.
             allow_plaintext: Accepts records from before the key ring.
             on_outcome: Gets `executed`, `replayed`, `pending`, `conflict`, `abandoned`, `aborted` or `superseded`.
+                A resolver's result counts as `resolved` instead of `replayed`, and a key that it frees as `run_again`.
         """
         validate.text("prefix", prefix)
         self._prefix = prefix
@@ -186,9 +193,9 @@ class BaseExecutor:
                     abort_on_error=self._abort_on_error,
                     returns_value=returns_value,
                 )
-                traced.outcome = "work"
+                traced.outcome, traced.operation_name = "work", options.name or ""
                 outcome = await runner.run(work)
-                traced.outcome = type(outcome).__name__.lower()
+                traced.outcome = "resolved" if runner.attempt.was_resolved else type(outcome).__name__.lower()
             self._attempts.count(traced.outcome)
             return value_of(outcome) if returns_value else outcome
         except BaseException as error:
@@ -196,6 +203,20 @@ class BaseExecutor:
                 call_key.add_to(error)
             note_leaving(error)
             raise
+
+    def _sweep(self, name: str, resolver: ResolveAbandoned, result_type: object, repeat_for: Duration | None) -> Sweep:
+        if resolver is None:
+            raise InvalidError("a sweep needs a resolver; to list the operations, let it return None")
+        validate.resolver(resolver, may_be_async=self._runtime_class is Asyncio)
+        return Sweep(
+            self._attempts,
+            Scan(self._attempts, self._prefix.encode(), name),
+            self._prefix,
+            self._own_codec or codec_for(result_type),
+            resolver,
+            self._retention_ms,
+            validate.repeat_limit_ms(self._repeat_for if repeat_for is None else repeat_for),
+        )
 
     def _check_functions(self, work: Callable[..., Any], options: CallOptions, takes_operation: bool) -> None:
         # `task` has checked the application's functions when it decorated them.
@@ -215,6 +236,7 @@ class BaseExecutor:
         attempt = Attempt(storage_key, validate.fingerprint(fingerprint), *durations_ms)
         attempt.keep, attempt.fenced = self._keep_unresolved, takes_operation
         attempt.repeat_for_ms, attempt.wait = self._repeat_for_ms(options), self._wait_seconds(options, attempt.hold_ms)
+        attempt.label = new_label(options.name, options.note, current_trace_id())
         if options.created_at is not None:
             validate.needs_keep("created_at", self._keep_unresolved)
             attempt.age = age_since(options.created_at)

@@ -28,6 +28,10 @@ class AbandonedOperation(Abandoned):
     It is `None` if the operation began with `keep_unresolved=False`.
     """
     _full_key: bytes = field(repr=False)
+    name: str = ""
+    """The name, the note and the trace id are those of the abandoned attempt. Each is empty if it had none."""
+    note: str = ""
+    trace_id: str = ""
 
     def derive(self, name: str) -> str:
         """Returns the idempotency key that the work got from `Operation.derive`."""

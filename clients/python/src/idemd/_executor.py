@@ -1,7 +1,7 @@
 """The executors. `BaseExecutor` makes each call, and its subclasses add only the calling convention."""
 
 import inspect
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from functools import cache, partial, wraps
 from typing import Any, Concatenate, Literal, TypedDict, Unpack, overload
 
@@ -9,13 +9,20 @@ from . import _validate as validate
 from ._age import Instant
 from ._base_executor import BaseExecutor, CallOptions, Options, call_options
 from ._codec import Json
+from ._derive import AbandonedOperation
 from ._errors import CallKey, InvalidError, UnconfirmedError
+from ._label import derived_name, new_label
 from ._operation import Operation
 from ._outcomes import Outcome, Resolution
 from ._result_type import return_type
+from ._runner import ResolveAbandoned
 from ._runtime import Asyncio, Blocking
-from ._task_key import KeyFormatter
+from ._sweep import Swept
+from ._task_key import KeyTemplate, check_needs_no_fingerprint
 from ._validate import Duration
+
+# A task's explicit `fingerprint=None` differs from a missing one.
+UNSET = sentinel("UNSET")
 
 
 class TaskOptions(TypedDict, total=False):
@@ -32,6 +39,8 @@ class TaskOptions(TypedDict, total=False):
     repeatable: bool | None
     repeat_for: Duration | None
     result_type: object
+    name: str | None
+    note: Callable[..., str | None] | None
 
 
 class Executor(BaseExecutor):
@@ -95,6 +104,9 @@ class Executor(BaseExecutor):
         `created_at` is the time at which the operation was created: an aware `datetime` or Unix seconds, from 2001 to a
         minute in the future. It must be the same in every delivery, and not after the first attempt. With it, an
         operation that the server may have forgotten is abandoned, instead of running again.
+
+        `name` is the kind of operation, by which `sweep` finds it. `note` is any text, such as an order's number.
+        They have at most 256 bytes together, and the server keeps them unencrypted until the operation is completed.
         """
         call = call_options(hold, retention, result_type, options)
         value: T = Blocking.run(self._call(key, work, fingerprint, call, returns_value=True))
@@ -237,7 +249,7 @@ class Executor(BaseExecutor):
         self,
         key: str | Callable[..., str],
         *,
-        fingerprint: Callable[..., str | bytes] | None = None,
+        fingerprint: Callable[..., str | bytes] | UNSET | None = UNSET,
         resolve_abandoned: Callable[..., Resolution[Any]] | None = None,
         no_effect_for: Sequence[type[Exception]] = (),
         created_at: Callable[..., Instant] | None = None,
@@ -248,12 +260,17 @@ class Executor(BaseExecutor):
         repeatable: bool | None = None,
         repeat_for: Duration | None = None,
         result_type: object = None,
+        name: str | None = None,
+        note: Callable[..., str | None] | None = None,
         operation: bool = False,
     ) -> Callable[[Callable[..., T]], Callable[..., T]]:
         """Decorates a task or a Lambda handler with `run_once`, or with `run_operation` if `operation` is true.
 
         `key` is a format string over the task's parameters, such as `"{order.id}"`, or a function.
-        That function, `fingerprint` and `created_at` get the task's arguments.
+        That function, `fingerprint`, `created_at` and `note` get the task's arguments.
+        A format string refuses a value that makes the key ambiguous, or whose text differs from that of an equal value.
+        Unless it has each parameter as a whole, the task needs `fingerprint`, or an explicit `fingerprint=None`.
+        `name` is the format string by default. With a key function, it is the qualified name of the task's function.
         `resolve_abandoned` gets the `AbandonedOperation`, and then the task's arguments.
         With `operation`, the function's first parameter is the `Operation`. The queue does not see that parameter.
         `result_type` is the function's return annotation by default.
@@ -261,10 +278,13 @@ class Executor(BaseExecutor):
         Unless the task or its executor sets `wait`, a call waits for a pending operation for the hold plus 5 seconds.
         The redelivery of a killed task thus reaches the resolver or the repeat, and does not raise `PendingError`.
         """
-        if isinstance(key, str) and all(field is None for _, field, _, _ in KeyFormatter().parse(key)):
-            raise InvalidError(f"all calls would share the key {key!r}; name a parameter, as in '{{order_id}}'")
-        validate.callback("key", None if isinstance(key, str) else key)
-        validate.callback("fingerprint", fingerprint)
+        source = KeyTemplate(key) if isinstance(key, str) else key
+        template = source if isinstance(source, KeyTemplate) else None
+        validate.callback("key", None if template else key)
+        find_fingerprint = None if fingerprint is UNSET else fingerprint
+        validate.callback("fingerprint", find_fingerprint)
+        validate.callback("note", note)
+        new_label(name, None)
         validate.callback("resolve_abandoned", resolve_abandoned)
         validate.no_effect_for(no_effect_for)
         validate.callback("created_at", created_at)
@@ -291,9 +311,13 @@ class Executor(BaseExecutor):
             signature = _without_operation(function) if operation else validate.signature(function)
             if resolve_abandoned:
                 _check_resolver(resolve_abandoned, signature)
-            if isinstance(key, str):
-                KeyFormatter().check(key, signature)
-                self._task_keys.claim(key, function)
+            if template:
+                template.check(signature)
+            if fingerprint is UNSET:
+                check_needs_no_fingerprint(template, signature)
+            if template:
+                self._task_keys.claim(template, function)
+            task_name = derived_name(key if isinstance(key, str) else _name_of(function)) if name is None else name
 
             # The annotation may name a class that the module defines later, so the first call evaluates it.
             @cache
@@ -304,17 +328,19 @@ class Executor(BaseExecutor):
             def run(*args: Any, **kwargs: Any) -> T:
                 call = signature.bind(*args, **kwargs)
                 call.apply_defaults()
-                name = KeyFormatter().vformat(key, (), call.arguments) if isinstance(key, str) else _ask(key, call)
-                storage_key = self._prefix.encode() + validate.text("key", name)
+                call_key = source.format(call.arguments) if isinstance(source, KeyTemplate) else _ask(source, call)
+                storage_key = self._prefix.encode() + validate.text("key", call_key)
                 try:
-                    token = _require("fingerprint", fingerprint, call, "idemd.digest(request)")
+                    token = _require("fingerprint", find_fingerprint, call, "idemd.digest(request)")
                     task_options = options._replace(
                         created_at=_require("created_at", created_at, call, "an aware datetime or Unix seconds"),
                         result_type=find_type(),
                         resolve_abandoned=partial(_ask, resolve_abandoned, call) if resolve_abandoned else None,
+                        name=task_name,
+                        note=_ask(note, call) if note else None,
                     )
                 except InvalidError as error:
-                    CallKey(self._prefix, name).add_to(error)
+                    CallKey(self._prefix, call_key).add_to(error)
                     raise
 
                 def work(*first: Operation) -> T:
@@ -322,7 +348,7 @@ class Executor(BaseExecutor):
 
                 try:
                     value: T = Blocking.run(
-                        self._call(name, work, token, task_options, takes_operation=operation, returns_value=True)
+                        self._call(call_key, work, token, task_options, takes_operation=operation, returns_value=True)
                     )
                     return value
                 except UnconfirmedError:
@@ -340,6 +366,28 @@ class Executor(BaseExecutor):
             return run
 
         return decorate
+
+    def sweep(
+        self,
+        name: str,
+        resolver: Callable[[AbandonedOperation], Resolution[Any]],
+        *,
+        result_type: object = None,
+        repeat_for: Duration | None = None,
+    ) -> Iterator[Swept]:
+        """Asks `resolver` about each abandoned operation with this name and the executor's prefix, and yields a report.
+
+        Nothing happens until you iterate. `name` is that of the calls or the task; `""` selects those without a name.
+        The resolver gets only the `AbandonedOperation`, because the server does not have the work's arguments.
+
+        A sweep stores the value of `Completed` as a call does with `result_type`, and never frees a key. After
+        `RunAgain`, it reports `run_again`, and you enqueue the job. It reports the same without asking for a forgotten
+        operation, and for a repeatable one that is younger than `repeat_for`, which replaces the executor's option.
+
+        The failure of one operation is a report too. Only a `StoreError` ends the sweep, and you can then start again.
+        A sweep is safe beside workers and other sweeps. It can report an operation twice if that stays abandoned.
+        """
+        return iter(self._sweep(name, resolver, result_type, repeat_for))
 
     def idle(self, timeout: float | None = None) -> bool:
         """Waits until the server has confirmed each COMPLETE and ABORT. Returns false after `timeout` seconds."""
@@ -514,6 +562,12 @@ class AsyncExecutor(BaseExecutor):
         outcome: Outcome[T] = await self._call(key, work, fingerprint, call, takes_operation=True)
         return outcome
 
+    def sweep(
+        self, name: str, resolver: ResolveAbandoned, *, result_type: object = None, repeat_for: Duration | None = None
+    ) -> AsyncIterator[Swept]:
+        """Like `Executor.sweep`, for `async for`. The resolver may be async."""
+        return aiter(self._sweep(name, resolver, result_type, repeat_for))
+
     async def idle(self, timeout: float | None = None) -> bool:
         """Waits until the server has confirmed each COMPLETE and ABORT. Returns false after `timeout` seconds."""
         return await self._attempts.idle(timeout)
@@ -523,6 +577,11 @@ def _check_is_function(task: object) -> None:
     """Celery's decorator returns an object. It has registered the bare function, which its workers would run."""
     if not (inspect.isroutine(task) or isinstance(task, partial)):
         raise InvalidError("once.task got an object instead of a function; put it below the queue's decorator")
+
+
+def _name_of(task: Callable[..., Any]) -> str:
+    """Leaves the module out, because it is `__main__` in one process and has its real name in another."""
+    return _name_of(task.func) if isinstance(task, partial) else getattr(task, "__qualname__", type(task).__name__)
 
 
 def _check_resolver(resolver: Callable[..., Any], task: inspect.Signature) -> None:

@@ -47,6 +47,8 @@ class Identity:
 
 
 def address_of(connection: Any) -> str:
-    return (
-        f"[{connection.host}]:{connection.port}" if ":" in connection.host else f"{connection.host}:{connection.port}"
-    )
+    return address_text(connection.host, connection.port)
+
+
+def address_text(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -48,13 +48,21 @@ class SlotMap:
             if node.redis_connection:
                 node.redis_connection.connection_pool.disconnect()
 
-    def primary(self, key: bytes) -> Address:
+    def primary(self, slot: int) -> Address:
         # `get_node_from_slot` takes a lock, which a forked child may have inherited.
-        node = self._nodes.slots_cache[key_slot(key)][0]
+        node = self._nodes.slots_cache[slot][0]
         return node.host, node.port
+
+    def shards(self) -> list[int]:
+        """Returns one slot of each primary."""
+        return list({self.primary(slot): slot for slot in self._nodes.slots_cache}.values())
 
     def addresses(self) -> list[Address]:
         return [(node.host, node.port) for node in self._nodes.nodes_cache.values()]
+
+
+def slot_of(key: bytes) -> int:
+    return key_slot(key)
 
 
 def seeds_of(client: Any) -> list[Address]:

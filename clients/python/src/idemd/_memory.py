@@ -6,12 +6,18 @@ from time import time_ns
 
 from . import _validate as validate
 from ._errors import StoreError
+from ._label import LABEL_BYTES_MAX, Label, read_label
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending, Record
-from ._owner import FORGOTTEN_SUFFIX
-from ._store import SERVER_TIMEOUT, time_of
+from ._owner import FORGOTTEN_SUFFIX, is_forgotten
+from ._scan import FIRST_CURSOR, PAGE_RECORDS, Page, Scanned, time_of
+from ._store import SERVER_TIMEOUT
 
 # The server's times have 48 bits. A kept record has this deadline.
 TIME_MS_MAX = 2**48 - 1
+# A sliding record outlasts its last BEGIN by this time, or by its TTL if that is longer.
+IDLE_MS_MIN = 7 * validate.DAY_MS
+# Its deadline is this much later than it must be, and moves only when that margin is used up.
+SLIDE_MS = 3_600_000
 
 
 @dataclass(frozen=True)
@@ -21,6 +27,10 @@ class _Kept:
     ttl_ms: int
     created_ms: int
     replaces_released: bool
+    is_sliding: bool
+
+    def deadline_ms(self, now_ms: int) -> int:
+        return now_ms + max(self.ttl_ms, IDLE_MS_MIN) + SLIDE_MS if self.is_sliding else TIME_MS_MAX
 
 
 @dataclass(frozen=True)
@@ -38,8 +48,18 @@ class _Record:
     owner: bytes
     deadline_ms: int
     hold_until_ms: int | None
+    label: Label
     kept: _Kept | None = None
     result: bytes | None = None
+
+    def describe(self) -> Record:
+        is_pending = self.result is None
+        created_at = time_of(self.kept.created_ms) if is_pending and self.kept else None
+        return Record(is_pending, self.owner, created_at, *read_label(self.label))
+
+    def slide(self, now_ms: int) -> None:
+        if self.kept and not is_forgotten(self.owner) and self.kept.deadline_ms(now_ms) - SLIDE_MS > self.deadline_ms:
+            self.deadline_ms = self.kept.deadline_ms(now_ms)
 
 
 class MemoryStore:
@@ -51,7 +71,6 @@ class MemoryStore:
     """
 
     timeout = SERVER_TIMEOUT
-    is_cluster = False
 
     def __init__(self, *, max_retention: validate.Duration = validate.WEEK) -> None:
         self._max_ttl_ms = validate.max_retention_ms(max_retention)
@@ -83,6 +102,9 @@ class MemoryStore:
         keep: bool = False,
         age_ms: int | None = None,
         repeat_ms: int | None = None,
+        sliding: bool = False,
+        name: bytes = b"",
+        note: bytes = b"",
     ) -> Begin:
         _check_tokens(fingerprint, owner)
         if len(key) > 4096:
@@ -90,29 +112,33 @@ class MemoryStore:
         _check_time("ttl_ms", ttl_ms, self._max_ttl_ms)
         if hold_ms is not None:
             _check_time("hold_ms", hold_ms, ttl_ms)
-        _check_keep(hold_ms, keep, age_ms, repeat_ms)
+        _check_keep(hold_ms, keep, age_ms, repeat_ms, sliding)
+        if len(name) + len(note) > LABEL_BYTES_MAX:
+            raise StoreError(f"name and note must have at most {LABEL_BYTES_MAX} bytes together", transient=False)
         with self._lock:
             now_ms, record = self._now_ms, self._records.get(key)
             if not isinstance(record, _Record):
                 released = record
-                record = _Record(fingerprint, owner, now_ms + ttl_ms, hold_ms and now_ms + hold_ms)
+                record = _Record(fingerprint, owner, now_ms + ttl_ms, hold_ms and now_ms + hold_ms, Label(name, note))
                 if keep:
-                    self._keep(record, ttl_ms, age_ms or 0, released)
+                    self._keep(record, ttl_ms, age_ms or 0, released, sliding)
                 self._records[key] = record
-                is_forgotten = record.hold_until_ms == now_ms
-                return Abandoned(record.owner, time_of(now_ms)) if is_forgotten else self._acquired(fence)
+                is_in_doubt = record.hold_until_ms == now_ms
+                return Abandoned(record.owner, time_of(now_ms)) if is_in_doubt else self._acquired(fence)
             if record.fingerprint != fingerprint:
                 return Conflict()
             if record.result is not None:
                 return Completed(record.result)
+            record.slide(now_ms)
             if record.hold_until_ms is not None and record.hold_until_ms <= now_ms:
                 if hold_ms is None:
                     return Pending()
                 created_ms = min(max(0, now_ms - (age_ms or 0)), record.kept.created_ms if record.kept else now_ms)
                 if repeat_ms is None or now_ms - created_ms >= repeat_ms:
                     return Abandoned(record.owner, time_of(record.hold_until_ms))
-                record.owner, record.hold_until_ms, record.deadline_ms = owner, now_ms + hold_ms, TIME_MS_MAX
-                record.kept = _Kept(ttl_ms, created_ms, replaces_released=True)
+                record.owner, record.hold_until_ms, record.label = owner, now_ms + hold_ms, Label(name, note)
+                record.kept = _Kept(ttl_ms, created_ms, replaces_released=True, is_sliding=sliding)
+                record.deadline_ms = record.kept.deadline_ms(now_ms)
                 return self._acquired(fence)
             return self._acquired(fence) if retryable and record.owner == owner else Pending()
 
@@ -122,7 +148,7 @@ class MemoryStore:
         with self._lock:
             record = self._owned(key, fingerprint, owner)
             if record and record.result is None:
-                record.result = result
+                record.result, record.label = result, Label()
                 if record.kept:
                     record.deadline_ms = self._now_ms + record.kept.ttl_ms
             return record is not None and record.result == result
@@ -154,11 +180,27 @@ class MemoryStore:
     def inspect(self, key: bytes) -> Record | None:
         with self._lock:
             record = self._records.get(key)
-            if not isinstance(record, _Record):
-                return None
-            is_pending = record.result is None
-            created_at = time_of(record.kept.created_ms) if is_pending and record.kept else None
-            return Record(is_pending, record.owner, created_at)
+            return record.describe() if isinstance(record, _Record) else None
+
+    def shards(self) -> list[int]:
+        return [0]
+
+    def scan(self, shard: int, cursor: bytes, prefix: bytes, name: bytes) -> Page:
+        """Lists the keys in their order. A further cursor has the last key of its page."""
+        after = b"" if cursor == FIRST_CURSOR else cursor.removeprefix(b">")
+        found = []
+        with self._lock:
+            for key in sorted(each for each in self._records if each.startswith(prefix) and each > after):
+                record = self._records[key]
+                if not isinstance(record, _Record) or record.result is not None or record.label.name != name:
+                    continue
+                if record.hold_until_ms is not None and record.hold_until_ms <= self._now_ms:
+                    age_ms = self._now_ms - record.kept.created_ms if record.kept else None
+                    since = time_of(record.hold_until_ms)
+                    found.append(Scanned(key, record.fingerprint, record.describe(), since, age_ms))
+                if len(found) == PAGE_RECORDS:
+                    return Page(b">" + key, found)
+        return Page(FIRST_CURSOR, found)
 
     def close(self) -> None:
         """Does nothing. The records stay, as they do on a server."""
@@ -173,18 +215,18 @@ class MemoryStore:
         with self._lock:
             del self._records[key]
 
-    def _keep(self, record: _Record, ttl_ms: int, age_ms: int, released: _Released | None) -> None:
+    def _keep(self, record: _Record, ttl_ms: int, age_ms: int, released: _Released | None, sliding: bool) -> None:
         """Makes a new record kept, or forgotten if an earlier record of its operation may have expired."""
         created_ms = max(0, self._now_ms - age_ms)
         if released:
             created_ms = min(created_ms, released.created_ms)
-        record.kept = _Kept(ttl_ms, created_ms, replaces_released=released is not None)
+        record.kept = _Kept(ttl_ms, created_ms, replaces_released=released is not None, is_sliding=sliding)
         may_have_expired = age_ms * 10 > ttl_ms * 9
         if may_have_expired and not (released and released.fingerprint == record.fingerprint):
             record.owner = record.owner[: validate.TOKEN_BYTES_MAX - len(FORGOTTEN_SUFFIX)] + FORGOTTEN_SUFFIX
             record.hold_until_ms = self._now_ms
         else:
-            record.deadline_ms = TIME_MS_MAX
+            record.deadline_ms = record.kept.deadline_ms(self._now_ms)
 
     def _acquired(self, fence: bool) -> Acquired:
         return Acquired(self._now_ms if fence else None)
@@ -203,7 +245,9 @@ def _check_tokens(fingerprint: bytes, owner: bytes) -> None:
             raise StoreError(f"{name} must have 1 to {validate.TOKEN_BYTES_MAX} bytes", transient=False)
 
 
-def _check_keep(hold_ms: int | None, keep: bool, age_ms: int | None, repeat_ms: int | None) -> None:
+def _check_keep(hold_ms: int | None, keep: bool, age_ms: int | None, repeat_ms: int | None, sliding: bool) -> None:
+    if sliding and not keep:
+        raise StoreError("syntax error: SLIDING needs KEEP", transient=False)
     if keep and hold_ms is None:
         raise StoreError("syntax error: KEEP needs HOLD", transient=False)
     if age_ms is not None:

@@ -73,6 +73,10 @@ class Record:
     is_pending: bool
     owner: bytes
     created_at: datetime | None
+    name: str = ""
+    """Only a pending record has a name, a note and a trace id."""
+    note: str = ""
+    trace_id: str = ""
 
 
 type Begin = Acquired | Completed[bytes] | Pending | Abandoned | Conflict

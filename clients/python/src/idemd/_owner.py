@@ -17,7 +17,7 @@ OWNER_BYTES_MAX = 118
 HOST_END_BYTES = 10
 
 _OWNER = re.compile(
-    rb"idemd1:(enc-[0-9a-f]{8}-)?(?P<http>http-|http-gateway-)?(?P<repeatable>repeatable-)?"
+    rb"idemd1:(enc-(?P<ring>[0-9a-f]{8})-)?(?P<http>http-|http-gateway-)?(?P<repeatable>repeatable-)?"
     rb"[0-9a-f]{32}@[A-Za-z0-9._-]+:[0-9]{1,10}(-forgotten)?"
 )
 
@@ -37,6 +37,11 @@ def is_http(owner: bytes) -> bool:
 
 def is_repeatable(owner: bytes) -> bool:
     return _has_mark(owner, "repeatable")
+
+
+def ring_id(owner: bytes) -> bytes | None:
+    parts = _OWNER.fullmatch(owner)
+    return parts["ring"] if parts else None
 
 
 def is_forgotten(owner: bytes) -> bool:

@@ -55,23 +55,34 @@ class Router:
         self._pause_end = 0.0
         self._locks: dict[int, threading.Lock] = {}
 
-    def owner(self, key: bytes) -> Address:
-        """Only a key of a suspect node waits for a lookup, so a dead shard does not delay the other shards."""
-        if self._needs_lookup(key):
-            # A forked child may have inherited a held lock.
-            with self._locks.setdefault(os.getpid(), threading.Lock()):
-                if self._needs_lookup(key):
+    def owner(self, slot: int) -> Address:
+        """Only a slot of a suspect node waits for a lookup, so a dead shard does not delay the other shards."""
+        if self._needs_lookup(slot):
+            with self._lock():
+                if self._needs_lookup(slot):
                     self._look_up()
-                    self._suspects, self._pause_end = {}, monotonic() + LOOKUP_PAUSE
-        if not self._map:
-            raise StoreError(f"no node has sent a slot map: {self._error}", unavailable=self._error.unavailable)
-        return self._map.primary(key)
+        return self._known_map().primary(slot)
+
+    def shards(self) -> list[int]:
+        """Returns one slot of each shard. It reads the map again, because no MOVED tells a scan of a new shard."""
+        with self._lock():
+            self._look_up()
+        return self._known_map().shards()
 
     def suspect(self, address: Address, redirected: bool) -> None:
         self._suspects[address] = _Rank.REDIRECTED if redirected else _Rank.FAILED
 
-    def _needs_lookup(self, key: bytes) -> bool:
-        rank = self._suspects.get(self._map.primary(key)) if self._map else _Rank.FAILED
+    def _lock(self) -> threading.Lock:
+        # A forked child may have inherited a held lock.
+        return self._locks.setdefault(os.getpid(), threading.Lock())
+
+    def _known_map(self) -> SlotMap:
+        if not self._map:
+            raise StoreError(f"no node has sent a slot map: {self._error}", unavailable=self._error.unavailable)
+        return self._map
+
+    def _needs_lookup(self, slot: int) -> bool:
+        rank = self._suspects.get(self._map.primary(slot)) if self._map else _Rank.FAILED
         return rank is _Rank.REDIRECTED or (rank is _Rank.FAILED and monotonic() >= self._pause_end)
 
     def _look_up(self) -> None:
@@ -83,6 +94,7 @@ class Router:
             self._map = self._lookups.search([Lookup(each, partial(self._read_map, *each)) for each in addresses])
         except StoreError as error:
             self._error = error
+        self._suspects, self._pause_end = {}, monotonic() + LOOKUP_PAUSE
 
     def _read_map(self, host: str, port: int) -> SlotMap:
         try:

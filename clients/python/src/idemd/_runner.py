@@ -7,7 +7,7 @@ from functools import partial
 from time import monotonic
 from typing import Any, cast
 
-from ._attempts import Attempt, Attempts, Overtaken, ResolutionRefusedError
+from ._attempts import Attempt, Attempts, Overtaken, ResolutionRefusedError, checked
 from ._codec import Codec
 from ._confirmer import warn_dropped
 from ._derive import AbandonedOperation
@@ -50,9 +50,9 @@ class Runner:
     key: CallKey
     codec: Codec
     resolver: ResolveAbandoned | None
-    no_effect_for: Sequence[type[Exception]]
-    abort_on_error: bool
-    returns_value: bool
+    no_effect_for: Sequence[type[Exception]] = ()
+    abort_on_error: bool = False
+    returns_value: bool = False
     """The caller does not see `Executed.stored`, so only an error can tell it of a second run."""
     application_error: BaseException | None = None
     """The exception of the work or the resolver. It reaches the caller unchanged, even if it is an `IdemError`."""
@@ -63,12 +63,27 @@ class Runner:
         try:
             reply = await self.attempts.begin(self.attempt, self._resolve)
         except ResolutionRefusedError as error:
-            raise UnstorableError(f"{RESOLUTION_UNSTORABLE}: {error}", self._resolved_value) from error
+            raise self._unstorable_resolution(error) from error
         if isinstance(reply, Acquired):
             return await self._complete(await self._work(work, reply.fence))
         if isinstance(reply, Pending):
             return Pending(retry_after=self.attempt.hold_ms / 1000)
         return Replayed(self._decode(reply.value)) if isinstance(reply, Completed) else reply
+
+    async def complete_abandoned(self, abandoned: Abandoned) -> Resolution[Any] | Overtaken:
+        """Asks the resolver without a BEGIN, and stores only a result. The attempt has the abandoned record's owner."""
+        self.attempt.encryption_key = await self.attempts.encryption.current(self.attempt.key)
+        resolution = checked(await self._resolve(abandoned))
+        if not isinstance(resolution, Completed):
+            return resolution
+        try:
+            is_stored = await self.attempts.complete_abandoned(self.attempt, resolution.value)
+        except ResolutionRefusedError as error:
+            raise self._unstorable_resolution(error) from error
+        return Completed(self._decode(resolution.value)) if is_stored else Overtaken()
+
+    def _unstorable_resolution(self, error: ResolutionRefusedError) -> UnstorableError:
+        return UnstorableError(f"{RESOLUTION_UNSTORABLE}: {error}", self._resolved_value)
 
     async def _work(self, work: Callable[..., Any], fence: int | None) -> Any:
         hold = Hold(self.attempt.hold_until, self.key)
@@ -144,11 +159,12 @@ class Runner:
     async def _resolve(self, abandoned: Abandoned) -> Resolution[bytes] | Overtaken:
         if self.resolver is None:
             return None
-        record = await self.attempts.inspect(self.attempt.key)
-        if record is None or not record.is_pending or record.owner != abandoned.owner:
+        record = await self.attempts.inspect_abandoned(self.attempt.key, abandoned)
+        if record is None:
             return Overtaken()
+        label = record.name, record.note, record.trace_id
         operation = AbandonedOperation(
-            abandoned.owner, abandoned.since, self.key.key, record.created_at, self.attempt.key
+            abandoned.owner, abandoned.since, self.key.key, record.created_at, self.attempt.key, *label
         )
         resolution = await self._call_application(partial(self.resolver, operation))
         if isinstance(resolution, Completed):

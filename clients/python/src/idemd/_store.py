@@ -11,7 +11,6 @@ import ssl
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from datetime import UTC, datetime
 from functools import partial
 from time import monotonic, time
 from typing import Any, NamedTuple
@@ -30,11 +29,13 @@ from redis.exceptions import (
 
 from . import _validate as validate
 from ._errors import InvalidError, StoreError
-from ._identity import ForeignDeploymentError, Identity, address_of
-from ._internals import Address, TlsConnection, remap_of
+from ._identity import ForeignDeploymentError, Identity, address_of, address_text
+from ._internals import Address, TlsConnection, remap_of, slot_of
 from ._lookups import LOOKUP_TIMEOUT, Lookup, Lookups
+from ._outages import Outages
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Conflict, Pending, Record
 from ._router import ClusterClient, Router, client_settings
+from ._scan import PAGE_RECORDS, Page, pattern_for, read_page, read_record, time_of
 
 CONNECT_TIMEOUT = 2.0
 SERVER_TIMEOUT = 6.0
@@ -46,6 +47,8 @@ REDIRECTS_MAX = 5
 BEGIN_SILENCE_MAX = 5.0
 # A name, an IPv4 address, or an IPv6 address with an optional zone.
 HOST = re.compile(r"[\w.-]+|[0-9a-fA-F:.]+(%[\w.-]+)?")
+# A server refuses an option that it does not know with these words. Every BEGIN and IDEMSCAN has NAME for that reason.
+UNKNOWN_OPTION = ("syntax error", "wrong number of arguments")
 
 
 class _Idle(NamedTuple):
@@ -102,6 +105,8 @@ class Store:
         # Without shards, the only address is None.
         self._idle: defaultdict[Address | None, deque[_Idle]] = defaultdict(deque)
         self._frozen_until: dict[Address, float] = {}
+        self._seeds_text = ", ".join(address_text(*each) for each in seeds)
+        self._outages = Outages()
 
     def begin(
         self,
@@ -115,6 +120,9 @@ class Store:
         keep: bool = False,
         age_ms: int | None = None,
         repeat_ms: int | None = None,
+        sliding: bool = False,
+        name: bytes = b"",
+        note: bytes = b"",
     ) -> Begin:
         """Tries to acquire the record. The reply can be `Abandoned` only with `hold_ms`.
 
@@ -122,10 +130,14 @@ class Store:
         With `keep`, which needs `hold_ms`, the record does not expire while it is pending.
         `age_ms` needs `keep`. With it, the server does not grant an operation that it may have forgotten.
         `repeat_ms` needs `keep`. It acquires an abandoned record while the operation is younger. Never abort that one.
+        `sliding` needs `keep`. The pending record then expires after seven days or `ttl_ms` without a further BEGIN.
+        `name` and `note` describe the record while it is pending, and have at most 256 bytes together.
         """
-        options: list[str | int] = [] if hold_ms is None else ["HOLD", hold_ms]
+        options: list[bytes | str | int] = [] if hold_ms is None else ["HOLD", hold_ms]
         if keep:
             options.append("KEEP")
+        if sliding:
+            options.append("SLIDING")
         if age_ms is not None:
             options += ["AGE", age_ms]
         if repeat_ms is not None:
@@ -134,6 +146,9 @@ class Store:
             options.append("RETRYABLE")
         if fence:
             options.append("FENCE")
+        options += ["NAME", name]
+        if note:
+            options += ["NOTE", note]
         # A later server may add elements to the end of each reply.
         match self._send(key, "BEGIN", fingerprint, owner, ttl_ms, *options):
             case [b"acquired", *_] if not fence:
@@ -164,16 +179,17 @@ class Store:
 
     def inspect(self, key: bytes) -> Record | None:
         """Reads the record without claiming it. Returns `None` if the key has no record."""
-        fields = self._send(key, "INSPECT")
-        if isinstance(fields, list):  # RESP2 has no maps.
-            fields = dict(zip(fields[::2], fields[1::2], strict=False))
-        match fields:
-            case None:
-                return None
-            case {b"state": bytes(state), b"owner": bytes(owner)}:
-                created_ms = fields.get(b"created_ms")
-                return Record(state == b"pending", owner, None if created_ms is None else time_of(int(created_ms)))
-        raise StoreError("INSPECT got an unknown reply; upgrade the idemd package", transient=False)
+        reply = self._send(key, "INSPECT")
+        return None if reply is None else read_record(reply)
+
+    def shards(self) -> list[int]:
+        """Returns a number for each shard, which stays valid after a failover. A server or a cluster is one shard."""
+        return self._router.shards() if self._router else [0]
+
+    def scan(self, shard: int, cursor: bytes, prefix: bytes, name: bytes) -> Page:
+        """Lists some abandoned operations with this prefix and name. A scan begins and ends with the cursor `b"0"`."""
+        options = "MATCH", pattern_for(prefix), "NAME", name, "COUNT", PAGE_RECORDS, "ABANDONED"
+        return read_page(self._send_to(shard, "IDEMSCAN", ("IDEMSCAN", cursor, *options)))
 
     def close(self) -> None:
         """Closes the idle connections. A later command connects again."""
@@ -195,24 +211,41 @@ class Store:
             self._nodes = [*nodes[1:], nodes[0]]
 
     def _send(self, key: bytes, action: str, *arguments: bytes | str | int) -> Any:
-        """Follows MOVED among shards. A node that replies MOVED has not run the command."""
-        for _ in range(REDIRECTS_MAX if self._router else 0):
-            try:
-                return self._send_once(key, action, *arguments)
-            except StoreError as error:
-                if not _is_redirect(error.__cause__):
-                    raise
-        return self._send_once(key, action, *arguments)
+        return self._send_to(slot_of(key) if self._router else 0, action, ("IDEM", key, action, *arguments))
 
-    def _send_once(self, key: bytes, action: str, *arguments: bytes | str | int) -> Any:
-        try:
-            address = self._router.owner(key) if self._router else None
-            connection = self._connection(address, for_begin=action == "BEGIN")
-        except StoreError as error:
-            raise StoreError(f"{action} was not sent: {error}", unavailable=error.unavailable) from error
+    def _send_to(self, slot: int, action: str, command: Sequence[bytes | str | int]) -> Any:
+        """Follows MOVED among shards. A node that replies MOVED has not run the command."""
+        redirects_left = REDIRECTS_MAX if self._router else 0
+        while True:
+            address = connection = None
+            try:
+                try:
+                    address = self._router.owner(slot) if self._router else None
+                    connection = self._connection(address, for_begin=action == "BEGIN")
+                except StoreError as error:
+                    raise StoreError(f"{action} was not sent: {error}", unavailable=error.unavailable) from error
+                reply = self._send_once(address, connection, action, command)
+            except StoreError as error:
+                if redirects_left and _is_redirect(error.__cause__):
+                    redirects_left -= 1
+                    continue
+                self._outages.note_failure(action, address, self._describe(address, connection), error)
+                raise
+            self._outages.note_answer(action, address)
+            return reply
+
+    def _describe(self, address: Address | None, connection: Any) -> str:
+        """Returns the address of the node that has failed, or of all configured nodes if none was found."""
+        if connection:
+            return address_of(connection)
+        return address_text(*address) if address else self._seeds_text
+
+    def _send_once(
+        self, address: Address | None, connection: Any, action: str, command: Sequence[bytes | str | int]
+    ) -> Any:
         idle = _Idle(connection, time())
         try:
-            reply = _request(connection, "IDEM", key, action, *arguments)
+            reply = _request(connection, *command)
         except ResponseError as error:
             # redis-py removes the error code from the text if it has a class for that code.
             code, moved = str(error).partition(" ")[0], _is_redirect(error)
@@ -222,7 +255,7 @@ class Store:
             self._idle[address].append(idle)
             if demoted or moved or isinstance(error, MasterDownError):
                 self._suspect(address, moved)
-            message = f"the server refused {action}: {str(error).rstrip('.')}{self._advice(error)}"
+            message = f"the server refused {action}: {str(error).rstrip('.')}{self._advice(action, error)}"
             raise StoreError(message, transient=transient, unavailable=unavailable) from error
         except (redis.AuthenticationError, redis.BusyLoadingError) as error:
             # redis-py counts NOAUTH and LOADING as connection errors, but the command did not run.
@@ -245,11 +278,15 @@ class Store:
         self._idle[address].append(idle)
         return reply
 
-    def _advice(self, error: ResponseError) -> str:
+    def _advice(self, action: str, error: ResponseError) -> str:
+        if action in ("BEGIN", "IDEMSCAN") and str(error).startswith(UNKNOWN_OPTION):
+            return "; the server is older than this library; upgrade the idemd servers first"
         if _is_redirect(error) and not self._router:
             return " (MOVED); for shards, pass shards=True to Store"
         if isinstance(error, ReadOnlyError) and not self.is_cluster:
             return "; use the primary's address, or for a pair or a cluster, a list of its nodes"
+        if isinstance(error, NoPermissionError) and action == "IDEMSCAN":
+            return "; give the user +idemscan"
         if isinstance(error, NoPermissionError):
             return "; give the user +idem and a key pattern that matches the prefix (for HTTP, idem:http: by default)"
         return ""
@@ -385,10 +422,6 @@ def _parse(url: str, index: int) -> dict[str, Any]:
         f"store URL {index + 1} is not redis[s]://user:password@host:port, or has an invalid option; "
         "percent-encode the password"
     )
-
-
-def time_of(unix_ms: int) -> datetime:
-    return datetime.fromtimestamp(unix_ms / 1000, UTC)
 
 
 def _is_redirect(error: BaseException | None) -> bool:

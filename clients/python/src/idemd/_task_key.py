@@ -1,23 +1,41 @@
-"""Builds a task's key from a format string and the task's arguments."""
+"""Builds a task's key from a template and the task's arguments.
+
+Nothing is escaped or normalized, because a changed key would run its work again. The template refuses a call instead,
+unless equal values give one key, and that key belongs to no other values.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
-from datetime import date
+from datetime import UTC, date, datetime
 from inspect import Signature
 from string import Formatter
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from ._errors import InvalidError
 
+KEEP_KEYS = "to keep the task's existing keys, replace the template with a key function that returns the same text"
 
-class KeyFormatter(Formatter):
+# These texts may contain a separator, because their own form tells where they end.
+_UUID = r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
+_DATE = r"\d{4}-\d\d-\d\d(?: \d\d:\d\d:\d\d(?:\.\d{6})?(?:\+00:00)?)?"
+_NEGATIVE = r"-\d+"
+
+type Id = str | int | UUID | date
+
+
+class _Field(NamedTuple):
+    name: str
+    spec: str
+    conversion: str | None
+
+    @property
+    def parameter(self) -> str:
+        return re.split(r"[.\[]", self.name)[0]
+
+
+class _IdFormatter(Formatter):
     """Accepts only ids. `None` would merge operations, and the text of an object can contain its memory address."""
-
-    def check(self, key: str, signature: Signature) -> None:
-        for _, field, _, _ in self.parse(key):
-            if field is not None and re.split(r"[.\[]", field)[0] not in signature.parameters:
-                raise InvalidError(f"the key {key!r} names {field!r}, but the task's parameters are {signature}")
 
     def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
         try:
@@ -29,16 +47,150 @@ class KeyFormatter(Formatter):
         return value, name
 
 
+_FORMATTER = _IdFormatter()
+
+
+class KeyTemplate:
+    """A format string over a task's parameters. Each method raises `InvalidError`."""
+
+    def __init__(self, template: str) -> None:
+        self._template = template
+        self._fields: list[_Field] = []
+        self._literals = [""]
+        """The text before each field, and then the text after the last one."""
+        for literal, name, spec, conversion in _FORMATTER.parse(template):
+            self._literals[-1] += literal
+            if name is not None:
+                self._fields.append(_Field(name, spec or "", conversion))
+                self._literals.append("")
+        if not self._fields:
+            raise InvalidError(f"all calls would share the key {template!r}; name a parameter, as in '{{order_id}}'")
+        if "" in self._literals[1:-1]:
+            raise InvalidError(
+                f"the key {template!r} has two fields without a separator, so (1, 23) and (12, 3) would share a key; "
+                f"separate the fields of a new task; {KEEP_KEYS}"
+            )
+        if any(field.conversion not in (None, "s") for field in self._fields):
+            raise InvalidError(
+                f"the key {template!r} has a conversion whose text depends on the value's class, which a queue can "
+                f"change; remove it from a new task; {KEEP_KEYS}"
+            )
+        self._reader = self._new_reader()
+
+    @property
+    def shape(self) -> str:
+        return "{}".join(self._literals)
+
+    def check(self, signature: Signature) -> None:
+        for field in self._fields:
+            if field.parameter not in signature.parameters:
+                raise InvalidError(
+                    f"the key {self._template!r} names {field.name!r}, but the task's parameters are {signature}"
+                )
+
+    def reads(self, parameter: str) -> bool:
+        return any(field.parameter == parameter for field in self._fields)
+
+    def has_whole(self, parameter: str) -> bool:
+        """`{order.id}` leaves out the rest of the order, such as its amount."""
+        return any(field.name == parameter for field in self._fields)
+
+    def format(self, arguments: Mapping[str, Any]) -> str:
+        texts = [_text_of(field, arguments) for field in self._fields]
+        key = self._literals[0] + "".join(text + after for text, after in zip(texts, self._literals[1:], strict=True))
+        if len(texts) > 1:
+            self._check_reading(key, texts)
+        return key
+
+    def _new_reader(self) -> re.Pattern[str]:
+        """Splits a key into its fields. A field has a fixed form, or else ends at the first separator after it."""
+        pattern = re.escape(self._literals[0])
+        for field, literal in zip(self._fields[:-1], self._literals[1:-1], strict=True):
+            separator = re.escape(literal)
+            forms = [_time_form(field.spec)] if "%" in field.spec else [_UUID, _DATE, _NEGATIVE]
+            pattern += f"({'|'.join(forms)}|(?:(?!{separator}).)+){separator}"
+        return re.compile(f"{pattern}(.+){re.escape(self._literals[-1])}", re.DOTALL | re.ASCII)
+
+    def _check_reading(self, key: str, texts: list[str]) -> None:
+        """The reader finds one list of texts in a key. Since only that list passes, no two lists share a key."""
+        found = self._reader.fullmatch(key)
+        if found and list(found.groups()) == texts:
+            return
+        separated = list(zip(self._fields[:-1], texts, self._literals[1:], strict=False))
+        suspects = [field for field, text, after in separated if (text + after).index(after) < len(text)]
+        if found:
+            suspects = [field for (field, text, _), read in zip(separated, found.groups(), strict=False) if text != read]
+        name = (suspects or self._fields)[0].name
+        raise InvalidError(
+            f"the key {self._template!r} does not show where this value of {name} ends, so other arguments could have "
+            f"the same key; give a new task a separator that no value contains; {KEEP_KEYS}"
+        )
+
+
+def _time_form(spec: str) -> str:
+    """Returns the pattern of a time in a format of digits, such as `%Y-%m`."""
+    digits = {"%Y": r"\d{4}", **dict.fromkeys(("%y", "%m", "%d", "%H", "%M", "%S"), r"\d\d")}
+    return "".join(digits.get(part, re.escape(part)) for part in re.split("(%.)", spec))
+
+
+def _text_of(field: _Field, arguments: Mapping[str, Any]) -> str:
+    """A queue can deliver any equal value in the argument's place, so the text must be that of the plainest one."""
+    value, _ = _FORMATTER.get_field(field.name, (), arguments)
+    spec = _FORMATTER.vformat(field.spec, (), arguments) if field.spec else ""
+    plain = _plain(value)
+    try:
+        text = format(_FORMATTER.convert_field(value, field.conversion), spec)
+        is_stable = plain is not None and text == format(_FORMATTER.convert_field(plain, field.conversion), spec)
+    except (TypeError, ValueError) as error:
+        raise InvalidError(f"{field.name} in the key is a {type(value).__name__}, which lacks the format {spec!r}") from error
+    if not is_stable:
+        raise InvalidError(
+            f"{field.name} in the key is a {type(value).__name__} whose text differs from that of an equal value, "
+            f"so one operation could get two keys; give a new task a plain str or int, or a time in UTC; {KEEP_KEYS}"
+        )
+    return text
+
+
+def _plain(value: Id) -> Id | None:
+    """Returns the equal value of the standard class, or `None` for a time with an offset from UTC."""
+    match value:
+        case str():
+            return str.__str__(value)
+        case int():
+            return int.__int__(value)
+        case UUID():
+            return UUID(int=value.int)
+        case datetime():
+            offset = value.utcoffset()
+            return None if offset else datetime.combine(value.date(), value.time(), None if offset is None else UTC)
+        case date():
+            return date(value.year, value.month, value.day)
+
+
+def check_needs_no_fingerprint(template: KeyTemplate | None, signature: Signature) -> None:
+    """Raises `InvalidError` if two calls with different arguments can have one key. A key function has no template."""
+    parameters = list(signature.parameters)
+    # No message carries the receiver of a method, or the task that Celery binds. A key that reads it makes it data.
+    if parameters[:1] in (["self"], ["cls"]) and template and not template.reads(parameters[0]):
+        del parameters[0]
+    if omitted := [each for each in parameters if not (template and template.has_whole(each))]:
+        omits = "the key omits all or a part of" if template else "a key function may omit"
+        raise InvalidError(
+            f"{omits} {', '.join(omitted)}, so a call with other arguments would get the first call's result; "
+            "pass a function as fingerprint, or fingerprint=None if the key alone identifies the work; "
+            "a task that already has records needs None, because they would conflict with a fingerprint"
+        )
+
+
 class TaskKeys:
-    """The key formats of one executor. Two tasks with one format would get each other's results."""
+    """The key templates of one executor. Two tasks with one template would get each other's results."""
 
     def __init__(self) -> None:
         self._tasks: dict[str, str] = {}
 
-    def claim(self, key: str, function: Any) -> None:
-        shape = "".join(text + ("" if field is None else "{}") for text, field, _, _ in Formatter().parse(key))
+    def claim(self, template: KeyTemplate, function: Any) -> None:
         name = f"{function.__module__}.{getattr(function, '__qualname__', type(function).__name__)}"
-        if (other := self._tasks.setdefault(shape, name)) != name:
+        if (other := self._tasks.setdefault(template.shape, name)) != name:
             raise InvalidError(
                 f"{other} and {name} would share keys; give the new task an executor with another prefix"
             )

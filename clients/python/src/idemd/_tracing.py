@@ -1,4 +1,4 @@
-"""OpenTelemetry spans, if that package is installed. A span has only an outcome: keys and errors can be personal."""
+"""OpenTelemetry spans, if that package is installed. A span has no key or error, which can be personal."""
 
 from contextlib import ExitStack
 from time import time_ns
@@ -15,10 +15,21 @@ else:
     _tracer = trace.get_tracer("idemd")
 
 
-def record_span(name: str, started_ns: int, outcome: str) -> None:
+def current_trace_id() -> str:
+    """Returns 32 hexadecimal digits, or an empty string outside a valid span."""
+    if _tracer and (context := trace.get_current_span().get_span_context()).is_valid:
+        return f"{context.trace_id:032x}"
+    return ""
+
+
+def _attributes(outcome: str, operation_name: str) -> dict[str, str]:
+    return {"outcome": outcome, "name": operation_name} if operation_name else {"outcome": outcome}
+
+
+def record_span(name: str, started_ns: int, outcome: str, operation_name: str) -> None:
     """Adds a span that ends now. It is never the current one, because a framework ends a request in another hook."""
     if _tracer:
-        _tracer.start_span(name, attributes={"outcome": outcome}, start_time=started_ns).end(time_ns())
+        _tracer.start_span(name, attributes=_attributes(outcome, operation_name), start_time=started_ns).end(time_ns())
 
 
 class Span:
@@ -28,6 +39,7 @@ class Span:
         self._name = name
         self.outcome = "invalid"
         """The outcome so far. It stays after an exception that is not an `IdemError`."""
+        self.operation_name = ""
 
     def __enter__(self) -> Self:
         self._open = ExitStack()
@@ -36,7 +48,8 @@ class Span:
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
         if self._span is not None:
-            self._span.set_attribute("outcome", error.kind if isinstance(error, IdemError) else self.outcome)
+            outcome = error.kind if isinstance(error, IdemError) else self.outcome
+            self._span.set_attributes(_attributes(outcome, self.operation_name))
             if error is not None:
                 self._span.set_status(trace.StatusCode.ERROR)
         self._open.close()

@@ -58,6 +58,10 @@ def repeat_for_ms(repeat_for: Duration | None, repeatable: bool) -> int | None:
         if repeat_for is not None:
             raise InvalidError("repeat_for needs repeatable=True")
         return None
+    return repeat_limit_ms(repeat_for)
+
+
+def repeat_limit_ms(repeat_for: Duration | None) -> int:
     if repeat_for is None:
         return REPEAT_FOR_MS_DEFAULT
     if repeat_for == math.inf:

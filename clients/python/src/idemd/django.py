@@ -207,7 +207,7 @@ def _cover_function(policy: Policy, view: Callable[..., Any]) -> Callable[..., A
     def covered(request: Any, *args: Any, **kwargs: Any) -> Any:
         if not hasattr(request, "META"):
             raise InvalidError("idempotent is on a method; decorate the class, or use method_decorator")
-        route = "/" + request.resolver_match.route.removeprefix("^") if request.resolver_match else "unknown"
+        route = "/" + request.resolver_match.route.removeprefix("^") if request.resolver_match else ""
         head = read_head(policy, request.META, route, request.path, getattr(request, "scope", {}).get("raw_path"))
         if pass_through(policy, head):
             return view(request, *args, **kwargs)

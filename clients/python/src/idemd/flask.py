@@ -48,7 +48,7 @@ def idempotent(policy: Policy) -> Callable[[Callable[..., Any]], Callable[..., A
         @wraps(view)
         def covered(*args: Any, **kwargs: Any) -> Any:
             run = partial(current_app.ensure_sync(view), *args, **kwargs)
-            route = request.url_rule.rule if request.url_rule else "unknown"
+            route = request.url_rule.rule if request.url_rule else ""
             head = read_head(policy, request.environ, route, request.root_path + request.path)
             if pass_through(policy, head):
                 return run()

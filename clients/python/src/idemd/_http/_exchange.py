@@ -10,12 +10,13 @@ from time import monotonic, time_ns
 from typing import Any
 
 from .._age import Age, age_since
-from .._attempts import Attempt
+from .._attempts import Attempt, Overtaken
 from .._errors import InvalidError, KeyDestroyedError, KeyUnavailableError, NoEffect, StoreError, UndecodableError
 from .._hold import Hold
+from .._label import derived_name, new_label
 from .._no_effect import comes_from_inner_call, proves_no_effect, tick
 from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resolution
-from .._tracing import record_span
+from .._tracing import current_trace_id, record_span
 from ._fate import Fate, fate_of, is_doubtful_refusal
 from ._keys import (
     FIELD_BYTES_MAX,
@@ -62,6 +63,7 @@ class Exchange:
         """The end of the hold has cancelled the handler."""
         self.outcome: str | None = None
         self._started_ns = time_ns()
+        self._name = ""
 
     async def accept(self, request: Any, read_body: Callable[[], Awaitable[bytes]]) -> Response | None:
         """Checks the method, the login, the key and the body, in this order."""
@@ -69,6 +71,7 @@ class Exchange:
         try:
             if head.method not in METHODS:
                 raise ProblemError(Problem.METHOD)
+            self._name = derived_name(" ".join(filter(None, (policy.namespace, head.method, head.route))))
             principal, tenant = self._caller = await self._find_caller(request)
             key = storage_key(policy.namespace, principal, tenant, head.key(policy.key_header), policy.key_prefix)
             fields = head.method, *head.hashed_fields(), await read_body()
@@ -79,16 +82,18 @@ class Exchange:
         except ProblemError as error:
             return self.problem(error.problem, "refused")
         self._attempt = Attempt(key.encode(), fingerprint.encode(), policy._retention_ms, policy._hold_ms)
-        self._attempt.keep, self._attempt.is_http = policy.keep_unresolved, True
+        self._attempt.keep, self._attempt.is_http = policy._keeps, True
+        self._attempt.is_sliding = policy.keep_unresolved is None
         self._attempt.repeat_for_ms, self._attempt.wait = policy._repeat_for_ms, policy._wait
         return None
 
     async def begin(self, request: Any, buffer: Buffer) -> Response | None:
-        """The arguments serve `created_at` and `resolve_abandoned`, which may read the body."""
+        """The arguments serve `created_at`, `note` and `resolve_abandoned`, which may read the body."""
         try:
             self._attempt.age = await self._age(request)
         except ProblemError as error:
             return self.problem(error.problem, "refused")
+        self._attempt.label = new_label(self._name, await self._note(request), current_trace_id())
         try:
             match await self._attempts.begin(self._attempt, partial(self._resolve, request, buffer)):
                 case Acquired():
@@ -191,10 +196,10 @@ class Exchange:
     def _end(self, outcome: str) -> None:
         self.outcome = outcome
         self._attempts.count(outcome)
-        record_span("idempotent_request", self._started_ns, outcome)
+        record_span("idempotent_request", self._started_ns, outcome, self._name)
 
     def _warn(self, reason: str) -> None:
-        self._policy._log.warn(self._attempt.key.decode(), self._head.route, reason)
+        self._policy._log.warn(self._attempt.key.decode(), self._head.route or "unknown", reason)
 
     async def _find_caller(self, request: Any) -> tuple[Principal, str]:
         policy, call = self._policy, self._attempts.runtime.call
@@ -228,6 +233,10 @@ class Exchange:
         except InvalidError:
             raise ProblemError(Problem.CREATED_AT) from None
 
+    async def _note(self, request: Any) -> str | None:
+        note = self._policy.note
+        return None if note is None else await self._attempts.runtime.call(partial(note, request))
+
     def _envelope(self, response: Response) -> bytes:
         if response.is_too_large:
             raise ProblemError(Problem.RESPONSE_TOO_LARGE)
@@ -240,15 +249,19 @@ class Exchange:
         headers = [each for each in stored.headers if not each[0].startswith(RESERVED)]
         if marker := self._policy._marker:
             headers = [*(each for each in headers if each[0] != marker), (marker, b"true")]
-        self._end("replayed")
+        self._end("resolved" if self._attempt.was_resolved else "replayed")
         return Response(stored.status, headers, stored.body)
 
-    async def _resolve(self, request: Any, buffer: Buffer, abandoned: Abandoned) -> Resolution[bytes]:
+    async def _resolve(self, request: Any, buffer: Buffer, abandoned: Abandoned) -> Resolution[bytes] | Overtaken:
         policy = self._policy
         if policy.resolve_abandoned is None:
             return None
+        record = await self._attempts.inspect_abandoned(self._attempt.key, abandoned)
+        if record is None:
+            return Overtaken()
+        label = record.name, record.note, record.trace_id
         key, operation = self._head.key(policy.key_header), self._publish_operation()
-        argument = AbandonedRequest(abandoned.owner, abandoned.since, key, *self._caller, operation)
+        argument = AbandonedRequest(abandoned.owner, abandoned.since, key, *self._caller, operation, *label)
         resolve = partial(policy.resolve_abandoned, request, argument)
         try:
             resolution: Resolution[Any] = await self._attempts.runtime.call(

@@ -60,6 +60,10 @@ class AbandonedRequest(Abandoned):
     principal: Principal
     scope: str
     _operation: OperationKey = field(repr=False)
+    name: str = ""
+    """The name, the note and the trace id are those of the abandoned attempt. Each is empty if it had none."""
+    note: str = ""
+    trace_id: str = ""
 
     def derive(self, name: str) -> str:
         """Returns the idempotency key that the handler got from `OperationKey.derive`."""

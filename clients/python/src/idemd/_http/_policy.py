@@ -50,10 +50,13 @@ class BasePolicy:
         scope: The tenant: a constant, or a function that returns it.
         repeatable: Promises that every effect of the handler is safe to repeat, so a retry after the hold runs it
             again. A 408, 429 or 5xx is then never stored.
-        keep_unresolved: Keeps a request without a response until it is resolved; see "Failed requests" in
-            docs/guides/http.md. With `False`, it expires after the retention, and a retry then runs the handler again.
+        keep_unresolved: By default, a request without a response stays until it has had no retry for seven days, or
+            for the retention if that is longer. `True` keeps it until it is resolved. With `False`, it expires one
+            retention after its start. A retry after the expiry runs the handler again.
+        note: Gets the request, and returns a text for the record of an unfinished request, such as an order's number.
+            It has at most 256 bytes together with the record's name, `namespace METHOD pattern`, and is not encrypted.
         created_at: Gets `(request, key)`, and returns the request's creation time, as from a UUIDv7 key. `None` or an
-            invalid time gives 400. Needs `keep_unresolved`.
+            invalid time gives 400. It excludes `keep_unresolved=False`.
         hold: 120 s by default, and at most the retention. An async handler is cancelled at its end. Python cannot stop
             blocking code, so its late response is still stored, except under the middleware for Starlette.
         resolve_abandoned: Gets `(request, abandoned)`. Returns `Completed(response)`, `RunAgain()`, or `None` for 409.
@@ -72,7 +75,8 @@ class BasePolicy:
         challenge: The value of `WWW-Authenticate` in a 401.
         problem_base: The prefix of problem types.
         on_outcome: Gets `executed`, `not_stored`, `replayed`, `pending`, `abandoned`, `conflict`, `refused`,
-            `unavailable` or `failed`.
+            `unavailable` or `failed`. A resolver's response counts as `resolved` instead of `replayed`, and a key that
+            it frees as `run_again`.
     """
 
     _runtime_class: ClassVar[type[Runtime]]
@@ -88,7 +92,8 @@ class BasePolicy:
     max_retention: validate.Duration = validate.WEEK
     repeatable: bool = False
     repeat_for: validate.Duration | None = None
-    keep_unresolved: bool = True
+    keep_unresolved: bool | None = None
+    note: Callable[[Any], MaybeAwaitable[str | None]] | None = None
     created_at: Callable[[Any, str], MaybeAwaitable[Instant | None]] | None = None
     hold: validate.Duration | None = None
     retry_for: validate.Duration | None = None
@@ -114,10 +119,10 @@ class BasePolicy:
     def __post_init__(self) -> None:
         self._check()
         self._repeat_for_ms = validate.repeat_for_ms(self.repeat_for, self.repeatable)
-        validate.flag("keep_unresolved", self.keep_unresolved)
-        validate.excluded_by_repeatable("keep_unresolved=False", self.repeatable and not self.keep_unresolved)
+        self._keeps = self.keep_unresolved is None or validate.flag("keep_unresolved", self.keep_unresolved)
+        validate.excluded_by_repeatable("keep_unresolved=False", self.repeatable and not self._keeps)
         if self.created_at is not None:
-            validate.needs_keep("created_at", self.keep_unresolved)
+            validate.needs_keep("created_at", self._keeps)
         self._retention_ms = validate.retention_ms(self.retention, validate.max_retention_ms(self.max_retention))
         self._hold_ms = validate.hold_ms(self.hold, HOLD_MS_DEFAULT, self._retention_ms)
         self._wait = validate.seconds_or_zero("wait", self.wait)
@@ -174,7 +179,7 @@ class BasePolicy:
             raise InvalidError(f"key_prefix is {self.key_prefix!r}, expected {expected}")
         validate.no_effect_for(self.no_effect_for)
         validate.flag("key_required", self.key_required)
-        for name in ("principal", "created_at", "resolve_abandoned"):
+        for name in ("principal", "created_at", "note", "resolve_abandoned"):
             validate.callback(name, getattr(self, name), may_be_async=may_be_async)
         if self.profile not in ("standard", "ietf"):
             raise InvalidError(f"profile is {self.profile!r}, expected 'standard' or 'ietf'")

@@ -23,7 +23,7 @@ class Head:
     state: MutableMapping[str, Any]
     """The ASGI scope or the WSGI environment."""
     route: str
-    """The route's pattern, for the log. The path can name a customer."""
+    """The route's pattern, or an empty string if the framework has none. The path can name a customer."""
 
     def key(self, name: str) -> str:
         key = self._value(name.lower(), Problem.KEY_REPEATED)

@@ -24,8 +24,15 @@ def read_head(scope: Scope) -> Head:
         return [value for name, value in scope["headers"] if name.lower() == wanted.encode()]
 
     target = scope.get("raw_path") or encode_path(scope["path"])
-    route = getattr(scope.get("route"), "path", "unknown")
-    return Head(scope["method"], target, scope.get("query_string", b""), values, scope, route)
+    return Head(scope["method"], target, scope.get("query_string", b""), values, scope, _pattern_of(scope))
+
+
+def _pattern_of(scope: Scope) -> str:
+    """Newer versions of FastAPI keep the prefix of `include_router` outside the route. Without it, names would merge."""
+    route = scope.get("route")
+    included = scope.get("fastapi", {}).get("effective_route_context")
+    is_included = route is not None and getattr(included, "original_route", None) is route
+    return getattr(included if is_included else route, "path", "")
 
 
 async def read_body(head: Head, receive: Receive, limit: int) -> bytes:
