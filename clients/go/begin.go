@@ -3,7 +3,6 @@ package idemd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strconv"
 	"time"
 )
@@ -18,6 +17,7 @@ type claim struct {
 	begins      int
 	unanswered  bool // A BEGIN with this token may still arrive.
 	fence       int64
+	onAborted   func() // If set, it runs when the server accepts an ABORT with this token.
 }
 
 type beginReply struct {
@@ -32,7 +32,7 @@ func (r *record) newClaim(owner string) *claim {
 }
 
 func (c *claim) command(action string, args ...string) command {
-	words := append(make([]string, 0, 13), "IDEM", c.key, action, c.fingerprint, c.owner)
+	words := append(make([]string, 0, 5+len(args)), "IDEM", c.key, action, c.fingerprint, c.owner)
 	return command{words: append(words, args...)}
 }
 
@@ -96,49 +96,54 @@ func (r *record) beginWithNewToken(ctx context.Context, retryEnd time.Time) (beg
 	}
 }
 
-func (c *claim) beginCommand() command {
-	begin := c.command("BEGIN", milliseconds(c.retention), "HOLD", milliseconds(c.hold))
-	begin.needsFreshConnection = true
+// beginWordsMax is the length of a BEGIN with all options.
+const beginWordsMax = 20
+
+func (c *claim) beginCommand(note string) command {
+	words := append(make([]string, 0, beginWordsMax),
+		"IDEM", c.key, "BEGIN", c.fingerprint, c.owner, milliseconds(c.retention), "HOLD", milliseconds(c.hold))
 	if c.keepUnresolved {
-		begin.words = append(begin.words, "KEEP")
+		words = append(words, "KEEP")
+	}
+	if c.isSliding {
+		words = append(words, "SLIDING")
 	}
 	if c.createdAt != nil {
-		begin.words = append(begin.words, "AGE", milliseconds(c.createdAt.age()))
+		words = append(words, "AGE", milliseconds(c.createdAt.age()))
 	}
 	if c.isTakeover {
-		begin.words = append(begin.words, "REPEAT", milliseconds(c.repeatFor))
+		words = append(words, "REPEAT", milliseconds(c.repeatFor))
 	}
 	if c.retryFor > 0 {
-		begin.words = append(begin.words, "RETRYABLE")
+		words = append(words, "RETRYABLE")
 	}
 	if c.wantsFence {
-		begin.words = append(begin.words, "FENCE")
+		words = append(words, "FENCE")
 	}
-	return begin
+	// Even an empty name is sent, so that an older server refuses every call alike.
+	words = append(words, "NAME", c.name)
+	if note != "" {
+		words = append(words, "NOTE", note)
+	}
+	return command{words: words, needsFreshConnection: true}
 }
 
 func (c *claim) beginUntilAnswered(ctx context.Context, retryEnd time.Time) (beginReply, error) {
-	if err := ctx.Err(); err != nil {
-		return beginReply{}, err
-	}
-	for {
+	note := c.storedNote(ctx)
+	var raw any
+	err := retry(ctx, retryEnd, func() (err error) {
 		if !c.unanswered {
 			c.start = time.Now()
 		}
 		c.begins++
-		raw, err := c.confirmer.store.send(ctx, c.beginCommand())
-		if err == nil {
-			return c.parseBegin(raw)
-		}
-		c.unanswered = c.unanswered || mayHaveRun(err)
-		if !allowsBeginAgain(err) || !time.Now().Before(retryEnd) {
-			return beginReply{}, err
-		}
-		sleep(ctx, min(backoff(c.begins-1), time.Until(retryEnd)))
-		if reason := ctx.Err(); reason != nil {
-			return beginReply{}, fmt.Errorf("%w; the last error was: %w", reason, err)
-		}
+		raw, err = c.confirmer.sendWatched(ctx, c.beginCommand(note))
+		c.unanswered = c.unanswered || err != nil && mayHaveRun(err)
+		return err
+	})
+	if err != nil {
+		return beginReply{}, err
 	}
+	return c.parseBegin(raw)
 }
 
 // parseBegin ignores further elements at the end of the reply, which a later server may add.

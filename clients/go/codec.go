@@ -33,6 +33,16 @@ type Codec interface {
 // Raw is a type for T whose bytes bypass the [Codec].
 type Raw []byte
 
+// checkCodec fails if the default codec would lose data of every value of T.
+func checkCodec[T any](codec Codec) *Error {
+	if _, isJSON := codec.(jsonCodec); isJSON {
+		if err := checkResultType(reflect.TypeFor[T]()); err != nil {
+			return fail(ErrInvalid, err)
+		}
+	}
+	return nil
+}
+
 func marshal[T any](codec Codec, value T) ([]byte, error) {
 	if raw, ok := any(&value).(*Raw); ok {
 		return *raw, nil
@@ -256,7 +266,7 @@ func checkValue(v reflect.Value) error {
 // Digest returns a fingerprint that is equal in all idemd libraries.
 // It is the hexadecimal SHA-256 of a string, or else of compact JSON with sorted keys.
 //
-// Pass a list of strings and integers, such as []any{card, cents}. Languages print fractions differently.
+// Pass a list of strings and integers, such as []any{cardToken, cents}. Languages print fractions differently.
 // A struct or a type with its own marshaler is [ErrInvalid], because its JSON can hide data. Pass id.String() for a UUID.
 func Digest(value any) (string, error) {
 	if v := reflect.ValueOf(value); v.Kind() == reflect.String && v.Type() != reflect.TypeFor[json.Number]() {

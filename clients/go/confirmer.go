@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,6 +25,7 @@ type confirmer struct {
 	ctx        context.Context // It ends with Close.
 	stop       context.CancelFunc
 	goroutines sync.WaitGroup
+	outageSlot atomic.Pointer[int64] // During an outage, it has the slot of the first command that has failed.
 
 	mu         sync.Mutex
 	jobs       map[string][]*job // by key
@@ -43,6 +45,7 @@ type job struct {
 	deadline  time.Time
 	pauses    []time.Duration // the pauses after replies, while a late BEGIN can arrive
 	mayReturn bool            // A late BEGIN can create the record again, so the reply 1 is not final.
+	onAborted func()          // from the claim
 
 	answered  bool
 	confirmed chan struct{} // It gets a value after a final reply 1.
@@ -96,7 +99,8 @@ func (c *claim) abort() bool {
 		return true
 	}
 	j := c.abortJob()
-	_, err := sendForBool(context.Background(), c.confirmer.store, j.until(time.Now().Add(c.confirmFor)))
+	reply, err := sendForBool(context.Background(), c.confirmer.store, j.until(time.Now().Add(c.confirmFor)))
+	j.noteReply(reply)
 	if err != nil || c.unanswered {
 		c.confirmer.start(j, err)
 	}
@@ -104,12 +108,18 @@ func (c *claim) abort() bool {
 }
 
 func (c *claim) abortJob() *job {
-	j := &job{command: c.command("ABORT"), deadline: c.confirmEnd()}
+	j := &job{command: c.command("ABORT"), deadline: c.confirmEnd(), onAborted: c.onAborted}
 	if c.unanswered {
 		j.pauses = []time.Duration{time.Second, 2 * time.Second, 7 * time.Second}
 		j.mayReturn = c.begins > 1
 	}
 	return j
+}
+
+func (j *job) noteReply(reply bool) {
+	if reply && j.onAborted != nil {
+		j.onAborted()
+	}
 }
 
 var errRecordGone = errors.New("the record has expired, or was deleted, resolved or taken over")
@@ -169,6 +179,7 @@ func (s *confirmer) repeat(j *job, err error) (reply bool, _ error) {
 // try sends the job's command once. A call with the job's key uses it too.
 func (s *confirmer) try(ctx context.Context, j *job) (bool, error) {
 	reply, err := sendForBool(ctx, s.store, j.command)
+	j.noteReply(reply)
 	if reply && !j.mayReturn {
 		select {
 		case j.confirmed <- struct{}{}:
@@ -226,6 +237,12 @@ func (s *confirmer) admit(key string) ([]*job, error) {
 		return nil, errors.New("too many operations wait for the server")
 	}
 	return slices.Clone(s.jobs[key]), nil
+}
+
+func (s *confirmer) hasJob(key string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.jobs[key]) > 0
 }
 
 // enter counts a call. While Close waits, running work may still make nested calls.
@@ -297,9 +314,11 @@ func (s *confirmer) close(limit time.Duration) error {
 	return nil
 }
 
+func (s *confirmer) log() *slog.Logger { return cmp.Or(s.logger, slog.Default()) }
+
 // logDropped writes the only line that names the operation to a person who looks for a second effect.
 func (s *confirmer) logDropped(key string, err error) {
-	cmp.Or(s.logger, slog.Default()).Error("idemd: the work ran, but its result was dropped; another attempt may have run the work too", "key", key, "error", err)
+	s.log().Error("idemd: the work ran, but its result was dropped; another attempt may have run the work too", "key", key, "error", err)
 }
 
 // warn logs each message at most once a minute, because repeats would flood the log.
@@ -311,6 +330,6 @@ func (s *confirmer) warn(message string, err error) {
 	}
 	s.mu.Unlock()
 	if isDue {
-		cmp.Or(s.logger, slog.Default()).Warn("idemd: "+message, "error", err)
+		s.log().Warn("idemd: "+message, "error", err)
 	}
 }

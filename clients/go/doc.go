@@ -17,6 +17,7 @@
 //
 // Failed work may have taken effect, so its record stays pending. A panic propagates, and has the same result.
 // After the hold, the record is abandoned, and a [Resolver] or an operator decides about it. It does not expire before that.
+// A retry asks its resolver, and [Sweep] asks one about the operations that no caller retries.
 // If each effect of the work is harmless twice, [Repeatable] lets a retry run it again instead.
 // An error that proves that the work had no effect frees the key, if [WithNoEffectFor] lists it or [NoEffect] marks it.
 //

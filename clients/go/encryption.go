@@ -34,6 +34,20 @@ type encryptionKey struct {
 
 // protect gets the current key before BEGIN, and hides the fingerprint.
 func (r *record) protect(ctx context.Context) *Error {
+	if err := r.fetchKey(ctx); err != nil {
+		return err
+	}
+	if r.ring != nil && r.fingerprint != NoFingerprint {
+		if r.allowPlaintext {
+			r.plainFingerprint = r.fingerprint
+		}
+		r.fingerprint = r.hide(r.fingerprint)
+	}
+	return nil
+}
+
+// fetchKey gets the key that encrypts the record's result.
+func (r *record) fetchKey(ctx context.Context) *Error {
 	if r.ring == nil {
 		return nil
 	}
@@ -44,12 +58,6 @@ func (r *record) protect(ctx context.Context) *Error {
 		return err
 	}
 	r.encryption = &encryptionKey{id: id, mark: r.encryptionMark(), secret: newSecret(string(secret))}
-	if r.fingerprint != NoFingerprint {
-		if r.allowPlaintext {
-			r.plainFingerprint = r.fingerprint
-		}
-		r.fingerprint = r.hide(r.fingerprint)
-	}
 	return nil
 }
 

@@ -25,7 +25,7 @@ func ExampleRun() {
 	}
 	createdAt := time.Now()
 	for _, o := range []order{{"order-17", 1250, createdAt}, {"order-17", 1250, createdAt}, {"order-17", 9900, createdAt}} {
-		fingerprint, err := idemd.Digest([]any{"card-1", o.Cents})
+		fingerprint, err := idemd.Digest([]any{"tok-1", o.Cents})
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -110,11 +110,12 @@ func ExampleWithResolver() {
 	charges, _ := idemd.New(store, "charge:")
 	defer charges.Close()
 	charge := func(context.Context) (string, error) { return "", errors.New("timeout") }
+	createdAt := idemd.WithCreatedAt(time.Now()) // A real worker takes this time from the order.
 
-	_, err := idemd.Run(context.Background(), charges, "order-17", "1250", charge, idemd.WithResolver(findCharge))
+	_, err := idemd.Run(context.Background(), charges, "order-17", "1250", charge, createdAt, idemd.WithResolver(findCharge))
 	fmt.Println(err)
 	store.Advance(time.Minute) // The hold ends.
-	fmt.Println(idemd.Run(context.Background(), charges, "order-17", "1250", charge, idemd.WithResolver(findCharge)))
+	fmt.Println(idemd.Run(context.Background(), charges, "order-17", "1250", charge, createdAt, idemd.WithResolver(findCharge)))
 	// Output:
 	// idemd: key "charge:order-17": the work failed: timeout
 	// receipt for order-17 <nil>
@@ -146,7 +147,7 @@ func Example_severalEffects() {
 	ledgerError := idemd.NoEffect(errors.New("connection refused"))
 	pay := func(ctx context.Context, order Order) (string, error) {
 		// Each call gets the order's fingerprint and creation time.
-		fingerprint, err := idemd.Digest([]any{order.Card, order.Cents})
+		fingerprint, err := idemd.Digest([]any{order.CardToken, order.Cents})
 		if err != nil {
 			return "", err
 		}
@@ -169,7 +170,7 @@ func Example_severalEffects() {
 		}, createdAt)
 	}
 
-	order := Order{"order-17", "card-1", 1250, time.Now()}
+	order := Order{"order-17", "tok-1", 1250, time.Now()}
 	if _, err := pay(context.Background(), order); err != nil {
 		fmt.Println("the first attempt failed")
 	}

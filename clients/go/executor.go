@@ -37,10 +37,7 @@ func New(store Store, prefix string, options ...Option) (*Executor, error) {
 	}
 	s := settings{
 		hold: time.Minute, retention: day, maxRetention: week, confirmFor: 30 * time.Second, repeatFor: repeatForDefault,
-		keepUnresolved: true, codec: jsonCodec{},
-	}
-	if store.hasFailover() {
-		s.retryFor = 15 * time.Second
+		retryFor: 15 * time.Second, keepUnresolved: true, codec: jsonCodec{},
 	}
 	for _, option := range options {
 		option.apply(&s)
@@ -116,7 +113,7 @@ func call[T any](ctx context.Context, e *Executor, r *record, work func(context.
 	for _, option := range options {
 		option.apply(&r.settings)
 	}
-	outcome, err := traced(ctx, r.tracer, func(ctx context.Context) (Outcome[T], *Error) {
+	outcome, err := traced(ctx, r, func(ctx context.Context) (Outcome[T], *Error) {
 		if err := r.checkCall(); err != nil {
 			return nil, err
 		}
@@ -152,25 +149,7 @@ func (r *record) checkCall() *Error {
 	case r.createdAt != nil && !r.keepUnresolved:
 		return invalid("WithCreatedAt needs WithKeepUnresolved(true), which is the default")
 	case r.createdAt != nil:
-		return cmp.Or(r.createdAt.check(), r.check())
+		return cmp.Or(r.createdAt.check(), r.checkLabel(), r.check())
 	}
-	return r.check()
-}
-
-func traced[T any](ctx context.Context, tracer Tracer, run func(context.Context) (Outcome[T], *Error)) (outcome Outcome[T], err *Error) {
-	if tracer == nil {
-		return run(ctx)
-	}
-	ctx, end := tracer(ctx, "idem_execute_once")
-	defer func() {
-		switch {
-		case err != nil:
-			end(string(err.Kind), true)
-		case outcome != nil:
-			end(outcome.String(), false)
-		default: // a panic or runtime.Goexit
-			end(string(ErrWork), true)
-		}
-	}()
-	return run(ctx)
+	return cmp.Or(r.checkLabel(), r.check())
 }

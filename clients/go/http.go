@@ -8,6 +8,8 @@ import (
 
 func init() {
 	bridge.ForHTTP = executorOption(func(s *settings) { s.isHTTP = true })
+	bridge.Sliding = executorOption(func(s *settings) { s.isSliding = true })
+	bridge.OnResolved = func(report func()) any { return callOption(func(s *settings) { s.onResolved = report }) }
 	bridge.DeriveOf = func(ctx context.Context) bridge.Derive {
 		c := claimOf(ctx)
 		return Attempt{Key: c.callKey, prefix: c.prefix, requestFingerprint: c.requestFingerprint()}.Derive

@@ -6,31 +6,59 @@ import (
 	"time"
 )
 
-// inspection has the fields of INSPECT that a call needs. It is the zero value if the key has no record.
+// inspection has the fields of INSPECT or IDEMSCAN that the executor needs. It is the zero value if the key has no record.
 type inspection struct {
-	state, owner string
-	createdAt    time.Time
+	key                          string // Only IDEMSCAN has it.
+	state, fingerprint, owner    string
+	name, note, traceID          string
+	readAt, createdAt, holdUntil time.Time // on the server's clock
 }
 
-func (r *record) inspect(ctx context.Context, end time.Time) (found inspection, _ error) {
-	reply, err := r.confirmer.store.send(ctx, newCommand("IDEM", r.key, "INSPECT").until(end))
-	if err != nil || reply == nil {
-		return found, err
+func (r *record) inspectCommand() command { return newCommand("IDEM", r.key, "INSPECT") }
+
+func (r *record) inspect(ctx context.Context, end time.Time) (inspection, error) {
+	reply, err := r.confirmer.store.send(ctx, r.inspectCommand().until(end))
+	if err != nil {
+		return inspection{}, err
+	}
+	return parseInspection(reply)
+}
+
+func parseInspection(reply any) (found inspection, _ error) {
+	if reply == nil {
+		return found, nil
 	}
 	fields, _ := reply.([]any)
+	var deadline, ttl int64
 	for pair := range slices.Chunk(fields, 2) {
+		text, number := item[string](pair, 1), item[int64](pair, 1)
 		switch item[string](pair, 0) {
+		case "key":
+			found.key = text
 		case "state":
-			found.state = item[string](pair, 1)
+			found.state = text
+		case "fingerprint":
+			found.fingerprint = text
 		case "owner":
-			found.owner = item[string](pair, 1)
+			found.owner = text
+		case "name":
+			found.name = text
+		case "note":
+			found.traceID, found.note = splitNote(text)
+		case "deadline_ms":
+			deadline = number
+		case "ttl_ms":
+			ttl = number
 		case "created_ms":
-			found.createdAt = time.UnixMilli(item[int64](pair, 1))
+			found.createdAt = time.UnixMilli(number)
+		case "hold_until_ms":
+			found.holdUntil = time.UnixMilli(number)
 		}
 	}
 	if found.state == "" || found.owner == "" {
 		return inspection{}, errUnexpectedReply
 	}
+	found.readAt = time.UnixMilli(deadline - ttl)
 	return found, nil
 }
 

@@ -28,6 +28,7 @@ const latestTime = 1<<48 - 1
 
 type memoryRecord struct {
 	fingerprint, owner, result string
+	name, note                 string
 	completed                  bool
 	released                   bool        // The record was aborted, and only the next BEGIN sees it.
 	deadline, holdUntil        int64       // holdUntil is 0 without a hold.
@@ -35,11 +36,23 @@ type memoryRecord struct {
 }
 
 type keptFields struct {
-	ttl, created   int64
-	followsRelease bool
+	ttl, created                           int64
+	followsRelease, isForgotten, isSliding bool
 }
 
-func (r *memoryRecord) isForgotten() bool { return r.kept != nil && r.deadline != latestTime }
+// A sliding deadline is this many milliseconds later than it must be.
+const slide = int64(time.Hour / time.Millisecond)
+
+// deadline returns the deadline with which a BEGIN at now writes the record.
+func (k *keptFields) deadline(now int64) int64 {
+	switch {
+	case k.isForgotten:
+		return now + k.ttl
+	case k.isSliding:
+		return now + max(k.ttl, week.Milliseconds()) + slide
+	}
+	return latestTime
+}
 
 // Advance moves the clock by the whole milliseconds of d, which ends holds and retentions. It panics if d is negative.
 // The context of running work follows the real clock, as with a paused worker.
@@ -88,7 +101,9 @@ func (m *MemoryStore) lock() {
 	}
 }
 
-func (m *MemoryStore) hasFailover() bool { return false }
+func (m *MemoryStore) shards(context.Context) ([]int64, error) { return []int64{0}, nil }
+
+func (m *MemoryStore) isOneShard(_, _ int64) bool { return true }
 
 func (m *MemoryStore) send(_ context.Context, c command) (any, error) {
 	m.lock()
@@ -107,11 +122,14 @@ func (m *MemoryStore) send(_ context.Context, c command) (any, error) {
 
 var (
 	// The least and the most words of each command.
-	arities  = map[string][2]int{"BEGIN": {6, 15}, "COMPLETE": {6, 6}, "ABORT": {5, 5}, "EXTEND": {7, 7}, "INSPECT": {3, 3}}
+	arities  = map[string][2]int{"BEGIN": {6, beginWordsMax}, "COMPLETE": {6, 6}, "ABORT": {5, 5}, "EXTEND": {7, 7}, "INSPECT": {3, 3}}
 	errArity = errors.New("wrong number of arguments for IDEM")
 )
 
 func (m *MemoryStore) run(words []string) (any, error) {
+	if len(words) >= 2 && words[0] == "IDEMSCAN" {
+		return m.scan(words[2:])
+	}
 	if len(words) < 3 {
 		return nil, errArity
 	}
@@ -125,8 +143,10 @@ func (m *MemoryStore) run(words []string) (any, error) {
 		return nil, errors.New("unknown action; expected BEGIN, COMPLETE, ABORT, EXTEND or INSPECT")
 	case len(words) < arity[0] || len(words) > arity[1]:
 		return nil, errArity
+	case action == "INSPECT" && r == nil:
+		return nil, nil
 	case action == "INSPECT":
-		return m.inspect(r), nil
+		return m.fields(r), nil
 	}
 	fingerprint, owner, args := words[3], words[4], words[5:]
 	if min(len(fingerprint), len(owner)) < 1 || max(len(fingerprint), len(owner)) > tokenBytesMax {
@@ -156,6 +176,7 @@ func (m *MemoryStore) run(words []string) (any, error) {
 			r.deadline = m.now + r.kept.ttl
 		}
 		r.completed, r.result, r.holdUntil, r.kept = true, args[0], 0, nil
+		r.name, r.note = "", ""
 	}
 	return isOwn && r.result == args[0], nil
 }
@@ -188,10 +209,7 @@ func (m *MemoryStore) extend(r *memoryRecord, isPending bool, kind, word string)
 	return true, nil
 }
 
-func (m *MemoryStore) inspect(r *memoryRecord) any {
-	if r == nil {
-		return nil
-	}
+func (m *MemoryStore) fields(r *memoryRecord) []any {
 	state := "pending"
 	if r.completed {
 		state = "completed"
@@ -203,6 +221,12 @@ func (m *MemoryStore) inspect(r *memoryRecord) any {
 	}
 	if r.kept != nil {
 		fields = append(fields, "created_ms", r.kept.created)
+	}
+	if r.name != "" {
+		fields = append(fields, "name", r.name)
+	}
+	if r.note != "" {
+		fields = append(fields, "note", r.note)
 	}
 	return fields
 }

@@ -2,6 +2,7 @@ package idemd
 
 import (
 	"cmp"
+	"errors"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,10 +22,10 @@ var (
 
 func TestMemoryStorePassesTheContract(t *testing.T) {
 	count := 0
-	for file := range strings.FieldsSeq("abort age begin complete errors extend fence hold inspect keep repeat restart results retryable") {
+	for file := range strings.FieldsSeq("abort age begin complete errors extend fence hold inspect keep label repeat restart results retryable") {
 		for _, text := range strings.Split("\n"+h.Read("protocol/testdata/contract/"+file+".case"), "\n== ")[1:] {
 			if slices.ContainsFunc(commandPattern.FindAllStringSubmatch(text, -1), func(match []string) bool {
-				return !slices.Contains([]string{"IDEM", "EXISTS", "PTTL", "PING"}, strings.ToUpper(match[1]))
+				return !slices.Contains([]string{"IDEM", "IDEMSCAN", "EXISTS", "PTTL", "PING", "STRLEN", "SCAN"}, strings.ToUpper(match[1]))
 			}) {
 				continue
 			}
@@ -57,7 +58,7 @@ func runCase(t *testing.T, lines []string) {
 			}
 			replies = append(replies, answer(store, words...))
 		case strings.HasSuffix(verb, "<"):
-			if !matches(rest, replies[0]) {
+			if replies[0] != errNotModelled && !matches(rest, replies[0]) {
 				t.Errorf("got %.100v, want %s", replies[0], rest)
 			}
 			replies = replies[1:]
@@ -67,8 +68,13 @@ func runCase(t *testing.T, lines []string) {
 	}
 }
 
+// errNotModelled stands for the reply to a read that no library sends. The rest of its case still applies.
+var errNotModelled = errors.New("not modelled")
+
 func answer(store *MemoryStore, words ...string) any {
 	switch words[0] {
+	case "STRLEN", "SCAN":
+		return errNotModelled
 	case "PING":
 		return "PONG"
 	case "PTTL":
@@ -105,8 +111,19 @@ func matches(pattern string, reply any) bool {
 		n, ok := reply.(int64)
 		return ok && h.Must(strconv.ParseInt(least, 10, 64)) <= n && n <= h.Must(strconv.ParseInt(cmp.Or(most, least), 10, 64))
 	case '[', '{':
-		items, _ := reply.([]any)
-		return slices.EqualFunc(itemPattern.FindAllString(rest, -1), items, matches)
+		_, isArray := reply.([]any)
+		return isArray && slices.EqualFunc(itemPattern.FindAllString(rest, -1), flatten(reply), matches)
 	}
 	return pattern == "any" || pattern == "nil" && reply == nil
+}
+
+func flatten(reply any) (leaves []any) {
+	items, isArray := reply.([]any)
+	if !isArray {
+		return []any{reply}
+	}
+	for _, item := range items {
+		leaves = append(leaves, flatten(item)...)
+	}
+	return leaves
 }

@@ -2,7 +2,6 @@ package idemd
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
 	"slices"
 	"time"
@@ -54,7 +53,9 @@ type settings struct {
 	hold, retention, maxRetention, renewFor  time.Duration
 	retryFor, wait, confirmFor, repeatFor    time.Duration
 	abortOnError, repeatable, allowPlaintext bool
-	keepUnresolved, isHTTP                   bool
+	keepUnresolved, isSliding, isHTTP        bool
+	name, note                               string
+	onResolved                               func() // If set, it runs when the call has stored the value of its resolver.
 	hasHold, hasRenewFor                     bool
 	hasRing, hasRepeatFor                    bool
 	createdAt                                *creationTime
@@ -129,8 +130,8 @@ func WithKeepUnresolved(keep bool) Option {
 	return executorOption(func(s *settings) { s.keepUnresolved = keep })
 }
 
-// WithRetryFor sets how long a call repeats BEGIN during an outage: 0 to 90 days.
-// The default is 15 s for a cluster or shards, and otherwise 0.
+// WithRetryFor sets how long a call waits for an unavailable server before the work, as in a restart or a failover: 0 to 90 days.
+// The default is 15 s. The executor logs the first failure of each outage.
 func WithRetryFor(d time.Duration) Option {
 	return executorOption(func(s *settings) { s.retryFor = d })
 }
@@ -152,19 +153,16 @@ func WithAllowPlaintext() Option {
 	return executorOption(func(s *settings) { s.allowPlaintext = true })
 }
 
-// WithLogger sets the logger for background failures, such as a dropped result. The default is [slog.Default].
+// WithLogger sets the logger for outages and background failures, such as a dropped result. The default is [slog.Default].
 func WithLogger(logger *slog.Logger) Option {
 	return executorOption(func(s *settings) { s.logger = logger })
 }
 
-// WithTracer reports each call to tracer. The package idemotel has a tracer for OpenTelemetry.
+// WithTracer reports each call to tracer. The package idemotel has a tracer for OpenTelemetry,
+// which also puts the id of the trace into the note of each unfinished operation.
 func WithTracer(tracer Tracer) Option {
 	return executorOption(func(s *settings) { s.tracer = tracer })
 }
-
-// Tracer starts the span "idem_execute_once". The executor calls end once, also after a panic.
-// The outcome is the name of an [Outcome], or a [Kind] if failed is true.
-type Tracer func(ctx context.Context, span string) (_ context.Context, end func(outcome string, failed bool))
 
 // check also shortens an inherited hold and the default renewal, so that they fit the retention.
 func (s *settings) check() *Error {

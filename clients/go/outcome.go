@@ -68,6 +68,9 @@ type Attempt struct {
 	CreatedAt time.Time
 	// Forgotten means that the server has no record of an attempt, but may have lost one. The work may never have run.
 	Forgotten bool
+	// Name and Note are those of the abandoned attempt, from [WithName] and [WithNote]. TraceID identifies that attempt's trace.
+	// Only a [Resolver] gets them, and each can be empty. Any client of the server can write them, so treat them as untrusted text.
+	Name, Note, TraceID string
 
 	prefix             string
 	requestFingerprint *string // A pointer keeps it out of formatted output, where it would allow guesses of the request.
@@ -91,6 +94,7 @@ func (a Attempt) Derive(name string) (string, error) {
 // It gets the context of the call, and no other time limit. After an error, the call fails with [ErrAbandoned] and wraps that error.
 // A value that cannot be stored is [ErrUnstorable].
 // After [RunAgain], the call can find the operation forgotten, and then asks the resolver again.
+// [Sweep] asks a resolver without a call.
 type Resolver[T any] func(ctx context.Context, abandoned Attempt) (T, Resolution, error)
 
 // Resolution is the decision of a [Resolver].

@@ -25,17 +25,21 @@ const (
 )
 
 var ownerPattern = regexp.MustCompile(
-	`^idemd1:(?:enc-[0-9a-f]{8}-)?(?P<http>http-|http-gateway-)?(?P<repeatable>repeatable-)?` +
+	`^idemd1:(?P<encryption>enc-[0-9a-f]{8}-)?(?P<http>http-|http-gateway-)?(?P<repeatable>repeatable-)?` +
 		`[0-9a-f]{32}@[A-Za-z0-9._-]+:[0-9]{1,10}(?:-forgotten)?$`)
 
-func hasMark(owner, name string) bool {
+// markOf returns the owner's mark in one group of the pattern, or "".
+func markOf(owner, group string) string {
 	groups := ownerPattern.FindStringSubmatch(owner)
-	return groups != nil && groups[ownerPattern.SubexpIndex(name)] != ""
+	if groups == nil {
+		return ""
+	}
+	return groups[ownerPattern.SubexpIndex(group)]
 }
 
-func isHTTPOwner(owner string) bool { return hasMark(owner, "http") }
+func isHTTPOwner(owner string) bool { return markOf(owner, "http") != "" }
 
-func isRepeatableOwner(owner string) bool { return hasMark(owner, "repeatable") }
+func isRepeatableOwner(owner string) bool { return markOf(owner, "repeatable") != "" }
 
 func isForgottenOwner(owner string) bool { return strings.HasSuffix(owner, forgottenSuffix) }
 

@@ -10,9 +10,9 @@ import (
 )
 
 type Order struct {
-	ID, Card  string
-	Cents     int
-	CreatedAt time.Time
+	ID, CardToken string
+	Cents         int
+	CreatedAt     time.Time
 }
 
 var ErrDeclined = errors.New("declined")
@@ -75,7 +75,7 @@ func (s *Shop) place(ctx context.Context, id string, order Order) (Payment, erro
 	}
 	limited, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	chargeID, err := s.bank.Charge(limited, id, order.Card, order.Cents)
+	chargeID, err := s.bank.Charge(limited, id, order.CardToken, order.Cents)
 	if errors.Is(err, ErrDeclined) {
 		return Payment{Declined: true}, nil
 	} else if err != nil {
@@ -90,7 +90,7 @@ func newOrders(store idemd.Store) (*idemd.Executor, error) {
 }
 
 func (s *Shop) pay(ctx context.Context, order Order) (Payment, error) {
-	fingerprint, err := idemd.Digest([]any{order.Card, order.Cents})
+	fingerprint, err := idemd.Digest([]any{order.CardToken, order.Cents})
 	if err != nil {
 		return Payment{}, err
 	}
@@ -105,7 +105,7 @@ func (s *Shop) pay(ctx context.Context, order Order) (Payment, error) {
 
 // An order is delivered twice within its hold, and once after it.
 func Example_payment() {
-	order := Order{"order-17", "card-1", 1250, time.Now()}
+	order := Order{"order-17", "tok-1", 1250, time.Now()}
 	for _, f := range []faults{{"Charge": ErrDeclined}, {"Charge": context.DeadlineExceeded}, {"InsertIfAbsent": errors.New("the disk is full")}} {
 		store := &idemd.MemoryStore{}
 		orders, _ := newOrders(store)

@@ -37,7 +37,7 @@ func TestReadmeReachesAFirstCall(t *testing.T) {
 
 func TestReadmeQuotesTestedCode(t *testing.T) {
 	var tested string
-	for _, name := range []string{"idemhttp/quickstart", "idemgin/quickstart", "idemecho/quickstart"} {
+	for _, name := range []string{"sweep_example", "idemhttp/quickstart", "idemgin/quickstart", "idemecho/quickstart"} {
 		tested += strings.Join(strings.Fields(h.Read("clients/go/"+name+"_test.go")), " ")
 	}
 	// The first three blocks are programs. The test above runs the first call, and the conformance cases run the workers.

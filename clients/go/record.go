@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"time"
 )
 
 // record describes the IDEM record of a call. This file takes it from BEGIN to COMPLETE.
@@ -18,12 +17,10 @@ type record struct {
 	encryption       *encryptionKey
 	wantsFence       bool
 	wantsValue       bool // The caller gets no Outcome, so only an error can report a second run.
+	isResolved       bool // The server has stored the value of this caller's resolver.
 	// isTakeover means that BEGIN has REPEAT, so an earlier attempt may have had its effect. ABORT would let the work run at any age.
 	isTakeover bool
 }
-
-// resolutionsMax bounds the rounds of one call. It needs two if the record that it aborts is older than the server's horizon.
-const resolutionsMax = 2
 
 func execute[T any](ctx context.Context, r *record, work func(context.Context) (T, error)) (Outcome[T], *Error) {
 	resolver, _ := r.resolver.(Resolver[T])
@@ -33,10 +30,8 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 	if work == nil {
 		return nil, invalid("the work is nil")
 	}
-	if _, isJSON := r.codec.(jsonCodec); isJSON {
-		if err := checkResultType(reflect.TypeFor[T]()); err != nil {
-			return nil, fail(ErrInvalid, err)
-		}
+	if err := checkCodec[T](r.codec); err != nil {
+		return nil, err
 	}
 
 	reply, err := r.begin(ctx, r.askOrTakeOver)
@@ -65,77 +60,6 @@ func execute[T any](ctx context.Context, r *record, work func(context.Context) (
 		return Conflict[T]{}, nil
 	}
 	return Pending[T]{RetryAfter: r.hold}, nil
-}
-
-// resolve asks the resolver about an abandoned record, and again about a forgotten record that replaces it.
-func resolve[T any](ctx context.Context, r *record, reply beginReply, resolver Resolver[T]) (_ beginReply, err *Error) {
-	for range resolutionsMax {
-		owner := reply.abandoned.Owner
-		var isCurrent bool
-		if isCurrent, err = r.inspectAbandoned(ctx, &reply.abandoned); err != nil {
-			break
-		}
-		if !isCurrent {
-			// Another caller has resolved the attempt since BEGIN.
-			if reply, err = r.begin(ctx, r.ask); err != nil || reply.state != "abandoned" {
-				break
-			}
-			continue
-		}
-		reply, err = resolveOnce(ctx, r, reply, resolver)
-		if err != nil || !reply.abandoned.Forgotten || reply.abandoned.Owner == owner {
-			break
-		}
-	}
-	return reply, err
-}
-
-// inspectAbandoned sets the attempt's creation time, and reports whether the attempt still has the record.
-func (r *record) inspectAbandoned(ctx context.Context, attempt *Attempt) (bool, *Error) {
-	if r.isHTTP {
-		return true, nil // The resolver of the middleware gets no creation time.
-	}
-	found, err := r.inspect(ctx, time.Time{})
-	if err != nil {
-		return false, fail(ErrStore, fmt.Errorf("INSPECT failed: %w", err))
-	}
-	attempt.CreatedAt = found.createdAt
-	return found.state == "pending" && found.owner == attempt.Owner, nil
-}
-
-func resolveOnce[T any](ctx context.Context, r *record, reply beginReply, resolver Resolver[T]) (beginReply, *Error) {
-	limited := ctx
-	if r.isHTTP { // A client's disconnect does not end the context of a request.
-		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(ctx, r.confirmFor)
-		defer cancel()
-	}
-	value, resolution, err := resolver(limited, reply.abandoned)
-	if err != nil {
-		return reply, reply.abandoned.unresolved(fmt.Errorf("the resolver failed: %w", err))
-	}
-	old := r.newClaim(reply.abandoned.Owner)
-	old.deadline = time.Now().Add(r.retention)
-	switch resolution {
-	case RunAgain:
-		old.abort()
-	case Completed:
-		result, _, err := encode(r, value)
-		if err != nil {
-			return reply, failWithValue(ErrUnstorable, fmt.Errorf("the value is the resolver's: %w", err), value)
-		}
-		switch stored, err := old.complete(result); {
-		case isRejected(err):
-			return reply, failWithValue(ErrUnstorable, fmt.Errorf("the value is the resolver's: %w", err), value)
-		case err != nil:
-			return reply, fail(ErrStore, err)
-		case stored:
-			return beginReply{state: "completed", result: result}, nil
-		}
-	default:
-		return reply, nil
-	}
-	return r.begin(ctx, r.ask)
 }
 
 // perform runs the work under its hold.

@@ -197,7 +197,11 @@ func (s *RedisStore) send(ctx context.Context, c command) (any, error) {
 	if !s.hasFailover() {
 		return s.sendTo(ctx, s.seeds[0], c)
 	}
-	address, err := s.primary(ctx, c.key())
+	var slot int64
+	if s.sharded {
+		slot = c.slot()
+	}
+	address, err := s.primary(ctx, slot)
 	if err != nil {
 		return nil, err
 	}

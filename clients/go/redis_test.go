@@ -68,7 +68,7 @@ func TestFirstCallAfterARestartSucceeds(t *testing.T) {
 	server := h.Node(t, "--config", config, "--tls-port", h.Port(address)).Ready()
 	_, err := Open(server.URL(), options...)
 	h.Contains(t, err, "rediss://")
-	e := connected(t, h.Must(Open("rediss://"+address, options...)))
+	e := connected(t, h.Must(Open("rediss://"+address, options...)), WithRetryFor(0))
 	for _, failures := range []int{0, 2 * connectionsMax} {
 		// The server ends a TLS handshake after 5 s, so a stall can fail one round. A stale connection fails every round.
 		h.Until(t, func() bool {
@@ -195,7 +195,7 @@ func TestClusterWithTLSAndIdentity(t *testing.T) {
 	store := h.Must(OpenCluster("idem", urls, options...))
 	e := connected(t, store, WithRetryFor(h.Patience))
 	is(t, try(e, "k", func(context.Context) (int, error) {
-		old := nodes[h.Must(store.primary(background, ""))]
+		old := nodes[h.Must(store.primary(background, 0))]
 		h.Until(t, func() bool {
 			// The error reply of an abandoned switchover takes a whole failover timeout.
 			old.AskWithin(2*time.Second, "FAILOVER")
@@ -253,7 +253,7 @@ func TestShardsWithTheDocumentedUser(t *testing.T) {
 		ctx, cancel := context.WithTimeout(background, 10*time.Millisecond)
 		defer cancel()
 		store.send(ctx, newCommand("IDEM", "payments:k", "INSPECT"))
-		primary, _ := store.primary(ctx, "payments:k")
+		primary, _ := store.primary(ctx, slotOf("payments:k"))
 		return primary == address
 	})
 

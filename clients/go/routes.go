@@ -59,12 +59,8 @@ type search struct {
 	err    error
 }
 
-// primary waits for a search only if the key's node has failed. A dead shard thus does not delay the other shards.
-func (s *RedisStore) primary(ctx context.Context, key string) (string, error) {
-	var slot int64
-	if s.sharded {
-		slot = slotOf(key)
-	}
+// primary waits for a search only if the slot's node has failed. A dead shard thus does not delay the other shards.
+func (s *RedisStore) primary(ctx context.Context, slot int64) (string, error) {
 	address, search, err := s.routeOrSearch(slot)
 	if search == nil {
 		return address, err
@@ -90,6 +86,15 @@ func (s *RedisStore) routeOrSearch(slot int64) (string, *search, error) {
 	if s.ctx.Err() != nil {
 		return "", nil, errClosed
 	}
+	search := s.searchLocked()
+	if s.health[address] == doubtful {
+		return address, nil, nil
+	}
+	return "", search, nil
+}
+
+// searchLocked returns the running search, or starts one. The store must be open.
+func (s *RedisStore) searchLocked() *search {
 	if s.search == nil {
 		s.search = &search{done: make(chan struct{})}
 		nodes, pause := s.candidatesLocked(), searchPause-min(time.Since(s.searchedAt), searchPause)
@@ -98,10 +103,46 @@ func (s *RedisStore) routeOrSearch(slot int64) (string, *search, error) {
 			s.finishSearch(s.askInTurn(nodes))
 		})
 	}
-	if s.health[address] == doubtful {
-		return address, nil, nil
+	return s.search
+}
+
+// shards always searches, because no reply to IDEMSCAN shows that a shard was added or that a primary has become a replica.
+func (s *RedisStore) shards(ctx context.Context) (slots []int64, _ error) {
+	if !s.hasFailover() {
+		return []int64{0}, nil
 	}
-	return "", s.search, nil
+	search, err := s.startSearch()
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-search.done:
+	}
+	isListed := map[string]bool{}
+	for _, each := range search.routes.ranges {
+		if !isListed[each.primary] {
+			isListed[each.primary] = true
+			slots = append(slots, each.first)
+		}
+	}
+	return slots, search.err
+}
+
+func (s *RedisStore) startSearch() (*search, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return nil, errClosed
+	}
+	return s.searchLocked(), nil
+}
+
+func (s *RedisStore) isOneShard(a, b int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.routes.owner(a) == s.routes.owner(b)
 }
 
 func (s *RedisStore) report(address string, state health) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -12,7 +13,10 @@ import (
 type Store interface {
 	// send runs a command at most once. A reply is a string, an int64, nil, or a []any of replies.
 	send(context.Context, command) (any, error)
-	hasFailover() bool
+	// shards returns one slot of each shard. A server or a cluster is one shard.
+	shards(context.Context) ([]int64, error)
+	// isOneShard reports whether two slots have the same primary.
+	isOneShard(a, b int64) bool
 }
 
 type command struct {
@@ -21,6 +25,7 @@ type command struct {
 	end      time.Time   // If set, the store stops waiting at this time.
 	// A command that is not repeated after a failure must avoid a connection that a relay may have forgotten.
 	needsFreshConnection bool
+	scannedSlot          int64 // IDEMSCAN has no key, and goes to the primary of this slot.
 }
 
 func (c command) until(end time.Time) command {
@@ -30,8 +35,22 @@ func (c command) until(end time.Time) command {
 
 func newCommand(words ...string) command { return command{words: words} }
 
-func (c command) key() string    { return c.words[1] }
-func (c command) action() string { return c.words[2] }
+func (c command) isScan() bool { return c.words[0] == "IDEMSCAN" }
+func (c command) key() string  { return c.words[1] }
+
+func (c command) action() string {
+	if c.isScan() {
+		return "IDEMSCAN"
+	}
+	return c.words[2]
+}
+
+func (c command) slot() int64 {
+	if c.isScan() {
+		return c.scannedSlot
+	}
+	return slotOf(c.key())
+}
 
 var (
 	errClosed          = errors.New("the executor or its store is closed")
@@ -64,7 +83,7 @@ type storeError struct {
 
 var advice = map[string]string{
 	"NOTLS":    "; use rediss://",
-	"NOPERM":   "; give the user +idem and a key pattern that matches the prefix, which for HTTP is idem:http: by default",
+	"NOPERM":   "; give the user +idem, +idemscan for a sweep, and a key pattern that matches the prefix, which for HTTP is idem:http: by default",
 	"READONLY": "; unless a failover is running, use the primary's address or OpenCluster",
 	"MOVED":    "; unless slots are moving, use OpenShards",
 }
@@ -74,6 +93,29 @@ func (e *storeError) Error() string {
 }
 
 func (e *storeError) Unwrap() error { return e.cause }
+
+// addressOf returns the address of the node that has failed, or else the configured addresses.
+func addressOf(store Store, err error) string {
+	if failure, ok := errors.AsType[*storeError](err); ok {
+		return failure.address
+	}
+	if redis, ok := store.(*RedisStore); ok {
+		return strings.Join(redis.seeds, ", ")
+	}
+	return "memory"
+}
+
+// explainOlderServer recognizes a server that does not know the option NAME.
+func explainOlderServer(c command, err error) error {
+	failure, ok := errors.AsType[*storeError](err)
+	if !ok || !failure.sent || c.action() != "BEGIN" && !c.isScan() {
+		return err
+	}
+	if text := failure.cause.Error(); strings.HasPrefix(text, "ERR syntax error") || strings.HasPrefix(text, "ERR wrong number of arguments") {
+		return fmt.Errorf("the server is older than this library; upgrade the idemd servers first: %w", err)
+	}
+	return err
+}
 
 func classify(err error) (code string, sent bool) {
 	if e, ok := errors.AsType[*storeError](err); ok {
@@ -95,7 +137,8 @@ func needsReconnect(err error) bool {
 	return err != nil && (!sent || code == "NOAUTH" || slices.Contains(failoverCodes, code))
 }
 
-func allowsBeginAgain(err error) bool {
+// isOutage reports whether a repeat of BEGIN or of a read can succeed after a restart or a failover.
+func isOutage(err error) bool {
 	code, _ := classify(err)
 	return !errors.Is(err, errClosed) && (code == "MISCONF" || slices.Contains(failoverCodes, code))
 }

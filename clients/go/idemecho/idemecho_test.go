@@ -129,3 +129,19 @@ func TestOuterDeadlineReachesTheHandler(t *testing.T) {
 		expect(t, send(e, "k"), "409")
 	})
 }
+
+func TestNameHasThePatternAndNeverThePath(t *testing.T) {
+	var name string
+	tracer := func(ctx context.Context, _ string) (context.Context, func(string, bool)) {
+		name = idemd.OperationName(ctx)
+		return ctx, func(string, bool) {}
+	}
+	once, _ := idemecho.New(&idemd.MemoryStore{}, "shop", func(echo.Context) string { return "ada" }, "acme", idemhttp.Config{Tracer: tracer})
+	e := echo.New()
+	e.Use(once.Wrap)
+	e.POST("/pay/:id", func(c echo.Context) error { return c.NoContent(201) })
+	for path, want := range map[string]string{"/pay/ada": "shop POST /pay/:id.", "/unknown/ada": "shop POST."} {
+		e.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", path, nil))
+		expect(t, name+".", want)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/labstack/echo/v4"
@@ -55,7 +56,7 @@ func userOf(c echo.Context) string { return c.Get("user").(string) }
 
 func newApp(store idemd.Store, shop *Shop) (http.Handler, error) {
 	e := echo.New()
-	once, err := idemecho.New(store, "shop", userOf, "default", idemhttp.Config{})
+	once, err := idemecho.New(store, "shop", userOf, "default", idemhttp.Config{Wait: 20 * time.Second})
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +74,12 @@ func TestQuickStart(t *testing.T) {
 	idemtest.AssertIdempotent(t, app, store, httptest.NewRequest("POST", "/payments", nil), func() int { return shop.charges }, idemtest.Options{})
 }
 
+// A retry of the failed request waits for 20 s, which pass at once on the clock of synctest.
 func TestQuickStartStoresADeclineButNoTimeout(t *testing.T) {
+	synctest.Test(t, checkDeclineAndTimeout)
+}
+
+func checkDeclineAndTimeout(t *testing.T) {
 	for failure, want := range map[error][]int{ErrDeclined: {402, 402}, context.DeadlineExceeded: {500, 409}} {
 		store, shop := &idemd.MemoryStore{}, &Shop{failure: failure}
 		app, err := newApp(store, shop)

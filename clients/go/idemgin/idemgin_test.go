@@ -256,3 +256,21 @@ func TestOuterDeadlineReachesTheHandler(t *testing.T) {
 		}
 	})
 }
+
+func TestNameHasThePatternAndNeverThePath(t *testing.T) {
+	var name string
+	tracer := func(ctx context.Context, _ string) (context.Context, func(string, bool)) {
+		name = idemd.OperationName(ctx)
+		return ctx, func(string, bool) {}
+	}
+	once, _ := idemgin.New(&idemd.MemoryStore{}, "shop", func(*gin.Context) string { return "ada" }, "acme", idemhttp.Config{Tracer: tracer})
+	router := gin.New()
+	router.Use(once.Handler(nil))
+	router.POST("/pay/:id", func(c *gin.Context) { c.Status(201) })
+	for path, want := range map[string]string{"/pay/ada": "shop POST /pay/:id", "/unknown/ada": "shop POST"} {
+		router.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", path, nil))
+		if name != want {
+			t.Errorf("got the name %q, want %q", name, want)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -51,7 +52,7 @@ func userOf(c *gin.Context) string { return c.GetString("user") }
 
 func newApp(store idemd.Store, shop *Shop) (http.Handler, error) {
 	router := gin.New()
-	once, err := idemgin.New(store, "shop", userOf, "default", idemhttp.Config{})
+	once, err := idemgin.New(store, "shop", userOf, "default", idemhttp.Config{Wait: 20 * time.Second})
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +70,12 @@ func TestQuickStart(t *testing.T) {
 	idemtest.AssertIdempotent(t, app, store, httptest.NewRequest("POST", "/payments", nil), func() int { return shop.charges }, idemtest.Options{})
 }
 
+// A retry of the failed request waits for 20 s, which pass at once on the clock of synctest.
 func TestQuickStartStoresADeclineButNoTimeout(t *testing.T) {
+	synctest.Test(t, checkDeclineAndTimeout)
+}
+
+func checkDeclineAndTimeout(t *testing.T) {
 	for failure, want := range map[error][]int{ErrDeclined: {402, 402}, context.DeadlineExceeded: {500, 409}} {
 		store, shop := &idemd.MemoryStore{}, &Shop{failure: failure}
 		app, err := newApp(store, shop)

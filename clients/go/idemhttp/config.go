@@ -34,7 +34,7 @@ type Config struct {
 	Hold time.Duration
 	// Wait is how long a duplicate waits for the first response before it gets 409: up to 90 days. The default is 0.
 	Wait time.Duration
-	// RetryFor overrides the default of [idemd.WithRetryFor].
+	// RetryFor is how long a request waits for an unavailable server before it gets 503, as in [idemd.WithRetryFor]. The default is 15 s.
 	RetryFor *time.Duration
 
 	// Repeatable promises that each effect of the handler is harmless twice: it commits an unpaid row under the id from [Derive],
@@ -48,10 +48,17 @@ type Config struct {
 	// RepeatFor is [idemd.WithRepeatFor], and needs Repeatable. The default is 23 hours.
 	RepeatFor time.Duration
 
-	// ExpireUnresolved lets a request without a response expire after Retention, so a later retry runs the handler again.
-	// By default, such a request stays until Resolve or an operator decides; see "Failed requests" in docs/guides/http.md.
-	// The option is idemd.WithKeepUnresolved(false), and excludes Repeatable and CreatedAt.
+	// KeepUnresolved keeps each request without a response until Resolve or an operator decides.
+	// By default, such a request expires when no retry has arrived for seven days, or for Retention if that is longer.
+	// A later retry runs the handler again; see "Failed requests" in docs/guides/http.md.
+	KeepUnresolved bool
+	// ExpireUnresolved lets such a request expire after Retention, even while its client retries.
+	// The option is idemd.WithKeepUnresolved(false), and excludes KeepUnresolved, Repeatable and CreatedAt.
 	ExpireUnresolved bool
+	// Note returns the text for [idemd.WithNote], such as the number of an order. It may read the body.
+	// The record's name is the namespace, the method and the route's pattern, and has at most 128 bytes.
+	// If the name and the note have more than 256 bytes, the request gets 500, and the handler does not run.
+	Note func(r *http.Request) string
 	// CreatedAt returns the time for [idemd.WithCreatedAt], which must be equal for all retries of a request.
 	// It gets the key without quotes, and may read the body. The zero time, or a time that is out of range, causes a 400.
 	CreatedAt func(r *http.Request, key string) time.Time
@@ -111,7 +118,8 @@ type Config struct {
 	// The default is [slog.Default].
 	Logger *slog.Logger
 	// Tracer gets one span "idempotent_request" for each covered request, and can count the outcomes. They are executed,
-	// not_stored, replayed, pending, conflict, abandoned, refused, unavailable and failed.
+	// not_stored, replayed, resolved, pending, conflict, abandoned, refused, unavailable and failed.
+	// If Resolve frees a key, Tracer also gets a span "idem_resolve" with the outcome run_again.
 	Tracer idemd.Tracer
 }
 
@@ -122,6 +130,8 @@ type Abandoned struct {
 	Scope     string    // Scope is the caller's tenant.
 	Since     time.Time // Since is the end of the hold, on the server's clock.
 	Forgotten bool      // Forgotten is [idemd.Attempt.Forgotten].
+	// Name, Note and TraceID describe the abandoned request, as in [idemd.Attempt].
+	Name, Note, TraceID string
 	// Derive returns what [Derive] returned to the handler.
 	Derive func(name string) (string, error)
 }
@@ -152,6 +162,8 @@ func (c *Config) check() error {
 		}
 	}
 	switch marker := strings.ToLower(c.ReplayMarker); {
+	case c.ExpireUnresolved && c.KeepUnresolved:
+		return errors.New("ExpireUnresolved excludes KeepUnresolved")
 	case c.ExpireUnresolved && (c.Repeatable || c.CreatedAt != nil):
 		return errors.New("ExpireUnresolved excludes Repeatable and CreatedAt")
 	case slices.Contains(c.NoEffectFor, nil):
@@ -181,8 +193,11 @@ func (c *Config) check() error {
 func (c *Config) executorOptions() []idemd.Option {
 	options := []idemd.Option{
 		idemd.WithRetention(c.Retention), idemd.WithMaxRetention(c.MaxRetention), idemd.WithHold(c.Hold),
-		idemd.WithRenewFor(0), idemd.WithWait(c.Wait), idemd.WithLogger(c.Logger),
+		idemd.WithRenewFor(0), idemd.WithWait(c.Wait), idemd.WithLogger(c.Logger), idemd.WithTracer(c.Tracer),
 		idemd.WithKeepUnresolved(!c.ExpireUnresolved), bridge.ForHTTP.(idemd.Option),
+	}
+	if !c.KeepUnresolved && !c.ExpireUnresolved {
+		options = append(options, bridge.Sliding.(idemd.Option))
 	}
 	if c.Repeatable {
 		options = append(options, idemd.Repeatable())

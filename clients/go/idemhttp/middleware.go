@@ -97,6 +97,8 @@ func (m *Middleware) Close() error { return m.executor.Close() }
 // A handler that writes neither a status nor a byte causes a 500, and its record stays pending.
 // A panic propagates, and also leaves the record pending.
 //
+// The name of the request's record has the route's pattern, if Wrap is inside a router that sets [http.Request.Pattern].
+//
 // Outer middleware that reads the body must put it back, unless it parses a form. Otherwise the request gets 500, or 411 without a length.
 func (m *Middleware) Wrap(next http.Handler) http.Handler {
 	handler := func(w http.ResponseWriter, r *http.Request) error {
@@ -123,11 +125,12 @@ func (m *Middleware) Serve(w http.ResponseWriter, r *http.Request, handler func(
 		x.runWithoutKey()
 		return x.unrenderedError()
 	}
+	x.name = routeName(m.namespace, r)
 	// These values remain after a panic.
 	ctx, outcome, warning := context.WithoutCancel(r.Context()), "failed", "The request ended in a panic, so its record may stay pending."
 	if m.config.Tracer != nil {
 		var end func(string, bool)
-		ctx, end = m.config.Tracer(ctx, "idempotent_request")
+		ctx, end = m.config.Tracer(bridge.WithName(ctx, x.name), "idempotent_request")
 		defer func() { end(outcome, outcome == "failed" || outcome == "unavailable") }()
 	}
 	defer func() {
@@ -144,7 +147,9 @@ func (m *Middleware) Serve(w http.ResponseWriter, r *http.Request, handler func(
 		p.send(w, &m.config)
 		return nil
 	}
-	outcome = response.outcome
+	if outcome = response.outcome; x.isResolved {
+		outcome = "resolved"
+	}
 	response.send(w, m.config.ReplayMarker)
 	return x.unrenderedError()
 }
@@ -159,10 +164,12 @@ type exchange struct {
 
 	operation    operation
 	body         []byte
+	name, note   string
 	createdAt    time.Time // from Config.CreatedAt
 	first        *response // the handler's response
 	handlerError error
 	isTakeover   bool
+	isResolved   bool // This request has stored the response of Config.Resolve.
 
 	// These fields are for the log.
 	route, warning string
@@ -283,7 +290,11 @@ func (x *exchange) noteFailure(failure *idemd.Error) {
 func (x *exchange) execute(ctx context.Context) (idemd.Outcome[idemd.Raw], error) {
 	op := x.operation
 	key := x.callKey(op.principal, op.scope, op.key)
-	options := []idemd.CallOption{idemd.WithResolver(x.resolve)}
+	options := []idemd.CallOption{idemd.WithName(x.name), idemd.WithNote(x.note)}
+	if x.config.Resolve != nil {
+		onResolved := bridge.OnResolved(func() { x.isResolved = true })
+		options = append(options, idemd.WithResolver(x.resolve), onResolved.(idemd.CallOption))
+	}
 	if x.config.CreatedAt != nil {
 		options = append(options, idemd.WithCreatedAt(x.createdAt))
 	}
@@ -311,12 +322,10 @@ func (x *exchange) handle(ctx context.Context) (_ idemd.Raw, err error) {
 }
 
 func (x *exchange) resolve(ctx context.Context, attempt idemd.Attempt) (_ idemd.Raw, resolution idemd.Resolution, err error) {
-	if x.config.Resolve == nil {
-		return nil, idemd.Unknown, nil
-	}
 	abandoned := Abandoned{
 		Key: x.operation.key, Principal: x.operation.principal, Scope: x.operation.scope,
 		Since: attempt.Since, Forgotten: attempt.Forgotten, Derive: attempt.Derive,
+		Name: attempt.Name, Note: attempt.Note, TraceID: attempt.TraceID,
 	}
 	response, captureError := x.capture(ctx, &handling{derive: attempt.Derive}, func(w http.ResponseWriter, r *http.Request) {
 		resolution, err = x.config.Resolve(w, r, abandoned)

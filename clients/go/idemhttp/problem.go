@@ -92,6 +92,7 @@ var (
 var (
 	bodyConsumed   = refused(500, "The service is misconfigured: earlier middleware has read the request body. It must put the bytes back into Request.Body.")
 	lengthRequired = refused(411, "The request body is empty, or earlier middleware has read it without putting it back. Send an empty body with Content-Length: 0.")
+	noteTooLong    = refused(500, "The service is misconfigured: the route's name and its note have more than 256 bytes.")
 	noResponse     = failed("The handler ran, but wrote no response.")
 	encoded        = failed("The handler ran, but its Content-Encoding is invalid or has no decoder.")
 	deadlinePassed = unavailable("The request's deadline has passed. The handler did not run.")

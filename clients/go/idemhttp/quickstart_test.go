@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"idemd.example/idemd"
@@ -17,8 +18,8 @@ import (
 )
 
 type Order struct {
-	Card  string
-	Cents int
+	CardToken string
+	Cents     int
 }
 
 var ErrDeclined = errors.New("declined")
@@ -56,7 +57,7 @@ func (s *Shop) charge(ctx context.Context, order Order) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	return s.bank.Charge(ctx, order.Card, order.Cents, reference)
+	return s.bank.Charge(ctx, order.CardToken, order.Cents, reference)
 }
 
 func (s *Shop) createPayment(w http.ResponseWriter, r *http.Request) {
@@ -78,7 +79,7 @@ func (s *Shop) createPayment(w http.ResponseWriter, r *http.Request) {
 }
 
 func newApp(store idemd.Store, shop *Shop) (http.Handler, error) {
-	once, err := idemhttp.New(store, "shop", userOf, "default", idemhttp.Config{})
+	once, err := idemhttp.New(store, "shop", userOf, "default", idemhttp.Config{Wait: 20 * time.Second})
 	if err != nil {
 		return nil, err
 	}
@@ -93,12 +94,17 @@ func TestQuickStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request := httptest.NewRequest("POST", "/payments", strings.NewReader(`{"card": "card-1", "cents": 1250}`))
+	request := httptest.NewRequest("POST", "/payments", strings.NewReader(`{"cardToken": "tok-1", "cents": 1250}`))
 	idemtest.AssertIdempotent(t, app, store, request, func() int { return shop.bank.charges },
 		idemtest.Options{Revoke: func() { shop.isSuspended = true }})
 }
 
+// A retry of the failed request waits for 20 s, which pass at once on the clock of synctest.
 func TestQuickStartStoresADeclineButNoTimeout(t *testing.T) {
+	synctest.Test(t, checkDeclineAndTimeout)
+}
+
+func checkDeclineAndTimeout(t *testing.T) {
 	for failure, want := range map[error][]int{ErrDeclined: {402, 402}, context.DeadlineExceeded: {503, 409}} {
 		store, shop := &idemd.MemoryStore{}, &Shop{bank: Bank{failure: failure}}
 		app, err := newApp(store, shop)

@@ -69,7 +69,7 @@ func hashFields(fields ...any) string {
 	return hex.EncodeToString(hash.Sum(nil))
 }
 
-// accept checks the method, the login, the key, the body and the creation time, in this order.
+// accept checks the method, the login, the key, the body, the creation time and the note, in this order.
 func (x *exchange) accept() (op operation, _ *problem) {
 	r := x.r
 	if h := handlingOf(r.Context()); h != nil && !h.isKeyless {
@@ -103,6 +103,11 @@ func (x *exchange) accept() (op operation, _ *problem) {
 	}
 	if x.config.CreatedAt != nil {
 		if x.createdAt, p = x.readCreationTime(key); p != nil {
+			return op, p
+		}
+	}
+	if x.config.Note != nil {
+		if x.note, p = x.readNote(); p != nil {
 			return op, p
 		}
 	}

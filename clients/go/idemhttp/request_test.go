@@ -99,7 +99,7 @@ func TestWrongOptionsAreNamed(t *testing.T) {
 		"MaxRequestBytes": {MaxRequestBytes: 1<<20 + 1}, "MaxResponseBytes": {MaxResponseBytes: -1}, "MaxInFlight": {MaxInFlight: -1},
 		"KeyHeader": {KeyHeader: "a b"}, "ReplayMarker": {ReplayMarker: "ETag"}, "AllowPlaintext": {AllowPlaintext: true},
 		"CreatedAt": {ExpireUnresolved: true, CreatedAt: createdAtOfBody}, "excludes Repeatable": {ExpireUnresolved: true, Repeatable: true},
-		"NoEffectFor": {NoEffectFor: []error{nil}},
+		"NoEffectFor": {NoEffectFor: []error{nil}}, "excludes KeepUnresolved": {ExpireUnresolved: true, KeepUnresolved: true},
 	} {
 		check(word, config)
 	}
@@ -169,15 +169,6 @@ func TestResolverThatFailsChangesNothing(t *testing.T) {
 	a.expectProblem(409, abandoned, header("Decision", "error"))
 	a.expect("500 first bug", header("Decision", "panic"))
 	a.expect("200 replay ok", header("Decision", "completed"), key(`"k"`))
-}
-
-func TestUnresolvedRequestOutlastsTheRetentionByDefault(t *testing.T) {
-	for expires, status := range map[bool]int{false: 409, true: 500} {
-		a := (&app{config: Config{ExpireUnresolved: expires}, handler: silent}).build(t)
-		a.expectProblem(500, noResponse)
-		a.store.(*idemd.MemoryStore).Advance(25 * time.Hour)
-		h.Equal(t, a.send().StatusCode, status)
-	}
 }
 
 // createdAtOfBody returns the zero time unless the body has a time.

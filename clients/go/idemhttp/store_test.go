@@ -60,7 +60,7 @@ func TestNoResponseIsSentBeforeItIsStored(t *testing.T) {
 	t.Parallel()
 	server, killed := h.Node(t).Ready(), make(chan struct{})
 	var a *app
-	a = (&app{store: connect(t, server), config: Config{ForwardKey: true}, inner: layers{before(func(_ http.ResponseWriter, r *http.Request) {
+	a = (&app{store: connect(t, server), config: Config{ForwardKey: true, RetryFor: new(time.Duration)}, inner: layers{before(func(_ http.ResponseWriter, r *http.Request) {
 		switch name := r.Header.Get("Idempotency-Key"); name {
 		case "deleted":
 			server.Ask("DEL", a.once.StorageKey(ada, "acme", name))

@@ -22,6 +22,7 @@ type fields = map[string]any
 type request struct {
 	ID, Executor  int64
 	Do, Key, Name string
+	Note, Outcome string
 	Fingerprint   *string
 	Value         any
 	Operation     bool
@@ -48,6 +49,21 @@ type call struct {
 	instructions chan request
 }
 
+// executor has the counts that its tracer has made.
+type executor struct {
+	*idemd.Executor
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func (e *executor) trace(ctx context.Context, _ string) (context.Context, func(string, bool)) {
+	return ctx, func(outcome string, _ bool) {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.counts[outcome]++
+	}
+}
+
 var (
 	executors, calls sync.Map
 	output           = log.New(os.Stdout, "", 0)
@@ -57,7 +73,9 @@ var (
 func main() {
 	input := json.NewDecoder(os.Stdin)
 	input.UseNumber()
-	handlers := map[string]func(*call) error{"open": (*call).open, "run": (*call).run, "idle": (*call).idle, "digest": (*call).digest}
+	handlers := map[string]func(*call) error{
+		"open": (*call).open, "run": (*call).run, "sweep": (*call).sweep, "count": (*call).count, "idle": (*call).idle, "digest": (*call).digest,
+	}
 	for {
 		var r request
 		if err := input.Decode(&r); err == io.EOF {
@@ -176,7 +194,8 @@ func (c *call) open() error {
 		options = append(options, idemd.WithKeyRing(ring))
 	}
 	prefix, _ := c.Options["prefix"].(string)
-	once, err := idemd.New(store, prefix, options...)
+	once := &executor{counts: map[string]int{}}
+	once.Executor, err = idemd.New(store, prefix, append(options, idemd.WithTracer(once.trace))...)
 	if err == nil {
 		executors.Store(c.ID, once)
 		c.print("opened", fields{})
@@ -184,9 +203,35 @@ func (c *call) open() error {
 	return err
 }
 
-func (c *call) executor() *idemd.Executor {
+func (c *call) executor() *executor {
 	found, _ := executors.Load(c.Executor)
-	return found.(*idemd.Executor)
+	return found.(*executor)
+}
+
+func (c *call) count() error {
+	once := c.executor()
+	once.mu.Lock()
+	defer once.mu.Unlock()
+	c.print("count", fields{"value": once.counts[c.Outcome]})
+	return nil
+}
+
+func (c *call) sweep() error {
+	for report, err := range idemd.Sweep(context.Background(), c.executor().Executor, c.Name, c.resolve) {
+		if err != nil {
+			return err
+		}
+		swept := fields{"key": report.Key, "note": report.Note, "outcome": report.Outcome}
+		switch report.Outcome {
+		case idemd.SweepCompleted:
+			swept["value"] = report.Value
+		case idemd.SweepFailed:
+			swept["message"] = report.Err.Error()
+		}
+		c.print("swept", swept)
+	}
+	c.print("done", fields{})
+	return nil
 }
 
 func (c *call) idle() error {
@@ -200,11 +245,11 @@ func (c *call) digest() error {
 }
 
 func (c *call) run() (err error) {
-	ctx, once, fingerprint := context.Background(), c.executor(), idemd.NoFingerprint
+	ctx, once, fingerprint := context.Background(), c.executor().Executor, idemd.NoFingerprint
 	if c.Fingerprint != nil {
 		fingerprint = *c.Fingerprint
 	}
-	var options []idemd.CallOption
+	options := []idemd.CallOption{idemd.WithName(c.Name), idemd.WithNote(c.Note)}
 	if c.Retention != nil {
 		options = append(options, idemd.WithRetention(duration(*c.Retention)))
 	}
@@ -253,6 +298,7 @@ func (c *call) run() (err error) {
 func (c *call) resolve(_ context.Context, abandoned idemd.Attempt) (any, idemd.Resolution, error) {
 	resolving := fields{
 		"key": abandoned.Key, "owner": abandoned.Owner, "forgotten": abandoned.Forgotten, "derived": must(abandoned.Derive("bank")),
+		"name": abandoned.Name, "note": abandoned.Note, "trace_id": abandoned.TraceID,
 	}
 	if !abandoned.CreatedAt.IsZero() {
 		resolving["created_at_ms"] = abandoned.CreatedAt.UnixMilli()
@@ -271,7 +317,7 @@ func (c *call) nest(ctx context.Context, inner request) (any, error) {
 		options = append(options, idemd.WithNoEffectFor(errRefused))
 	}
 	refuse := func(context.Context) (any, error) { return nil, errRefused }
-	return idemd.Run(ctx, c.executor(), inner.Key, idemd.NoFingerprint, refuse, options...)
+	return idemd.Run(ctx, c.executor().Executor, inner.Key, idemd.NoFingerprint, refuse, options...)
 }
 
 func (c *call) work(ctx context.Context, op idemd.Operation, began fields) (any, error) {

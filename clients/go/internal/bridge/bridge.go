@@ -18,6 +18,10 @@ type Derive = func(name string) (string, error)
 var (
 	// ForHTTP is the idemd.Option of an executor whose calls are HTTP requests.
 	ForHTTP any
+	// Sliding is the idemd.Option that lets a kept record expire after its retries have ended.
+	Sliding any
+	// OnResolved returns the idemd.CallOption that calls report when the call has stored the value of its own resolver.
+	OnResolved func(report func()) any
 	// DeriveOf returns the function Derive of the call whose work has received ctx.
 	DeriveOf func(ctx context.Context) Derive
 	// IsTakeover reports whether that call repeats an abandoned attempt.

@@ -15,7 +15,10 @@ import (
 	"idemd.example/idemd"
 )
 
-type SMS struct{ ID, To, Text string }
+type SMS struct {
+	ID, To, Text string
+	CreatedAt    time.Time
+}
 
 func (sms SMS) String() string { return sms.ID }
 
@@ -29,11 +32,19 @@ var (
 	idemdURL    = os.Getenv("IDEMD_URL")
 	newExecutor = support.NewExecutor
 	provider    providerClient
-	queue       = support.Queue[SMS]{Parse: func(id, to, text string) SMS { return SMS{id, to, text} }}
+	queue       = support.Queue[SMS]{Parse: func(id, to, text string) SMS { return SMS{id, to, text, support.StartedAt} }}
 )
 
 func chosenResolver(search, lose, repeat idemd.Resolver[string]) idemd.Resolver[string] {
 	return map[string]idemd.Resolver[string]{"search": search, "lose": lose, "repeat": repeat}[os.Getenv("EXAMPLE")]
+}
+
+// createdAtForSearch follows the README, which leaves the option out for the other resolvers. An empty note changes nothing.
+func createdAtForSearch(createdAt idemd.CallOption) idemd.CallOption {
+	if os.Getenv("EXAMPLE") == "search" {
+		return createdAt
+	}
+	return idemd.WithNote("")
 }
 
 type providerClient struct{}

@@ -8,14 +8,16 @@ import (
 	"net/url"
 	"os"
 	"strconv"
+	"time"
 
 	"apps/first-go/support"
 	"apps/shop"
 )
 
 type Order struct {
-	ID, Card string
-	Cents    int
+	ID, CardToken string
+	Cents         int
+	CreatedAt     time.Time
 }
 
 func (order Order) String() string { return order.ID }
@@ -31,7 +33,7 @@ var (
 	newExecutor = support.NewExecutor
 	bank        bankClient
 	queue       = support.Queue[Order]{Parse: func(id, card, cents string) Order {
-		return Order{id, card, shop.Must(strconv.Atoi(cents))}
+		return Order{id, card, shop.Must(strconv.Atoi(cents)), support.StartedAt}
 	}}
 )
 

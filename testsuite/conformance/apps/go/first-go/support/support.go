@@ -24,6 +24,10 @@ var (
 	client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 )
 
+// StartedAt is the creation time of every delivery, because the test's deliveries carry no time.
+// After a kill, the server's record still has the earlier time.
+var StartedAt = time.Now()
+
 // NewExecutor is idemd.New, with a shorter hold if the test asks for one.
 func NewExecutor(store idemd.Store, prefix string, options ...idemd.Option) (*idemd.Executor, error) {
 	if divisor != 1 {
@@ -80,6 +84,9 @@ func (Queue[T]) Ack(delivery T, receipt string) { fmt.Println("ack", delivery, r
 
 // RetryLater asks the test for another delivery.
 func (Queue[T]) RetryLater(delivery T, _ error) { fmt.Println("retry", delivery) }
+
+// Postpone is like RetryLater, because the test does not limit the attempts.
+func (Queue[T]) Postpone(delivery T) { fmt.Println("retry", delivery) }
 
 // DeadLetter reports that no retry can succeed.
 func (Queue[T]) DeadLetter(delivery T, _ error) { fmt.Println("dead-letter", delivery) }
