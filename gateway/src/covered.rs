@@ -83,8 +83,8 @@ impl Covered {
         .profile(options.profile)
         .max_retention(RETENTION_CEILING)
         .retention(options.retention)
-        .keep_unresolved(options.keep_unresolved)
         .repeatable(options.repeatable)
+        .retry_for(options.retry_for)
         .wait(options.wait)
         .max_request_bytes(options.max_request_bytes)
         .max_response_bytes(options.max_response_bytes)
@@ -99,8 +99,8 @@ impl Covered {
         if let Some(CreatedAt::Uuidv7) = options.created_at {
             builder = builder.created_at(|_, key| uuidv7_time(key));
         }
-        if let Some(retry_for) = options.retry_for {
-            builder = builder.retry_for(retry_for);
+        if let Some(keep_unresolved) = options.keep_unresolved {
+            builder = builder.keep_unresolved(keep_unresolved);
         }
         let encryption = encryption(options).map_err(Failure::Usage)?;
         if let Some(encryption) = &encryption {
@@ -111,7 +111,7 @@ impl Covered {
             builder = builder.resolve_abandoned(move |abandoned| Arc::clone(&resolver).resolve(abandoned));
         }
         // An alert on an increase needs the series before its first event.
-        for outcome in ["abandoned", "failed", "unavailable"] {
+        for outcome in ["abandoned", "failed", "unavailable", "resolved", "run_again"] {
             metrics::counter!("idem_http_outcomes_total", "outcome" => outcome).increment(0);
         }
         let release_status = options.release_status.iter().flatten().copied().collect();

@@ -37,7 +37,7 @@ impl Redirects {
         // A failover must not lose the record. After a second, COMPLETE continues without the response.
         let confirming = ConfirmerOptions {
             confirm_for: Duration::from_secs(1),
-            retry_for: options.retry_for,
+            retry_for: Some(options.retry_for),
             wait: Duration::ZERO,
             instrumented: false,
             encryption: encryption.clone(),

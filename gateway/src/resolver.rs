@@ -64,6 +64,9 @@ impl Resolver {
             "method": request.method().as_str(),
             "uri": request.uri().path_and_query().map(|target| target.as_str()),
             "forgotten": abandoned.forgotten,
+            "name": abandoned.name,
+            "note": abandoned.note,
+            "trace_id": abandoned.trace_id,
         });
         let question = Request::post(self.server.url())
             .header(CONTENT_TYPE, "application/json")

@@ -95,10 +95,6 @@ impl ReloadableStore {
 }
 
 impl Store for ReloadableStore {
-    fn is_cluster(&self) -> bool {
-        self.current().is_cluster()
-    }
-
     async fn begin(
         &self,
         key: &[u8],

@@ -29,38 +29,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Body;
-use idem_client::internal::{Admission, Age, Attempt, Claim, RESOLUTIONS_MAX};
-use idem_client::{ErrorKind, Resolution, Store};
+use idem_client::Store;
+use idem_client::internal::{Admission, Attempt};
 use idem_http_format::envelope::StoredResponse;
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
+use crate::admission::{Accepted, Admitted, admit};
 use crate::extensions::{Effect, Reused};
 use crate::fate::{self, Fate, Turn};
 use crate::layer_body::LayerBody;
 use crate::log::Log;
 use crate::observe::Outcome;
-use crate::operation::OperationKey;
 use crate::policy::{Policy, Settings};
-use crate::principal::Principal;
 use crate::problem::Problem;
-use crate::resolver::{AbandonedRequest, Resolver};
-use crate::storable::{Storable, stored_parts};
-
-/// A valid request with its buffered body.
-pub(crate) struct Accepted {
-    pub(crate) operation: OperationKey,
-    pub(crate) caller: Caller,
-    pub(crate) age: Option<Age>,
-    pub(crate) request: Request<Bytes>,
-}
-
-/// The parts of the storage key that a resolver gets.
-pub(crate) struct Caller {
-    pub(crate) key: String,
-    pub(crate) principal: Principal,
-    pub(crate) scope: String,
-}
+use crate::storable::Storable;
 
 /// The result of an attempt.
 pub(crate) struct Finished<B> {
@@ -106,7 +89,7 @@ enum Handled<B> {
 /// An error from the inner service's `poll_ready` or `call` is returned unchanged.
 pub(crate) async fn run<S, Inner, RequestBody, B>(
     policy: Arc<Policy<S>>,
-    accepted: Accepted,
+    mut accepted: Accepted,
     inner: Inner,
 ) -> Result<Finished<B>, Inner::Error>
 where
@@ -116,120 +99,36 @@ where
 {
     let settings = &policy.settings;
     let problem = |outcome, problem| Ok(Finished::problem(outcome, problem, settings));
-    let Accepted {
-        operation,
-        caller,
-        age,
-        mut request,
-    } = accepted;
-    let log = Log::new(&policy.log_rate, operation.storage_key(), request.extensions());
-    match admit(&policy, &log, &operation, &caller, age, &mut request).await {
-        Ok(Admission::Acquired(attempt)) => run_handler(settings, &log, attempt, inner, request).await,
-        Ok(Admission::Pending) => problem(Outcome::Pending, Problem::Pending),
-        Ok(Admission::Abandoned(abandoned)) if abandoned.is_forgotten() => {
+    let operation = accepted.operation.clone();
+    let log = Log::new(
+        &policy.log_rate,
+        operation.storage_key(),
+        accepted.request.extensions(),
+    );
+    let (admission, replay_outcome) = match admit(&policy, &log, &mut accepted).await {
+        Ok(Admitted::Begun(admission)) => (admission, Outcome::Replayed),
+        Ok(Admitted::Resolved(stored)) => (Admission::Completed(stored.into()), Outcome::Resolved),
+        Err((outcome, reason)) => return problem(outcome, reason),
+    };
+    match admission {
+        Admission::Acquired(attempt) => run_handler(settings, &log, attempt, inner, accepted.request).await,
+        Admission::Pending => problem(Outcome::Pending, Problem::Pending),
+        Admission::Abandoned(abandoned) if abandoned.is_forgotten() => {
             problem(Outcome::Abandoned, Problem::Forgotten)
         }
-        Ok(Admission::Abandoned(_)) => problem(Outcome::Abandoned, Problem::Abandoned),
-        Ok(Admission::Conflict) => {
+        Admission::Abandoned(_) => problem(Outcome::Abandoned, Problem::Abandoned),
+        Admission::Conflict => {
             let mut response = Problem::Reused.response(settings);
             response.extensions_mut().insert(Reused(operation.clone()));
             Ok(Finished::buffered(Outcome::Conflict, response))
         }
-        Ok(Admission::Completed(stored)) => match StoredResponse::decode(stored) {
+        Admission::Completed(stored) => match StoredResponse::decode(stored) {
             Ok(stored) => Ok(Finished::buffered(
-                Outcome::Replayed,
+                replay_outcome,
                 stored.into_replay(settings.replay_header.as_ref()),
             )),
             Err(error) => problem(Outcome::Failed, Problem::Envelope(error)),
         },
-        Err((outcome, reason)) => problem(outcome, reason),
-    }
-}
-
-/// Sends BEGIN. If the operation is abandoned, applies the decision of the resolver. Adds the operation to `request`.
-async fn admit<S: Store>(
-    policy: &Policy<S>,
-    log: &Log<'_>,
-    key: &OperationKey,
-    caller: &Caller,
-    age: Option<Age>,
-    request: &mut Request<Bytes>,
-) -> Result<Admission<S>, (Outcome, Problem)> {
-    let settings = &policy.settings;
-    let refused = |command, error| {
-        log.store_failed(command, &error);
-        match error.kind() {
-            ErrorKind::KeyDestroyed => (Outcome::Failed, Problem::KeyDestroyed),
-            ErrorKind::Undecryptable => (Outcome::Failed, Problem::Undecryptable),
-            ErrorKind::KeyUnavailable => (Outcome::Unavailable, Problem::KeyUnavailable),
-            _ => (Outcome::Unavailable, Problem::StoreUnavailable),
-        }
-    };
-    let operation = |claim: &Claim| key.stored_with(claim.fingerprint());
-    let (storage_key, fingerprint) = (key.storage_key().as_bytes(), key.fingerprint().as_bytes());
-    let claim = policy.confirmer.claim(
-        storage_key,
-        fingerprint,
-        settings.retention,
-        Some(settings.effective_hold()),
-    );
-    let mut claim = claim.await.map_err(|error| refused("BEGIN", error))?;
-    claim.owner_kind = settings.owner_kind;
-    if settings.keep_unresolved {
-        claim.keep(age);
-    }
-    if let Some(limit) = settings.repeatable.limit() {
-        claim.repeat_for(limit);
-    }
-    let begun = policy.confirmer.begin(&mut claim).await;
-    let mut admission = begun.map_err(|error| refused("BEGIN", error))?;
-    request.extensions_mut().insert(operation(&claim));
-    for _ in 0..RESOLUTIONS_MAX {
-        let (Admission::Abandoned(abandoned), Some(resolver)) = (&admission, &settings.resolver) else {
-            break;
-        };
-        let found = AbandonedRequest {
-            operation: operation(&claim),
-            key: caller.key.clone(),
-            principal: caller.principal.clone(),
-            scope: caller.scope.clone(),
-            request: request.clone(),
-            since: abandoned.since,
-            forgotten: abandoned.is_forgotten(),
-        };
-        let resolution = match decide(settings, resolver, found).await {
-            Ok(Resolution::Unknown) => break,
-            Ok(resolution) => resolution,
-            Err(problem) => return Err((Outcome::Failed, problem)),
-        };
-        let resolved = policy.confirmer.resolve(&claim, abandoned, resolution).await;
-        admission = match resolved.map_err(|error| refused("resolve", error))? {
-            Some(admission) => admission,
-            None => {
-                let begun = policy.confirmer.begin(&mut claim).await;
-                begun.map_err(|error| refused("BEGIN", error))?
-            }
-        };
-        request.extensions_mut().insert(operation(&claim));
-    }
-    Ok(admission)
-}
-
-/// Asks the resolver, and encodes its response for the store.
-async fn decide(
-    settings: &Settings,
-    resolver: &Resolver,
-    found: AbandonedRequest,
-) -> Result<Resolution<Bytes>, Problem> {
-    let resolving = resolver(found, settings.max_response_bytes);
-    match timeout(settings.patience(), resolving).await {
-        Ok(Ok(Resolution::Completed((parts, body)))) => {
-            let stored = stored_parts(settings, &parts, body)?;
-            Ok(Resolution::Completed(stored.encode().into()))
-        }
-        Ok(Ok(Resolution::RunAgain)) => Ok(Resolution::RunAgain),
-        Ok(Ok(_)) | Err(_) => Ok(Resolution::Unknown),
-        Ok(Err(error)) => Err(Problem::Unstorable(error)),
     }
 }
 

@@ -7,8 +7,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderName, HeaderValue, Response, StatusCode};
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body::Body;
 use idem_client::internal::{Confirmer, ConfirmerOptions, OwnerKind};
 use idem_client::{Encryption, Resolution, Store};
@@ -18,7 +19,7 @@ use tokio::sync::Semaphore;
 use tower_layer::Layer;
 
 use crate::log::LogRate;
-use crate::policy::{ConfigError, Policy, PrincipalFn, Profile, Settings};
+use crate::policy::{ConfigError, KeepUnresolved, Policy, PrincipalFn, Profile, Settings};
 use crate::principal::Principal;
 use crate::resolver::{self, AbandonedRequest};
 use crate::scope::Scope;
@@ -176,19 +177,37 @@ impl<S: Store> Builder<S> {
         self
     }
 
-    /// Keeps the record of a failed attempt until it is resolved, and counts the retention from the stored response. Default: on.
-    /// "Failed requests" in `docs/guides/http.md` says how to limit and clear such records.
+    /// Sets how long the record of a failed request stays. By default, it expires when no retry has come for seven days, or for the
+    /// retention if that is longer. "Failed requests" in `docs/guides/http.md` says how to resolve such records.
     ///
-    /// If it is off, the record expires one retention after the first request, and **a retry then runs the handler again.**
+    /// With `true`, the record stays until it is resolved. With `false`, it expires one retention after the first request, and
+    /// **a retry then runs the handler again.** A response's retention then also counts from the first request.
     pub fn keep_unresolved(mut self, keep_unresolved: bool) -> Self {
-        self.settings.keep_unresolved = keep_unresolved;
+        self.settings.keep_unresolved = match keep_unresolved {
+            true => KeepUnresolved::Always,
+            false => KeepUnresolved::No,
+        };
+        self
+    }
+
+    /// Sets the callback that describes a request to the resolver and the operator, for example with an order's number. The record
+    /// keeps that text unencrypted until it is completed. Default: none.
+    ///
+    /// The record's name is the namespace, the method and axum's pattern of the route, shortened to 128 bytes. If the name and the
+    /// text have more than 256 bytes together, or the callback panics, the request gets 500 before BEGIN. The layer adds the trace id
+    /// of a valid `traceparent` header if it fits.
+    pub fn note<F>(mut self, note: F) -> Self
+    where
+        F: Fn(&Request<Bytes>) -> String + Send + Sync + 'static,
+    {
+        self.settings.note = Some(Box::new(note));
         self
     }
 
     /// Promises that the handler is safe to run again: it gives the provider a [derived](crate::OperationKey::derive) key, and writes
     /// its row only once. After a failure or a crash, a retry then takes the request over when its hold has ended. Default: off.
     ///
-    /// It needs [`keep_unresolved`](Self::keep_unresolved). A 5xx, 408 or 429 is sent but not stored. After a takeover, the earlier
+    /// It excludes [`keep_unresolved(false)`](Self::keep_unresolved). A 5xx, 408 or 429 is sent but not stored. After a takeover, the earlier
     /// attempt may have charged, so nothing frees the key, and only a 2xx or a 402 is stored. The client then gets the layer's
     /// 409 in place of any other 4xx, except 401, 408 and 429.
     ///
@@ -208,7 +227,7 @@ impl<S: Store> Builder<S> {
     }
 
     /// Sets the callback that finds out when an operation was created, from the request and its unquoted key. [`uuidv7_time`](crate::uuidv7_time)
-    /// reads the time from a key. Needs [`keep_unresolved`](Self::keep_unresolved). Default: none.
+    /// reads the time from a key. Excludes [`keep_unresolved(false)`](Self::keep_unresolved). Default: none.
     ///
     /// A request without a record then counts as abandoned if the store may have forgotten it: it is older than nine tenths of the
     /// retention, or than the store's horizon. **The time must be the same in every retry, and not after the first request.**
@@ -309,8 +328,8 @@ impl<S: Store> Builder<S> {
         self
     }
 
-    /// Sets how long the layer repeats BEGIN during a failover before it replies 503; see
-    /// [`ExecutorBuilder::retry_for`](idem_client::ExecutorBuilder::retry_for). Default: 15 s for a cluster, otherwise zero.
+    /// Sets how long the layer repeats BEGIN during a restart or a failover before it replies 503; see
+    /// [`ExecutorBuilder::retry_for`](idem_client::ExecutorBuilder::retry_for). Default: 15 s.
     pub fn retry_for(mut self, retry_for: Duration) -> Self {
         self.settings.retry_for = Some(retry_for);
         self
@@ -359,7 +378,8 @@ impl<S: Store> Builder<S> {
     }
 
     /// Enables the span `idempotent_request`, the counter `idem_http_outcomes_total` and the
-    /// [executor's metrics](idem_client::IdempotentExecutor) for unconfirmed commands. They contain no request data. Default: off.
+    /// [executor's metrics](idem_client::IdempotentExecutor) for unconfirmed commands. The span has the route's name, and neither has other
+    /// request data. Default: off.
     pub fn instrument(mut self, on: bool) -> Self {
         self.settings.instrumented = on;
         self

@@ -2,7 +2,7 @@
 //!
 //! ```
 //! # #[cfg(feature = "axum")] mod example {
-//! # #[derive(serde::Deserialize)] struct Order { card: String, cents: u64 }
+//! # #[derive(serde::Deserialize)] struct Order { card_token: String, cents: u64 }
 //! # #[derive(Clone)] struct User { id: String }
 //! # mod bank {
 //! #     pub enum Error { Declined, Timeout }
@@ -16,7 +16,7 @@
 //!
 //! async fn pay(Extension(operation): Extension<OperationKey>, Json(order): Json<Order>) -> Response {
 //!     let reference = operation.derive("charge").expect("the name is valid");
-//!     match bank::charge(&order.card, order.cents, &reference, Duration::from_secs(20)).await {
+//!     match bank::charge(&order.card_token, order.cents, &reference, Duration::from_secs(20)).await {
 //!         Ok(receipt) => (StatusCode::CREATED, receipt).into_response(),
 //!         Err(bank::Error::Declined) => StatusCode::PAYMENT_REQUIRED.into_response(),
 //!         Err(_) => (StatusCode::BAD_GATEWAY, Extension(Effect::Unknown)).into_response(),
@@ -25,7 +25,9 @@
 //!
 //! fn routes<S: Store>(store: S) -> Result<Router, ConfigError> {
 //!     let principal = |request: &Parts| request.extensions.get::<User>().map(|user| user.id.clone());
-//!     let once = IdempotencyLayer::new(store, "shop", principal, "default")?; // namespace, principal, scope
+//!     let once = IdempotencyLayer::builder(store, "shop", principal, "default") // namespace, principal, scope
+//!         .wait(Duration::from_secs(25)) // a retry waits for the first request's response
+//!         .build()?;
 //!     Ok(Router::new().route("/payments", post(pay).route_layer(once)))
 //! }
 //! # }
@@ -40,6 +42,7 @@
 //! * The *storage key* is a hash of these three and the client's key.
 //! * The *fingerprint* is a hash of the request. The same key with a different fingerprint is a conflict.
 //! * An *attempt* is BEGIN, the handler and COMPLETE. A *replay* sends the stored response again.
+//! * A pending record has a *name*, such as `shop POST /payments/{id}`, and a [*note*](Builder::note).
 //! * The *hold* is the time for which the server turns duplicates away. An operation that is still pending after it is *abandoned*.
 //!
 //! # Layer order
@@ -70,11 +73,12 @@
 //!
 //! # Features
 //! With `axum` (on by default), the fingerprint includes the path prefix that a nested axum router strips, and the log
-//! has the route.
+//! and the record's name have the route's pattern.
 //!
 //! The layer needs a tokio runtime with timers enabled.
 #![forbid(unsafe_code)]
 
+mod admission;
 mod attempt;
 mod body;
 mod codings;
@@ -82,6 +86,7 @@ mod extensions;
 mod fate;
 mod fingerprint;
 mod key;
+mod label;
 mod layer;
 mod layer_body;
 mod log;

@@ -11,6 +11,8 @@ use http::Extensions;
 use idem_client::Error;
 use tokio::time::Instant;
 
+use crate::label::route;
+
 const LINES_PER_SECOND_MAX: u32 = 10;
 
 /// The rate of one layer's lines.
@@ -52,7 +54,7 @@ pub(crate) struct Log<'a> {
 
 impl<'a> Log<'a> {
     pub(crate) fn new(rate: &'a LogRate, key: &'a str, extensions: &Extensions) -> Log<'a> {
-        let route = route(extensions);
+        let route = route(extensions).map(str::to_owned);
         Log { rate, key, route }
     }
 
@@ -82,15 +84,4 @@ impl Drop for Log<'_> {
             self.left_pending("the handler or the resolver panicked");
         }
     }
-}
-
-#[cfg(feature = "axum")]
-fn route(extensions: &Extensions) -> Option<String> {
-    let path = extensions.get::<axum::extract::MatchedPath>()?;
-    Some(path.as_str().to_owned())
-}
-
-#[cfg(not(feature = "axum"))]
-fn route(_: &Extensions) -> Option<String> {
-    None
 }

@@ -1,8 +1,10 @@
-//! Optional instrumentation: one span and one counter, which record only the outcome.
+//! Optional instrumentation: one span and one counter, which record only the outcome. The span also has the route's name.
 //!
 //! Keys, subjects and URIs are excluded. They have unbounded cardinality and may be secret.
 
+use idem_client::Label;
 use tracing::Span;
+use tracing::field::Empty;
 
 /// The outcome of a request, used as a metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +14,8 @@ pub(crate) enum Outcome {
     /// The handler ran and `store_status` or `Effect::None` excluded its response.
     NotStored,
     Replayed,
+    /// The response of this request's resolver is stored.
+    Resolved,
     Pending,
     /// The operation is abandoned and was not resolved.
     Abandoned,
@@ -30,6 +34,7 @@ impl Outcome {
             Outcome::Executed => "executed",
             Outcome::NotStored => "not_stored",
             Outcome::Replayed => "replayed",
+            Outcome::Resolved => "resolved",
             Outcome::Pending => "pending",
             Outcome::Abandoned => "abandoned",
             Outcome::Conflict => "conflict",
@@ -51,7 +56,7 @@ pub(crate) struct OutcomeRecorder {
 impl OutcomeRecorder {
     pub(crate) fn new(on: bool) -> OutcomeRecorder {
         OutcomeRecorder {
-            span: on.then(|| tracing::info_span!("idempotent_request", outcome = tracing::field::Empty)),
+            span: on.then(|| tracing::info_span!("idempotent_request", name = Empty, outcome = Empty)),
             outcome: None,
         }
     }
@@ -59,6 +64,12 @@ impl OutcomeRecorder {
     /// The span for the attempt's task. It keeps the handler's log lines inside the request's span.
     pub(crate) fn span(&self) -> Span {
         self.span.clone().unwrap_or_else(Span::current)
+    }
+
+    pub(crate) fn set_name(&self, label: &Label) {
+        if let Some(span) = &self.span {
+            span.record("name", &*String::from_utf8_lossy(label.name()));
+        }
     }
 
     pub(crate) fn set(&mut self, outcome: Outcome) {
@@ -70,7 +81,16 @@ impl Drop for OutcomeRecorder {
     fn drop(&mut self) {
         if let (Some(span), Some(outcome)) = (&self.span, self.outcome) {
             span.record("outcome", outcome.label());
-            metrics::counter!("idem_http_outcomes_total", "outcome" => outcome.label()).increment(1);
+            count(outcome.label());
         }
     }
+}
+
+/// Counts a key that a resolver has freed. The request also has an outcome of its own.
+pub(crate) fn count_run_again() {
+    count("run_again");
+}
+
+fn count(outcome: &'static str) {
+    metrics::counter!("idem_http_outcomes_total", "outcome" => outcome).increment(1);
 }

@@ -6,8 +6,9 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue, Request, StatusCode};
 use idem_client::internal::{Confirmer, OwnerKind, Repeatable};
 use idem_client::{Encryption, RETENTION_CEILING, RETENTION_MAX};
 use idem_http_format::hash::STORAGE_PREFIX;
@@ -42,6 +43,17 @@ pub enum Profile {
     Standard,
     /// 422, as in draft-ietf-httpapi-idempotency-key-header.
     Ietf,
+}
+
+/// How long the record of a failed request stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeepUnresolved {
+    /// `KEEP SLIDING`: until its retries have ended.
+    WhileRetried,
+    /// `KEEP`: until it is resolved.
+    Always,
+    /// Until one retention after its BEGIN.
+    No,
 }
 
 /// An invalid setting, detected when the layer is built.
@@ -108,6 +120,7 @@ pub enum ConfigError {
 
 pub(crate) type PrincipalFn = Box<dyn Fn(&Parts) -> Option<Principal> + Send + Sync>;
 pub(crate) type CreatedAtFn = Box<dyn Fn(&Parts, &str) -> Option<SystemTime> + Send + Sync>;
+pub(crate) type NoteFn = Box<dyn Fn(&Request<Bytes>) -> String + Send + Sync>;
 pub(crate) type StatusFilter = Box<dyn Fn(StatusCode) -> bool + Send + Sync>;
 
 /// The optional settings. [`Builder`](crate::Builder) documents each one.
@@ -117,7 +130,8 @@ pub(crate) struct Settings {
     pub(crate) retention: Duration,
     pub(crate) max_retention: Duration,
     pub(crate) hold: Option<Duration>,
-    pub(crate) keep_unresolved: bool,
+    pub(crate) keep_unresolved: KeepUnresolved,
+    pub(crate) note: Option<NoteFn>,
     pub(crate) repeatable: Repeatable,
     pub(crate) created_at: Option<CreatedAtFn>,
     pub(crate) resolver: Option<Resolver>,
@@ -149,7 +163,8 @@ impl Default for Settings {
             retention: Duration::from_secs(24 * 60 * 60),
             max_retention: RETENTION_MAX,
             hold: None,
-            keep_unresolved: true,
+            keep_unresolved: KeepUnresolved::WhileRetried,
+            note: None,
             repeatable: Repeatable::default(),
             created_at: None,
             resolver: None,
@@ -205,10 +220,10 @@ impl Settings {
             return Err(ConfigError::Hold(hold));
         }
         self.repeatable.check().map_err(|_| ConfigError::RepeatFor)?;
-        if self.repeatable.is_on && !self.keep_unresolved {
+        if self.repeatable.is_on && self.keep_unresolved == KeepUnresolved::No {
             return Err(ConfigError::Repeatable);
         }
-        if self.created_at.is_some() && !self.keep_unresolved {
+        if self.created_at.is_some() && self.keep_unresolved == KeepUnresolved::No {
             return Err(ConfigError::CreatedAt);
         }
         if !(1..=BODY_BYTES_MAX).contains(&self.max_request_bytes) {

@@ -28,8 +28,9 @@ pub(crate) enum Problem {
     Unauthenticated,
     InvalidPrincipal,
     InvalidScope,
-    /// The closure for the principal, the scope or the creation time panicked.
+    /// The closure for the principal, the scope, the creation time or the note panicked.
     CallerPanicked,
+    NoteTooLong,
     Key(KeyError),
     FieldTooLong(Field),
     RepeatedContentType,
@@ -150,6 +151,7 @@ impl Problem {
             | Problem::InvalidPrincipal
             | Problem::InvalidScope
             | Problem::CallerPanicked
+            | Problem::NoteTooLong
             | Problem::Body(RequestError::Consumed)
             | Problem::Randomness
             | Problem::KeyDestroyed
@@ -191,7 +193,10 @@ impl Problem {
             Problem::InvalidScope => "The service is misconfigured: the scope is empty or too long.",
             Problem::InvalidPrincipal => "The service is misconfigured: the principal is too long.",
             Problem::CallerPanicked => {
-                "The callback for the principal, the scope or the creation time panicked. The handler did not run."
+                "The callback for the principal, the scope, the creation time or the note panicked. The handler did not run."
+            }
+            Problem::NoteTooLong => {
+                "The service is misconfigured: the route's name and the note have more than 256 bytes. The handler did not run."
             }
             Problem::Key(KeyError::Missing) => "Send one Idempotency-Key header.",
             Problem::Key(KeyError::Repeated) => "There is more than one Idempotency-Key header.",

@@ -32,6 +32,12 @@ pub struct AbandonedRequest {
     pub since: SystemTime,
     /// The store has no record of an attempt, but cannot rule one out; see [`created_at`](crate::Builder::created_at).
     pub forgotten: bool,
+    /// The name in the record, such as `shop POST /payments/{id}`, or empty.
+    pub name: String,
+    /// The [`note`](crate::Builder::note) of the abandoned request, or empty. Any client of the store can have written it.
+    pub note: String,
+    /// The trace id of the abandoned request, as 32 hexadecimal digits, or empty.
+    pub trace_id: String,
 }
 
 type Resolving =

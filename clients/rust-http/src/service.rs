@@ -1,6 +1,6 @@
 //! The service: validates a request and spawns its [`attempt`].
 //!
-//! The checks run in this order: method, login, key, creation time, body. The service reads the body only if the other checks pass.
+//! The checks run in this order: method, login, key, creation time, body, note. The service reads the body only if the checks before it pass.
 //!
 //! The service is always ready. An attempt waits for the inner service only when the handler must run. An inner
 //! concurrency limit therefore does not delay replays or rejections, and slow uploads do not count against it.
@@ -21,10 +21,12 @@ use idem_client::internal::Age;
 use tower_service::Service;
 use tracing::Instrument;
 
-use crate::attempt::{self, Accepted, Caller, Finished};
+use crate::admission::{Accepted, Caller};
+use crate::attempt::{self, Finished};
 use crate::body::read_request;
 use crate::fingerprint::{Fingerprint, original_uri, too_long};
 use crate::key::{self, KeyError};
+use crate::label;
 use crate::layer_body::LayerBody;
 use crate::observe::{Outcome, OutcomeRecorder};
 use crate::operation::OperationKey;
@@ -130,6 +132,7 @@ where
             return reply(problem);
         }
     };
+    recorder.set_name(&accepted.label);
     let Ok(permit) = Arc::clone(&policy.permits).try_acquire_owned() else {
         recorder.set(Outcome::Unavailable);
         return reply(Problem::TooManyInFlight);
@@ -219,6 +222,7 @@ where
     parts
         .headers
         .insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+    let request = Request::from_parts(parts, body);
     Ok(Accepted {
         operation,
         caller: Caller {
@@ -227,7 +231,8 @@ where
             scope,
         },
         age,
-        request: Request::from_parts(parts, body),
+        label: label::of(policy, &request)?,
+        request,
     })
 }
 

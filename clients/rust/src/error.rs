@@ -44,7 +44,7 @@ pub enum ErrorKind {
     Denied,
     /// An argument is out of range, or the connection settings are invalid.
     InvalidArgument,
-    /// The server does not support the command. It is not idemd.
+    /// The server does not support the command. It is not idemd, or it is older than this crate.
     Unsupported,
     /// The reply is malformed or has the wrong shape for the command.
     Protocol,
@@ -108,6 +108,12 @@ impl Error {
     /// Whether a node has refused the connection until an operator acts.
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self.kind, ErrorKind::OtherDeployment | ErrorKind::Tls)
+    }
+
+    /// Names the server that has sent an error reply.
+    pub(crate) fn replied_by(mut self, address: &str) -> Error {
+        self.message = format!("{address}: {}", self.message).into();
+        self
     }
 
     /// Another copy of a repeated command may have run, or may still run.

@@ -31,11 +31,13 @@
 //! * The *hold* is the time for which the server turns duplicates away. The executor renews it while the work runs. After it, a pending
 //!   operation is *abandoned*.
 //! * An operation is *forgotten* if it has no record, but is so old that the server may have lost one. It counts as abandoned.
+//! * The *name* is the kind of an operation, and the *note* is a text about one operation. Only a pending record has them.
 //! * A *store* holds the records: [`RedisStore`] for a server or a cluster, [`MemoryStore`] for tests.
 //!
 //! # Main types
 //! * [`IdempotentExecutor`] runs work, stores its result and replays it.
 //! * [`Call`] has the options of one call, such as its resolver, and [`CallError`] says why it has failed.
+//! * [`Sweep`] resolves the abandoned operations that no caller retries.
 //! * [`Operation`] gives the work a fencing token and derived keys.
 //! * [`Encryption`] keeps results unreadable outside the application.
 //! * [`AsyncIdempotencyCommands`] has one method per command.
@@ -43,11 +45,11 @@
 //!
 //! # Invariants
 //! * Stores and typed commands never resend a command that [may have run](Error::may_have_run).
-//! * The executor repeats COMPLETE, ABORT, and a BEGIN with RETRYABLE.
+//! * The executor repeats COMPLETE, ABORT, a BEGIN with RETRYABLE, and the commands that only read.
 //! * A store sends commands only to one deployment: a configured one, or the first that it has seen ([`Identity`]).
 //! * Arguments are validated before anything is sent.
-//! * Logs, metrics and errors contain no keys, values or tokens. The exceptions are the key in a [`CallError`], and in the warning about a
-//!   dropped result.
+//! * Logs, metrics and errors contain no keys, values or tokens. The exceptions are the key in a [`CallError`], and in the warnings about a
+//!   dropped result and about an operation that a sweep could not resolve.
 //!
 //! # Compatibility
 //! Enums, their struct variants and structs with public fields can grow in any release, so a `match` needs a last arm, and a pattern
@@ -76,6 +78,7 @@ mod error;
 mod executor;
 mod fingerprint;
 mod identity;
+mod label;
 mod limit;
 mod memory;
 mod outcome;
@@ -83,6 +86,7 @@ mod owner;
 mod redis_store;
 mod repeatable;
 mod routing;
+mod scan;
 mod search;
 mod store;
 mod validate;
@@ -100,15 +104,17 @@ pub use encryption::{Encryption, Key, KeyError, KeyFile, KeyRing, Secret};
 pub use error::{Error, ErrorKind};
 pub use executor::{
     AbandonedOperation, Call, CallError, ExecutorBuilder, Failure, IdempotentExecutor, Operation, Outcome,
-    WorkError,
+    Sweep, SweepOutcome, SweepReport, WorkError,
 };
 pub use fingerprint::{Fingerprint, digest};
 pub use identity::Identity;
+pub use label::Label;
 pub use limit::{Limit, LimitMode};
 pub use memory::MemoryStore;
 pub use outcome::{Abandoned, Begin, BeginOptions, Inspection, State};
 pub use owner::OwnerToken;
 pub use redis_store::RedisStore;
+pub use scan::{ScanCursor, ScanPage};
 pub use store::Store;
 pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_CEILING, RETENTION_MAX, TOKEN_BYTES};
 
@@ -117,9 +123,11 @@ pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_CEILING, RETENTION_MAX, TO
 #[doc = include_str!("../README.md")]
 struct Readme;
 
-/// The parts that idem-http, idemctl and the gateway share. They can change in any release.
+/// The parts that idem-http, idemctl, the gateway and the conformance suite share. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use metrics;
+
     pub use crate::confirmer::{
         Admission, Age, Attempt, Claim, Confirmer, ConfirmerOptions, RESOLUTIONS_MAX,
     };
@@ -128,6 +136,7 @@ pub mod internal {
     pub use crate::derive::{derive, derive_for_request};
     pub use crate::diagnosis::{diagnose, is_at_maxclients, tls_problem};
     pub use crate::encryption::ring_mark;
+    pub use crate::label::{Note, derived_name, traced_label};
     pub use crate::memory::{record_owners, remove_record};
     pub use crate::owner::{OwnerKind, OwnerMarks};
     pub use crate::repeatable::Repeatable;

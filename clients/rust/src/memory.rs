@@ -16,11 +16,12 @@ use idem_protocol::{Deadline, UnixMs};
 
 use crate::error::Error;
 use crate::outcome::{Abandoned, Begin, BeginOptions, Inspection, State};
+use crate::scan::{ScanCursor, ScanPage};
 use crate::store::Store;
 use crate::validate;
 
-/// Minimum number of records that triggers a sweep for expired records.
-const SWEEP_RECORDS: usize = 1024;
+/// Minimum number of records that triggers a purge of expired records.
+const PURGE_RECORDS: usize = 1024;
 
 /// An in-memory store for tests that replies like a server. Clones share their records.
 ///
@@ -38,8 +39,8 @@ struct Shared {
 
 struct Records {
     by_key: HashMap<Vec<u8>, Entry>,
-    /// The number of records that triggers the next sweep.
-    sweep_at: usize,
+    /// The number of records that triggers the next purge.
+    purge_at: usize,
 }
 
 struct Entry {
@@ -48,6 +49,8 @@ struct Entry {
     state: IdemState,
     result: Vec<u8>,
     deadline_ms: u64,
+    name: Vec<u8>,
+    note: Vec<u8>,
 }
 
 impl Entry {
@@ -57,7 +60,40 @@ impl Entry {
             fingerprint: &self.fingerprint,
             owner: &self.owner,
             result: &self.result,
-            label: Label::NONE,
+            label: Label {
+                name: &self.name,
+                note: &self.note,
+            },
+        }
+    }
+
+    fn inspection(&self, now: u64) -> Inspection {
+        Inspection {
+            state: if self.state.is_pending() {
+                State::Pending
+            } else {
+                State::Completed
+            },
+            fingerprint: self.fingerprint.clone(),
+            owner: self.owner.clone(),
+            deadline_ms: self.deadline_ms,
+            ttl: Duration::from_millis(self.deadline_ms - now),
+            result_bytes: u64::try_from(self.result.len()).unwrap_or(u64::MAX),
+            hold_until_ms: self.state.hold_until_ms(),
+            created_ms: self.state.origin().map(|origin| origin.created_ms),
+            name: self.name.clone(),
+            note: self.note.clone(),
+        }
+    }
+
+    fn is_abandoned(&self, now: u64) -> bool {
+        now < self.deadline_ms && self.state.hold_until_ms().is_some_and(|until_ms| until_ms <= now)
+    }
+
+    /// A retry extends the life of a sliding record.
+    fn postpone(&mut self, now: u64) {
+        if let Some(deadline) = keep::postpone(self.state, Deadline::at(self.deadline_ms), UnixMs::new(now)) {
+            self.deadline_ms = deadline.get();
         }
     }
 }
@@ -93,7 +129,7 @@ impl MemoryStore {
                 clock: Box::new(clock),
                 state: Mutex::new(Records {
                     by_key: HashMap::new(),
-                    sweep_at: SWEEP_RECORDS,
+                    purge_at: PURGE_RECORDS,
                 }),
             }),
             max_retention: validate::RETENTION_MAX,
@@ -117,20 +153,7 @@ impl MemoryStore {
         let entry = records
             .live(key, now)
             .filter(|entry| !entry.state.is_released())?;
-        Some(Inspection {
-            state: if entry.state.is_pending() {
-                State::Pending
-            } else {
-                State::Completed
-            },
-            fingerprint: entry.fingerprint.clone(),
-            owner: entry.owner.clone(),
-            deadline_ms: entry.deadline_ms,
-            ttl: Duration::from_millis(entry.deadline_ms - now),
-            result_bytes: u64::try_from(entry.result.len()).unwrap_or(u64::MAX),
-            hold_until_ms: entry.state.hold_until_ms(),
-            created_ms: entry.state.origin().map(|origin| origin.created_ms),
-        })
+        Some(entry.inspection(now))
     }
 
     /// Removes all records, so that the next test can use the same keys. Clones lose them too.
@@ -183,7 +206,7 @@ impl Store for MemoryStore {
             ttl_ms,
             hold_ms,
             age_ms,
-            is_sliding: false,
+            is_sliding: options.sliding,
         });
         let mut records = self.lock();
         // Read under the lock, so that tokens never fall and an ended hold stays ended.
@@ -196,14 +219,17 @@ impl Store for MemoryStore {
                 let repeat = kept_begin
                     .zip(repeat_ms)
                     .filter(|_| matches!(reply, Begin::Abandoned(_)));
-                let Some(kept) = repeat.and_then(|(begin, repeat_ms)| {
+                let takeover = repeat.and_then(|(begin, repeat_ms)| {
                     keep::repeat(begin, repeat_ms, record.state, UnixMs::new(now))
-                }) else {
+                });
+                let entry = records.live(key, now).expect("the record is pending");
+                let Some(kept) = takeover else {
+                    entry.postpone(now);
                     return Ok(reply);
                 };
-                let entry = records.live(key, now).expect("the record is pending");
                 (entry.owner, entry.state) = (owner.to_vec(), IdemState::Kept(kept));
-                entry.deadline_ms = Deadline::KEPT.get();
+                (entry.name, entry.note) = (options.label.name().to_vec(), options.label.note().to_vec());
+                entry.deadline_ms = keep::deadline(kept, UnixMs::new(now)).get();
                 acquired(options, now)
             }
             transition::Begin::Conflict => Ok(Begin::Conflict),
@@ -215,6 +241,8 @@ impl Store for MemoryStore {
                     state: IdemState::pending(hold_ms.map(|hold_ms| now.saturating_add(hold_ms))),
                     result: Vec::new(),
                     deadline_ms: now.saturating_add(ttl_ms),
+                    name: options.label.name().to_vec(),
+                    note: options.label.note().to_vec(),
                 };
                 if let Some(begin) = kept_begin {
                     let kept = keep::begin(begin, live, None, UnixMs::new(now));
@@ -227,7 +255,7 @@ impl Store for MemoryStore {
                 } else {
                     acquired(options, now)?
                 };
-                records.sweep(now);
+                records.purge(now);
                 records.by_key.insert(key.to_vec(), entry);
                 Ok(reply)
             }
@@ -256,6 +284,7 @@ impl Store for MemoryStore {
                         keep::completed_deadline(entry.state, deadline, UnixMs::new(now)).get();
                     entry.state = IdemState::Completed;
                     entry.result = result.to_vec();
+                    (entry.name, entry.note) = (Vec::new(), Vec::new());
                     true
                 }
                 Complete::AlreadyStored => true,
@@ -313,6 +342,17 @@ impl Store for MemoryStore {
         validate::key(key)?;
         Ok(self.record(key))
     }
+
+    /// Returns one page, in the order of the keys.
+    async fn scan_abandoned(&self, key_prefix: &[u8], name: &[u8], _: ScanCursor) -> Result<ScanPage, Error> {
+        let (stored, now) = (self.lock(), (self.shared.clock)());
+        let found = stored.by_key.iter().filter(|(key, entry)| {
+            key.starts_with(key_prefix) && entry.name == name && entry.is_abandoned(now)
+        });
+        let mut records = Vec::from_iter(found.map(|(key, entry)| (key.clone(), entry.inspection(now))));
+        records.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
+        Ok(ScanPage { records, next: None })
+    }
 }
 
 /// The reply to a BEGIN that finds the pending `record` with its fingerprint.
@@ -352,12 +392,12 @@ impl Records {
     }
 
     /// Removes expired records whenever the map has doubled, which takes amortized constant time.
-    fn sweep(&mut self, now: u64) {
-        if self.by_key.len() < self.sweep_at {
+    fn purge(&mut self, now: u64) {
+        if self.by_key.len() < self.purge_at {
             return;
         }
         self.by_key.retain(|_, entry| now < entry.deadline_ms);
-        self.sweep_at = SWEEP_RECORDS.max(self.by_key.len().saturating_mul(2));
+        self.purge_at = PURGE_RECORDS.max(self.by_key.len().saturating_mul(2));
     }
 }
 
@@ -425,6 +465,6 @@ mod tests {
             assert_eq!(reply.unwrap(), ACQUIRED);
             now.fetch_add(1, Ordering::SeqCst);
         }
-        assert!(store.lock().by_key.len() <= 2 * super::SWEEP_RECORDS);
+        assert!(store.lock().by_key.len() <= 2 * super::PURGE_RECORDS);
     }
 }

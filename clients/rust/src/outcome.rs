@@ -5,6 +5,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use idem_protocol::idem::keep::FORGOTTEN_SUFFIX;
 
+use crate::label::Label;
+
 /// The options of `IDEM key BEGIN`. The default has none, so start from it and set the fields that you need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -13,6 +15,8 @@ pub struct BeginOptions {
     pub hold: Option<Duration>,
     /// `KEEP`: the record does not expire while it is pending, and the ttl counts from COMPLETE. Needs `hold`.
     pub keep: bool,
+    /// `SLIDING`: the kept record expires after seven days without a retry, or after the ttl if that is longer. Needs `keep`.
+    pub sliding: bool,
     /// `AGE`: the time since the operation was created, below 2^48 ms and rounded down to whole milliseconds. Needs `keep`.
     ///
     /// If the server has no record but may have had one, it answers as for an earlier attempt; see [`Abandoned::is_forgotten`].
@@ -25,6 +29,8 @@ pub struct BeginOptions {
     pub retryable: bool,
     /// `FENCE`: [`Begin::Acquired`] has a fencing token.
     pub fence: bool,
+    /// `NAME` and `NOTE`. An empty name is sent too, so that a server without names refuses every BEGIN alike.
+    pub label: Label,
 }
 
 impl From<Option<Duration>> for BeginOptions {
@@ -110,7 +116,7 @@ pub struct Inspection {
     pub fingerprint: Vec<u8>,
     /// The owner token from BEGIN: 1 to 128 bytes.
     pub owner: Vec<u8>,
-    /// The expiry time in Unix milliseconds, by the server's clock. A kept record does not expire, and has 2^48 − 1.
+    /// The expiry time in Unix milliseconds, by the server's clock. A kept record has 2^48 − 1, unless it is sliding or forgotten.
     pub deadline_ms: u64,
     /// The time until expiry, in whole milliseconds.
     pub ttl: Duration,
@@ -120,10 +126,14 @@ pub struct Inspection {
     pub hold_until_ms: Option<u64>,
     /// The operation's creation time in Unix milliseconds, by the server's clock, if the record is pending and was begun with KEEP.
     pub created_ms: Option<u64>,
+    /// The name of a pending record, or empty. Any client can write any bytes here.
+    pub name: Vec<u8>,
+    /// The whole note of a pending record, with its trace id, or empty. Any client can write any bytes here.
+    pub note: Vec<u8>,
 }
 
 impl Inspection {
-    /// Creates the reply of a custom [`Store`](crate::Store), which can then set the other fields. They are zero or `None`.
+    /// Creates the reply of a custom [`Store`](crate::Store), which can then set the other fields. They are zero, empty or `None`.
     pub fn new(state: State, fingerprint: Vec<u8>, owner: Vec<u8>) -> Inspection {
         Inspection {
             state,
@@ -134,6 +144,8 @@ impl Inspection {
             result_bytes: 0,
             hold_until_ms: None,
             created_ms: None,
+            name: Vec::new(),
+            note: Vec::new(),
         }
     }
 }
@@ -148,6 +160,7 @@ impl fmt::Debug for Inspection {
             .field("result_bytes", &self.result_bytes)
             .field("hold_until_ms", &self.hold_until_ms)
             .field("created_ms", &self.created_ms)
+            .field("name", &String::from_utf8_lossy(&self.name))
             .finish_non_exhaustive()
     }
 }

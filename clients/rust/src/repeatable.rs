@@ -31,6 +31,11 @@ impl Repeatable {
 
     /// The operation's age from which an abandoned attempt needs a resolver, if `repeatable` is on.
     pub fn limit(self) -> Option<Duration> {
-        self.is_on.then(|| self.repeat_for.unwrap_or(DEFAULT_REPEAT_FOR))
+        self.is_on.then(|| self.age_max())
+    }
+
+    /// `repeat_for`, or its default.
+    pub(crate) fn age_max(self) -> Duration {
+        self.repeat_for.unwrap_or(DEFAULT_REPEAT_FOR)
     }
 }

@@ -68,6 +68,24 @@ impl Routing {
         self.map().suspects.insert(Arc::clone(node));
     }
 
+    /// The next command for `slot` reads the map again.
+    pub(crate) fn suspect_slot(&self, slot: u16) {
+        let mut map = self.map();
+        let primary = map.primaries.get(usize::from(slot)).cloned();
+        map.suspects.extend(primary);
+    }
+
+    /// The lowest slot of the next shard, in the order of the shards' lowest slots. A shard can own many ranges.
+    pub(crate) fn next_shard(&self, slot: u16) -> Option<u16> {
+        let map = self.map();
+        let (earlier, later) = map.primaries.split_at_checked(usize::from(slot) + 1)?;
+        let visited = BTreeSet::from_iter(earlier.chunk_by(Arc::ptr_eq).map(|range| &range[0]));
+        let mut slots = (slot + 1..).zip(later);
+        slots
+            .find(|(_, node)| !visited.contains(node))
+            .map(|(slot, _)| slot)
+    }
+
     /// Whether the newest map lists the node.
     pub(crate) fn has(&self, node: &Node) -> bool {
         self.map().nodes.contains(node)

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::outcome::{Begin, BeginOptions, Inspection};
+use crate::scan::{ScanCursor, ScanPage};
 
 /// A store of idempotency records. Clones must be cheap and share their records.
 ///
@@ -12,12 +13,13 @@ use crate::outcome::{Begin, BeginOptions, Inspection};
 ///
 /// The trait is not `dyn`-compatible. Use an enum to choose a store at run time.
 pub trait Store: Clone + Send + Sync + 'static {
-    /// Whether another node takes over after a failure. This sets the default of `retry_for` to 15 s.
+    /// Whether another node takes over after a failure.
+    #[deprecated(note = "`retry_for` has the same default for every store, so nothing calls this method")]
     fn is_cluster(&self) -> bool {
         false
     }
 
-    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold [KEEP [AGE age] [REPEAT repeat]]] [RETRYABLE] [FENCE]`. Fingerprint and owner have 1 to 128 bytes.
+    /// `IDEM key BEGIN fingerprint owner ttl` with its `options`. Fingerprint and owner have 1 to 128 bytes.
     /// `ttl` is 1 ms to the server's `idem-max-ttl-ms` (default: 7 days). The key of a new record has at most 4096 bytes.
     fn begin(
         &self,
@@ -58,4 +60,19 @@ pub trait Store: Clone + Send + Sync + 'static {
 
     /// `IDEM key INSPECT`. Describes the key's live record, if any.
     fn inspect(&self, key: &[u8]) -> impl Future<Output = Result<Option<Inspection>, Error>> + Send;
+
+    /// One step of `IDEMSCAN`: the abandoned records whose key begins with `key_prefix`, and whose name equals `name`.
+    ///
+    /// Only a [sweep](crate::IdempotentExecutor::sweep) needs this method, and it repeats a failed step with the same cursor.
+    /// By default, the method fails with [`ErrorKind::Unsupported`].
+    fn scan_abandoned(
+        &self,
+        key_prefix: &[u8],
+        name: &[u8],
+        cursor: ScanCursor,
+    ) -> impl Future<Output = Result<ScanPage, Error>> + Send {
+        let _ = (key_prefix, name, cursor);
+        let message = "this store cannot be swept; implement Store::scan_abandoned";
+        std::future::ready(Err(Error::new(ErrorKind::Unsupported, message, false)))
+    }
 }

@@ -122,10 +122,13 @@ pub(crate) fn hold_ms(hold: Duration, ttl: Duration) -> Result<u64, Error> {
     })
 }
 
-/// Checks KEEP and AGE, and converts the age to milliseconds. An age is measured and not configured, so it may have a fraction.
+/// Checks KEEP, SLIDING and AGE, and converts the age to milliseconds. An age is measured and not configured, so it may have a fraction.
 pub(crate) fn age_ms(options: BeginOptions, owner: &[u8]) -> Result<Option<u64>, Error> {
     if options.keep && options.hold.is_none() {
         return Err(Error::invalid("the option keep needs a hold"));
+    }
+    if options.sliding && !options.keep {
+        return Err(Error::invalid("the option sliding needs keep"));
     }
     let Some(age) = options.age else {
         return Ok(None);

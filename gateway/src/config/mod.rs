@@ -136,10 +136,10 @@ fn check(options: &Options) -> Result<(), &'static str> {
     if options.allow_plaintext && options.encryption_key_file.is_none() {
         return Err("--allow-plaintext needs --encryption-key-file");
     }
-    if options.created_at.is_some() && !options.keep_unresolved {
+    if options.created_at.is_some() && options.keep_unresolved == Some(false) {
         return Err("--created-at excludes --keep-unresolved no");
     }
-    if options.repeatable && !options.keep_unresolved {
+    if options.repeatable && options.keep_unresolved == Some(false) {
         return Err(
             "--repeatable excludes --keep-unresolved no, because an expired key could run after --repeat-for-ms",
         );

@@ -75,9 +75,9 @@ pub(crate) struct Options {
     /// Use only the deployment with this id, which idemctl status prints [default: the first id that the gateway sees]
     #[arg(long, help_heading = STORE, value_name = "ID", value_parser = values::deployment)]
     pub(crate) deployment: Option<DeploymentId>,
-    /// A request waits this long for idemd before it gets 503 [default: 15000 for a cluster or shards, otherwise 0]
-    #[arg(long = "retry-for-ms", help_heading = STORE, value_name = "MS", value_parser = milliseconds(0))]
-    pub(crate) retry_for: Option<Duration>,
+    /// A request waits this long for idemd before it gets 503
+    #[arg(long = "retry-for-ms", help_heading = STORE, value_name = "MS", default_value = "15000", value_parser = milliseconds(0))]
+    pub(crate) retry_for: Duration,
 
     /// The name of this service. After a change, every request can run again
     #[arg(long, help_heading = KEYS, value_name = "NAME")]
@@ -148,10 +148,10 @@ pub(crate) struct Options {
     /// Ask this URL about the outcome of an abandoned operation
     #[arg(long, help_heading = FAILURES, value_name = "URL", value_parser = values::url)]
     pub(crate) resolve_url: Option<Uri>,
-    /// Keep an abandoned operation until it is resolved. With no, it expires after retention-ms, and a retry then runs again
-    #[arg(long, help_heading = FAILURES, value_name = "yes|no", default_value = "yes", action = ArgAction::Set, num_args = 0..=1,
+    /// With yes, keep an abandoned operation until it is resolved. With no, it expires after retention-ms, and a retry then runs again [default: until 7 days after its last retry, or retention-ms if that is longer]
+    #[arg(long, help_heading = FAILURES, value_name = "yes|no", action = ArgAction::Set, num_args = 0..=1,
           default_missing_value = "yes", value_parser = values::switch)]
-    pub(crate) keep_unresolved: bool,
+    pub(crate) keep_unresolved: Option<bool>,
     /// With uuidv7, read each operation's creation time from its key, and reply 400 to any other key. A retry whose record may be lost is then abandoned, and does not run again
     #[arg(long, help_heading = FAILURES, value_name = "SOURCE", value_parser = values::created_at)]
     pub(crate) created_at: Option<CreatedAt>,

@@ -44,6 +44,25 @@ fn a_failed_request_outlives_its_retention_by_default() {
 }
 
 #[test]
+fn a_failed_request_has_its_trace_id_and_a_deadline_unless_it_is_kept() {
+    const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+    let (backend, store) = (Scripted::start(), store());
+    let traceparent = format!("00-{TRACE_ID}-00f067aa0ba902b7-01");
+    for (flags, sliding_records) in [("--keep-unresolved", 0), ("", 1)] {
+        let gateway = Gateway::start(&store, backend.address, flags);
+        let request = Message::post("/", &format!("k{sliding_records}"), "").set("traceparent", &traceparent);
+        backend.exchange(&gateway, &request, &response(500, "", ""));
+        assert_eq!(store.number("idem_sliding_records"), sliding_records);
+    }
+    let pending = store.ask("IDEMSCAN 0 COUNT 100000");
+    assert_eq!(
+        pending.matches(&format!("trace={TRACE_ID}")).count(),
+        2,
+        "{pending}"
+    );
+}
+
+#[test]
 fn a_request_whose_response_was_lost_does_not_run_again() {
     let (backend, resolver, store) = (Scripted::start(), Scripted::start(), store());
     // The time in the key is a minute old, so the horizon must move only with the flush.

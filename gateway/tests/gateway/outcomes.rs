@@ -320,7 +320,8 @@ fn the_resolve_url_decides_about_an_abandoned_operation() {
     let (question, resolved) = resolver.exchange(&gateway, &done, &response(200, "", &answer));
     assert_eq!(
         serde_json::from_str::<Value>(&question.body).unwrap(),
-        json!({"operation": operations[0], "key": "done", "principal": "ada", "method": "PUT", "uri": "/pay?a=1", "forgotten": false})
+        json!({"operation": operations[0], "key": "done", "principal": "ada", "method": "PUT", "uri": "/pay?a=1", "forgotten": false,
+               "name": "shop PUT", "note": "", "trace_id": ""})
     );
     assert_eq!(question.start, "POST /resolve?v=1 HTTP/1.1");
     assert_eq!(question.header("x-scope").unwrap(), "shop.example");

@@ -7,28 +7,36 @@ use std::error::Error;
 use std::fmt::{self, Debug, Display};
 use std::iter::successors;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use idem_client::internal::metrics::{
+    self, Counter, Gauge, Histogram, Key, KeyName, Metadata, SharedString, Unit,
+};
 use idem_client::redis::Client;
 use idem_client::{
-    AbandonedOperation, CallError, Encryption, Failure, IdempotentExecutor, KeyFile, Operation, Outcome,
-    RedisStore, Resolution, ServerAddress, WorkError,
+    AbandonedOperation, CallError, Encryption, ErrorKind, Failure, IdempotentExecutor, KeyFile, Operation,
+    Outcome, RedisStore, Resolution, ServerAddress, SweepOutcome, WorkError,
 };
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 type Executor = IdempotentExecutor<RedisStore>;
+type Counts = Arc<std::sync::Mutex<HashMap<String, Arc<AtomicU64>>>>;
 
 tokio::task_local! {
     /// The id of the task's request, and the instructions for it.
     static CALL: (Value, Arc<Mutex<UnboundedReceiver<Value>>>);
+    /// The outcomes of the task's executor.
+    static COUNTS: Counts;
 }
 
 pub(crate) fn main() {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     #[expect(deprecated, reason = "ring has no post-quantum key exchange")]
     drop(rustls::crypto::ring::default_provider().install_default());
+    metrics::set_global_recorder(OutcomeRecorder).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (mut executors, mut calls) = (HashMap::new(), HashMap::new());
     for line in std::io::stdin().lines() {
@@ -44,7 +52,7 @@ pub(crate) fn main() {
         match request["do"].as_str().unwrap() {
             "open" => CALL.sync_scope(call, || match open(&request["store"], &request["options"]) {
                 Ok(executor) => {
-                    executors.insert(id, executor);
+                    executors.insert(id, (executor, Counts::default()));
                     print(json!({"event": "opened"}));
                 }
                 Err(error) => print(failure("invalid", false, &error)),
@@ -53,8 +61,9 @@ pub(crate) fn main() {
                 print(json!({"event": "digest", "value": idem_client::digest(&request["value"]).unwrap()}));
             }),
             _ => {
-                let executor = executors[&request["executor"]].clone();
-                runtime.spawn(CALL.scope(call, async move { print(answer(executor, request).await) }));
+                let (executor, counts) = executors[&request["executor"]].clone();
+                let task = async move { print(answer(executor, request).await) };
+                runtime.spawn(CALL.scope(call, COUNTS.scope(counts, task)));
             }
         }
     }
@@ -133,12 +142,56 @@ fn open(store: &Value, options: &Value) -> Result<Executor, Box<dyn Error>> {
 }
 
 async fn answer(once: Executor, request: Value) -> Value {
-    if request["do"] == "idle" {
-        once.idle().await;
-        return json!({"event": "idle"});
+    match request["do"].as_str().unwrap() {
+        "idle" => {
+            once.idle().await;
+            json!({"event": "idle"})
+        }
+        "count" => {
+            let count = COUNTS.with(|counts| counter(counts, request["outcome"].as_str().unwrap()));
+            json!({"event": "count", "value": count.load(Ordering::SeqCst)})
+        }
+        "sweep" => sweep(once, request["name"].as_str().unwrap()).await,
+        _ => run(once, request).await,
     }
+}
+
+async fn sweep(once: Executor, name: &str) -> Value {
+    let mut sweep = once.sweep(name, resolve);
+    loop {
+        let report = match sweep.next().await {
+            Ok(Some(report)) => report,
+            Ok(None) => return json!({"event": "done"}),
+            Err(error) if error.kind() == ErrorKind::InvalidArgument => {
+                return failure("invalid", false, &error);
+            }
+            Err(error) => return failure("store", true, &error),
+        };
+        let mut event = match report.outcome {
+            SweepOutcome::Completed(value) => json!({"outcome": "completed", "value": value}),
+            SweepOutcome::RunAgain => json!({"outcome": "run_again"}),
+            SweepOutcome::Unknown => json!({"outcome": "unknown"}),
+            SweepOutcome::Failed(error) => {
+                json!({"outcome": "failed", "message": format!("{error}: {error:?}")})
+            }
+            other => panic!("the outcome {other:?} is unknown"),
+        };
+        event["event"] = "swept".into();
+        event["key"] = String::from_utf8_lossy(&report.key).into();
+        event["note"] = report.note.into();
+        print(event);
+    }
+}
+
+async fn run(once: Executor, request: Value) -> Value {
     let key = request["key"].as_str().unwrap();
     let mut call = once.call(key, request["fingerprint"].as_str().map(str::as_bytes));
+    if let Some(name) = request["name"].as_str() {
+        call = call.name(name);
+    }
+    if let Some(note) = request["note"].as_str() {
+        call = call.note(note);
+    }
     if let Some(unix_ms) = request["created_at_ms"].as_i64() {
         call = call.created_at(time(unix_ms));
     }
@@ -228,6 +281,9 @@ async fn resolve(abandoned: AbandonedOperation) -> Result<Resolution<Value>, Wor
     let mut event = json!({"event": "resolving", "owner": owner, "forgotten": abandoned.forgotten});
     event["key"] = String::from_utf8_lossy(&abandoned.key).into();
     event["derived"] = abandoned.derive("bank").unwrap().into();
+    event["name"] = abandoned.name.into();
+    event["note"] = abandoned.note.into();
+    event["trace_id"] = abandoned.trace_id.into();
     if let Some(created_at) = abandoned.created_at {
         event["created_at_ms"] = json!(created_at.duration_since(UNIX_EPOCH).unwrap().as_millis());
     }
@@ -278,4 +334,36 @@ fn value(result: Result<Value, CallError<Value, WorkError>>) -> Value {
 /// The debug form has the causes.
 fn failure(kind: &str, retryable: bool, error: &(impl Debug + Display)) -> Value {
     json!({"event": "error", "kind": kind, "retryable": retryable, "message": format!("{error}: {error:?}")})
+}
+
+fn counter(counts: &Counts, outcome: &str) -> Arc<AtomicU64> {
+    Arc::clone(counts.lock().unwrap().entry(outcome.to_owned()).or_default())
+}
+
+/// The library's metrics belong to the process, so this recorder finds the executor through the task.
+struct OutcomeRecorder;
+
+impl metrics::Recorder for OutcomeRecorder {
+    fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+
+    fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+
+    fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+
+    fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
+        let outcome = key.labels().find(|label| label.key() == "outcome");
+        let Some(outcome) = outcome.filter(|_| key.name() == "idem_outcomes_total") else {
+            return Counter::noop();
+        };
+        let count = COUNTS.try_with(|counts| counter(counts, outcome.value()));
+        count.map_or(Counter::noop(), |count| Counter::from_arc(count))
+    }
+
+    fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
+        Gauge::noop()
+    }
+
+    fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
+        Histogram::noop()
+    }
 }

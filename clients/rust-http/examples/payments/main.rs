@@ -78,6 +78,9 @@ struct Flags {
     /// The time limit for a handler, after which its request is abandoned: 1 ms to the retention [default: 120 s].
     #[arg(long, value_name = "MS")]
     hold_ms: Option<u64>,
+    /// How long a request waits for idemd before it gets 503 [default: 15 s].
+    #[arg(long, value_name = "MS")]
+    retry_for_ms: Option<u64>,
     /// The file in which the simulated provider records charges. Give all workers the same file. Without it, abandoned
     /// payments get 409.
     #[arg(long, value_name = "FILE")]
@@ -135,6 +138,9 @@ fn layer(flags: &Flags, provider: Option<Provider>) -> Result<IdempotencyLayer<R
         .challenge(HeaderValue::from_static("Bearer"));
     if let Some(hold_ms) = flags.hold_ms {
         builder = builder.hold(Duration::from_millis(hold_ms));
+    }
+    if let Some(retry_for_ms) = flags.retry_for_ms {
+        builder = builder.retry_for(Duration::from_millis(retry_for_ms));
     }
     if let Some(provider) = provider {
         builder = builder.resolve_abandoned(move |abandoned| routes::resolve(provider.clone(), abandoned));

@@ -53,9 +53,33 @@ async fn an_old_request_without_a_record_needs_the_resolver() {
     assert!(send(&service, post("/", "old", "")).await.is_replay());
 }
 
+#[tokio::test(start_paused = true)]
+async fn by_default_a_failed_request_stays_while_it_is_retried() {
+    for (keep_unresolved, last_status) in [(None, 201), (Some(true), 409)] {
+        let store = store();
+        let layer = || {
+            keep_unresolved
+                .into_iter()
+                .fold(builder(store.clone()), Builder::keep_unresolved)
+        };
+        // The unstorable response leaves the record pending.
+        let (failing, _) = numbered_service(layer().max_response_bytes(1));
+        assert_eq!(send(&failing, post("/", "k", "")).await.status, 500);
+        let (service, _) = numbered_service(layer());
+        for (days, status) in [(7, 409), (7, 409), (8, last_status)] {
+            sleep(days * DAY).await;
+            assert_eq!(
+                send(&service, post("/", "k", "")).await.status,
+                status,
+                "{keep_unresolved:?}"
+            );
+        }
+    }
+}
+
 /// Loses each released record, so that every BEGIN of an old request is in doubt.
-#[derive(Clone)]
-struct Forgetful;
+#[derive(Clone, Default)]
+struct Forgetful(MemoryStore);
 
 impl Store for Forgetful {
     async fn begin(
@@ -66,9 +90,7 @@ impl Store for Forgetful {
         ttl: Duration,
         options: BeginOptions,
     ) -> Result<Begin, Error> {
-        MemoryStore::new()
-            .begin(key, fingerprint, owner, ttl, options)
-            .await
+        self.0.begin(key, fingerprint, owner, ttl, options).await
     }
 
     async fn complete(&self, _: &[u8], _: &[u8], _: &[u8], _: &[u8]) -> Result<bool, Error> {
@@ -79,11 +101,12 @@ impl Store for Forgetful {
         unreachable!("the layer does not renew")
     }
 
-    async fn inspect(&self, _: &[u8]) -> Result<Option<Inspection>, Error> {
-        unreachable!("the layer does not inspect")
+    async fn inspect(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
+        self.0.inspect(key).await
     }
 
     async fn abort(&self, _: &[u8], _: &[u8], _: &[u8]) -> Result<bool, Error> {
+        self.0.clear();
         Ok(true)
     }
 }
@@ -92,7 +115,7 @@ impl Store for Forgetful {
 async fn a_request_asks_its_resolver_at_most_twice() {
     let questions = Runs::default();
     let counter = questions.clone();
-    let layer = builder(Forgetful).created_at(|_, _| Some(SystemTime::now() - DAY));
+    let layer = builder(Forgetful::default()).created_at(|_, _| Some(SystemTime::now() - DAY));
     let (service, runs) = numbered_service(layer.resolve_abandoned(move |_| {
         counter.started();
         ready(Resolution::<FullResponse>::RunAgain)

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::future::ready;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
+use idem_http::Resolution;
 use metrics::{Counter, CounterFn, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use tower::ServiceExt;
 use tracing::field::{Field, Visit};
@@ -117,6 +119,14 @@ fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
         send(&service, post("/secret", "unstored", "")).await;
         let (service, _) = numbered_service(builder(abandoned().await).instrument(instrumented));
         send(&service, post("/", "k", "body")).await;
+        for resolution in [
+            || Resolution::Completed(Response::new(Full::<Bytes>::default())),
+            || Resolution::RunAgain,
+        ] {
+            let layer = builder(abandoned().await).instrument(instrumented);
+            let (service, _) = numbered_service(layer.resolve_abandoned(move |_| ready(resolution())));
+            send(&service, post("/", "k", "body")).await;
+        }
         let panicking = builder(TestStore::new()).instrument(instrumented);
         let service = marked(panicking, |request| async move {
             assert_eq!(request.method(), "GET", "deliberate panic");
@@ -195,15 +205,21 @@ fn only_outcomes_are_recorded() {
         counted.remove("idem_confirmed_total command=begin result=applied"),
         Some(1)
     );
+    assert_eq!(
+        counted.remove("idem_http_outcomes_total outcome=run_again"),
+        Some(1)
+    );
+    assert!(recorded.contains(r#"name="tests POST""#), "{recorded}");
     let expected = [
         ("abandoned", 1),
         ("conflict", 1),
-        ("executed", 1),
+        ("executed", 2),
         ("failed", 2),
         ("not_stored", 1),
         ("pending", 1),
         ("refused", 1),
         ("replayed", 1),
+        ("resolved", 1),
         ("unavailable", 2),
     ];
     let named =

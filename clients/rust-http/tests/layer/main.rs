@@ -11,6 +11,7 @@ mod failover;
 mod forgetting;
 mod instrumentation;
 mod killed_worker;
+mod labels;
 mod options;
 mod outcomes;
 mod payments;

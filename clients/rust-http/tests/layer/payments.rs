@@ -34,8 +34,12 @@ impl Payments {
         Payments::start_as(namespace(), store, flags)
     }
 
+    /// A failed BEGIN is not repeated, so that a test of an outage gets its 503 at once.
     pub(crate) fn start_as(namespace: String, store: &str, flags: &[&str]) -> Payments {
-        Payments::spawn(namespace, &[&["--store", store], flags].concat())
+        Payments::spawn(
+            namespace,
+            &[&["--store", store, "--retry-for-ms", "0"], flags].concat(),
+        )
     }
 
     pub(crate) fn spawn(namespace: String, flags: &[&str]) -> Payments {

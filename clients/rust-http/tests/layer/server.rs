@@ -92,7 +92,7 @@ impl Store for RecordingStore {
     }
 
     async fn inspect(&self, _: &[u8]) -> Result<Option<Inspection>, Error> {
-        unreachable!("the layer does not inspect")
+        unreachable!("only a layer with a resolver inspects")
     }
 
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {

@@ -182,8 +182,9 @@ impl Store for TestStore {
         unreachable!("the layer does not renew")
     }
 
-    async fn inspect(&self, _: &[u8]) -> Result<Option<Inspection>, Error> {
-        unreachable!("the layer does not inspect")
+    async fn inspect(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
+        self.script.commands.lock().unwrap().push("INSPECT");
+        self.memory.inspect(key).await
     }
 
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
@@ -242,8 +243,9 @@ pub(crate) fn builder<S: Store>(store: S) -> Builder<S> {
     builder_in(store, "tests")
 }
 
+/// A failed BEGIN is not repeated, so that a test of an outage gets its 503 at once.
 pub(crate) fn builder_in<S: Store>(store: S, namespace: impl Into<String>) -> Builder<S> {
-    IdempotencyLayer::builder(store, namespace, principal, tenant)
+    IdempotencyLayer::builder(store, namespace, principal, tenant).retry_for(Duration::ZERO)
 }
 
 pub(crate) type FullResponse = Response<Full<Bytes>>;

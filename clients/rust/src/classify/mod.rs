@@ -16,6 +16,9 @@ use crate::error::{Error, ErrorKind};
 /// Maximum number of bytes that a message quotes from an error reply.
 const DETAIL_BYTES: usize = 256;
 const USE_TLS: &str = "use rediss://";
+/// The first words with which a server refuses an option that it does not know.
+const UNKNOWN_OPTION: [&str; 2] = ["syntax error", "wrong number"];
+const UNKNOWN_COMMAND: [&str; 2] = ["unknown command", "unknown subcommand"];
 
 /// Adds the server's address to a timeout or a lost connection.
 pub(crate) fn with_address(error: RedisError, address: impl Display) -> RedisError {
@@ -166,13 +169,7 @@ fn classify_reply(reply: &ServerError) -> Option<ErrorKind> {
 /// Redis gives these errors no code. Their first words are a fixed part of its protocol, which idemd keeps.
 fn classify_redis_text(text: &str) -> ErrorKind {
     // This crate sends only well-formed commands, so a syntax error means that the server lacks the feature.
-    let unsupported = [
-        "unknown command",
-        "unknown subcommand",
-        "syntax error",
-        "wrong number",
-    ];
-    if unsupported.iter().any(|words| text.starts_with(words)) {
+    if starts_with_any(text, &UNKNOWN_COMMAND) || starts_with_any(text, &UNKNOWN_OPTION) {
         ErrorKind::Unsupported
     } else if text.starts_with("value is not an integer") {
         ErrorKind::InvalidArgument
@@ -181,11 +178,20 @@ fn classify_redis_text(text: &str) -> ErrorKind {
     }
 }
 
+fn starts_with_any(text: &str, starts: &[&str]) -> bool {
+    starts.iter().any(|start| text.starts_with(start))
+}
+
 fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> String {
     if let Some(problem) = tls_problem(error, USE_TLS) {
         return problem;
     }
     match (kind, reply) {
+        (ErrorKind::Unsupported, Some(reply))
+            if starts_with_any(reply.details().unwrap_or_default(), &UNKNOWN_OPTION) =>
+        {
+            "the server is older than this library; upgrade the idemd servers first".to_owned()
+        }
         (ErrorKind::Unsupported, _) => {
             "the server does not support the command; check that it is idemd".to_owned()
         }

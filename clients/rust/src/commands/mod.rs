@@ -1,7 +1,7 @@
 //! Typed methods for the commands of idemd, on the async connections of the `redis` crate.
 
-mod reply;
-mod request;
+pub(crate) mod reply;
+pub(crate) mod request;
 
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ pub trait AsyncIdempotencyCommands: Send {
     /// Sends any command. An error reply can arrive as `Value::ServerError`.
     fn send_command(&mut self, command: &Cmd) -> impl Future<Output = Result<Value, Error>> + Send;
 
-    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold [KEEP [AGE age] [REPEAT repeat]]] [RETRYABLE] [FENCE]`: tries to acquire an operation.
+    /// `IDEM key BEGIN fingerprint owner ttl [options]`: tries to acquire an operation.
     ///
     /// The key of a new record has at most 4096 bytes.
     /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 90 days in whole milliseconds.

@@ -10,6 +10,7 @@ use redis::{FromRedisValue, ParsingError, Value};
 use crate::error::Error;
 use crate::limit::Limit;
 use crate::outcome::{Abandoned, Begin, Inspection, State};
+use crate::scan::{ScanCursor, ScanPage};
 
 /// Parses the reply to a single command, or classifies its error.
 pub(super) fn parse<T: FromRedisValue>(reply: Value) -> Result<T, Error> {
@@ -36,6 +37,25 @@ pub(super) fn parse_flag(reply: Value) -> Result<bool, Error> {
         Value::Int(0) => Ok(false),
         _ => Err(Error::unexpected_reply()),
     }
+}
+
+/// Parses one step of IDEMSCAN on the server that has `slot`.
+pub(crate) fn parse_scan(reply: Value, slot: u16) -> Result<ScanPage, Error> {
+    into_page(parse(reply)?, slot).ok_or_else(Error::unexpected_reply)
+}
+
+fn into_page(value: Value, slot: u16) -> Option<ScanPage> {
+    let mut items = value.into_sequence().ok()?.into_iter();
+    let position = into_decimal(items.next()?)?;
+    let records = items.next()?.into_sequence().ok()?.into_iter().map(|record| {
+        let mut fields = into_fields(record)?;
+        let key = into_bytes(fields.remove(b"key".as_slice())?)?;
+        Some((key, into_inspection(fields)?))
+    });
+    Some(ScanPage {
+        records: records.collect::<Option<_>>()?,
+        next: (position != 0).then_some(ScanCursor { slot, position }),
+    })
 }
 
 impl FromRedisValue for Begin {
@@ -66,16 +86,22 @@ impl FromRedisValue for Begin {
 
 impl FromRedisValue for Inspection {
     fn from_redis_value(value: Value) -> Result<Inspection, ParsingError> {
-        into_inspection(value).ok_or_else(|| "unexpected reply to INSPECT".into())
+        into_fields(value)
+            .and_then(into_inspection)
+            .ok_or_else(|| "unexpected reply to INSPECT".into())
     }
 }
 
-/// Looks fields up by name, because a newer server may add fields.
-fn into_inspection(value: Value) -> Option<Inspection> {
+type Fields = HashMap<Vec<u8>, Value>;
+
+fn into_fields(value: Value) -> Option<Fields> {
     let fields = value.into_map_iter().ok()?;
-    let mut fields: HashMap<Vec<u8>, Value> = fields
-        .filter_map(|(name, value)| Some((into_bytes(name)?, value)))
-        .collect();
+    let named = fields.filter_map(|(name, value)| Some((into_bytes(name)?, value)));
+    Some(named.collect())
+}
+
+/// Looks fields up by name, because a newer server may add fields.
+fn into_inspection(mut fields: Fields) -> Option<Inspection> {
     let mut take = |name: &str| fields.remove(name.as_bytes());
     Some(Inspection {
         state: match into_bytes(take("state")?)?.as_slice() {
@@ -96,6 +122,8 @@ fn into_inspection(value: Value) -> Option<Inspection> {
             Some(value) => Some(into_count(&value)?),
             None => None,
         },
+        name: take("name").map_or(Some(Vec::new()), into_bytes)?,
+        note: take("note").map_or(Some(Vec::new()), into_bytes)?,
     })
 }
 
@@ -231,6 +259,8 @@ mod tests {
             result_bytes: 0,
             hold_until_ms: None,
             created_ms: None,
+            name: Vec::new(),
+            note: Vec::new(),
         };
         for head in ["*12\r\n", "%6\r\n"] {
             assert_eq!(read(&fields(head)), Some(Some(expected.clone())), "{head}");

@@ -10,9 +10,11 @@ use crate::outcome::BeginOptions;
 use crate::validate::{self, RETENTION_CEILING, RETENTION_MAX};
 
 /// The arguments of a BEGIN with all options.
-const ARGUMENTS_MAX: usize = 15;
+const ARGUMENTS_MAX: usize = 20;
 /// Room for the arguments after the key. A buffer that grows with each of them costs a measurable part of a call.
 const USUAL_BYTES: usize = 384;
+/// The `COUNT` of IDEMSCAN, which bounds the memory of a sweep.
+const SCAN_COUNT: usize = 1000;
 
 fn idem(key: &[u8], action: &str) -> Cmd {
     let mut cmd = Cmd::with_capacity(ARGUMENTS_MAX, key.len() + USUAL_BYTES);
@@ -39,6 +41,9 @@ pub(super) fn begin(
     if options.keep {
         cmd.arg("KEEP");
     }
+    if options.sliding {
+        cmd.arg("SLIDING");
+    }
     if let Some(age_ms) = age_ms {
         cmd.arg("AGE").arg(age_ms);
     }
@@ -50,6 +55,10 @@ pub(super) fn begin(
     }
     if options.fence {
         cmd.arg("FENCE");
+    }
+    cmd.arg("NAME").arg(options.label.name());
+    if !options.label.note().is_empty() {
+        cmd.arg("NOTE").arg(options.label.note());
     }
     Ok(cmd)
 }
@@ -96,6 +105,21 @@ fn extend(key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<Cmd, Error> {
 pub(super) fn inspect(key: &[u8]) -> Result<Cmd, Error> {
     validate::key(key)?;
     Ok(idem(key, "INSPECT"))
+}
+
+pub(crate) fn scan_abandoned(cursor: u64, key_prefix: &[u8], name: &[u8]) -> Cmd {
+    let mut pattern = Vec::with_capacity(key_prefix.len() + 1);
+    for byte in key_prefix {
+        if br"\*?[]".contains(byte) {
+            pattern.push(b'\\');
+        }
+        pattern.push(*byte);
+    }
+    pattern.push(b'*');
+    let mut cmd = redis::cmd("IDEMSCAN");
+    cmd.arg(cursor).arg("MATCH").arg(pattern).arg("NAME").arg(name);
+    cmd.arg("COUNT").arg(SCAN_COUNT).arg("ABANDONED");
+    cmd
 }
 
 pub(super) fn once(key: &[u8], ttl: Duration) -> Result<Cmd, Error> {

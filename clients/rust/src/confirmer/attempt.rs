@@ -181,6 +181,7 @@ impl<S: Store> Attempt<S> {
                     Error::new(ErrorKind::Protocol, "the server has sent no fencing token", true)
                 }
                 Ok(reply) => {
+                    self.repeater.outage.end();
                     if let Begin::Acquired { fence } = reply {
                         (self.on_drop, self.fence) = (None, fence.unwrap_or_default());
                     }
@@ -191,7 +192,7 @@ impl<S: Store> Attempt<S> {
             if error.may_have_run() {
                 (self.on_drop, self.has_lost_begin) = (Some(Action::UndoBegin), options.retryable);
             }
-            if !(error.may_end_with_failover() && pauses.sleep().await) {
+            if !self.repeater.outage.wait_to_repeat(&error, pauses).await {
                 return Err(if self.has_lost_begin {
                     error.after_repeats()
                 } else {

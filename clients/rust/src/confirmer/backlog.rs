@@ -50,6 +50,10 @@ impl Backlog {
         );
     }
 
+    pub(super) fn has(&self, key: &[u8]) -> bool {
+        self.state.borrow().by_key.contains_key(key)
+    }
+
     /// Checks the bounds before a BEGIN, and returns the unconfirmed commands for `key`.
     pub(super) fn admit(&self, key: &[u8]) -> Result<Vec<Arc<Command>>, Error> {
         let state = self.state.borrow();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::age::Age;
 use crate::encryption::Key;
+use crate::label::Label;
 use crate::owner::{OwnerKind, OwnerMarks};
 
 /// The arguments of BEGIN without the owner, and the key for the result. [`Confirmer::claim`](super::Confirmer::claim) creates it.
@@ -20,10 +21,14 @@ pub struct Claim {
     pub(crate) hold: Option<Duration>,
     pub(super) keep: bool,
     /// Only with `keep`.
+    pub(super) is_sliding: bool,
+    /// Only with `keep`.
     pub(super) age: Option<Age>,
     /// The operation's age from which the claim takes no attempt over. Only with `keep`.
     pub(super) repeat_for: Option<Duration>,
     pub(crate) fence: bool,
+    /// The name and the note of the record.
+    pub label: Label,
     /// What begins the attempt, for the mark in its owner.
     pub owner_kind: OwnerKind,
     pub(super) encryption_key: Option<Key>,
@@ -39,6 +44,11 @@ impl Claim {
     /// not grant an operation that it may have forgotten. BEGIN fails if the claim has no hold.
     pub fn keep(&mut self, age: Option<Age>) {
         (self.keep, self.age) = (true, age);
+    }
+
+    /// Adds SLIDING, so that the record expires once its retries have ended. BEGIN then fails without [`keep`](Self::keep).
+    pub fn slide(&mut self) {
+        self.is_sliding = true;
     }
 
     /// Marks the attempt as safe to run again. The claim also takes an abandoned attempt with that mark over, while the operation

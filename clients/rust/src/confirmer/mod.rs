@@ -16,11 +16,13 @@
 //! * A command enters the backlog before its caller returns or is dropped, so `idle` cannot miss it.
 //! * A call whose commands get replies spawns no task and does not enter the backlog.
 
+mod abandoned;
 mod age;
 mod attempt;
 mod backlog;
 mod claim;
 mod command;
+mod outage;
 mod pauses;
 mod repeat;
 mod report;
@@ -29,7 +31,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 pub use age::Age;
@@ -40,16 +41,18 @@ pub(crate) use report::count_outcome;
 
 use crate::encryption::{Encryption, is_encrypted, ring_mark};
 use crate::error::{Error, ErrorKind};
+use crate::label::Label;
 use crate::outcome::{Abandoned, Begin, BeginOptions};
 use crate::owner::{OwnerKind, OwnerMarks, OwnerToken, owner_here};
 use crate::store::Store;
 use crate::validate;
 use backlog::Backlog;
 use command::Record;
+use outage::Outage;
 use repeat::Repeater;
 
-/// Covers several response timeouts and a failover.
-const CLUSTER_RETRY_FOR: Duration = Duration::from_secs(15);
+/// Covers several response timeouts and a failover or a restart.
+const DEFAULT_RETRY_FOR: Duration = Duration::from_secs(15);
 
 /// How often one call asks its resolver. After the first [`Resolution::RunAgain`], the server may have forgotten a later attempt,
 /// so BEGIN can reply `abandoned` a second time.
@@ -60,7 +63,7 @@ pub const RESOLUTIONS_MAX: usize = 2;
 pub struct ConfirmerOptions {
     /// How long a caller waits for COMPLETE or ABORT.
     pub confirm_for: Duration,
-    /// See [`ExecutorBuilder::retry_for`](crate::ExecutorBuilder::retry_for). `None` selects the store's default.
+    /// See [`ExecutorBuilder::retry_for`](crate::ExecutorBuilder::retry_for). `None` selects the default.
     pub retry_for: Option<Duration>,
     /// See [`ExecutorBuilder::wait`](crate::ExecutorBuilder::wait).
     pub wait: Duration,
@@ -78,7 +81,7 @@ pub enum Admission<S: Store> {
     Acquired(Attempt<S>),
     /// An earlier attempt has not completed.
     Pending,
-    /// The hold of an earlier attempt has ended; see [`Confirmer::resolve`].
+    /// The hold of an earlier attempt has ended; see [`Confirmer::inspect_abandoned`].
     Abandoned(Abandoned),
     /// The key was used with a different fingerprint.
     Conflict,
@@ -146,19 +149,15 @@ impl<S> Confirmer<S> {
 impl<S: Store> Confirmer<S> {
     /// Creates a confirmer. Opens no connection.
     pub fn new(store: S, options: ConfirmerOptions) -> Confirmer<S> {
-        let default_retry_for = if store.is_cluster() {
-            CLUSTER_RETRY_FOR
-        } else {
-            Duration::ZERO
-        };
         Confirmer {
-            retry_for: options.retry_for.unwrap_or(default_retry_for),
+            retry_for: options.retry_for.unwrap_or(DEFAULT_RETRY_FOR),
             wait: options.wait,
             encryption: options.encryption,
             repeater: Arc::new(Repeater {
                 store,
                 confirm_for: options.confirm_for,
                 backlog: Arc::new(Backlog::new(options.instrumented)),
+                outage: Outage::default(),
             }),
         }
     }
@@ -188,9 +187,11 @@ impl<S: Store> Confirmer<S> {
             retention,
             hold: hold.map(|hold| hold.min(retention)),
             keep: false,
+            is_sliding: false,
             age: None,
             repeat_for: None,
             fence: false,
+            label: Label::default(),
             owner_kind: OwnerKind::Plain,
             encryption_key: None,
         };
@@ -272,43 +273,17 @@ impl<S: Store> Confirmer<S> {
         }
     }
 
-    /// Sends COMPLETE or ABORT in the name of the abandoned record's owner. Returns `None` if the caller must begin again.
-    ///
-    /// Of several concurrent callers, at most one then acquires the operation. The new BEGIN can find another abandoned
-    /// record; see [`RESOLUTIONS_MAX`].
-    ///
-    /// # Errors
-    /// See [`Attempt::complete`] and [`Attempt::abort`].
-    pub async fn resolve(
-        &self,
-        claim: &Claim,
-        abandoned: &Abandoned,
-        resolution: Resolution<Bytes>,
-    ) -> Result<Option<Admission<S>>, Error> {
-        let record = Record {
-            is_resolution: true,
-            ..Record::of(claim, &abandoned.owner)?
-        };
-        let attempt = self.attempt(claim, record)?;
-        match resolution {
-            Resolution::Unknown => Ok(Some(Admission::Abandoned(abandoned.clone()))),
-            Resolution::Completed(result) => {
-                let is_stored = attempt.complete(result.clone()).await?;
-                Ok(is_stored.then(|| Admission::Completed(result.into())))
-            }
-            Resolution::RunAgain => attempt.abort().await.map(|_| None),
-        }
-    }
-
     /// Sends BEGIN until it is answered, or until `retry_for` has passed.
     async fn begin_once(&self, claim: &Claim, repeat: Option<Duration>) -> Result<Admission<S>, Error> {
         let options = BeginOptions {
             hold: claim.hold,
             keep: claim.keep,
+            sliding: claim.is_sliding,
             age: None,
             repeat,
             retryable: !self.retry_for.is_zero(),
             fence: claim.fence,
+            label: claim.label,
         };
         let ring = self.encryption.as_ref().map(ring_mark);
         let marks = OwnerMarks {

@@ -23,6 +23,10 @@ impl Pauses {
         }
     }
 
+    pub(crate) fn is_off(&self) -> bool {
+        self.limit.is_zero()
+    }
+
     /// Sleeps, at most until the limit. Returns false at once if the limit has passed.
     pub(crate) async fn sleep(&mut self) -> bool {
         let left = self.limit.saturating_sub(self.started.elapsed());

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::backlog::{Backlog, Slot};
 use super::command::{Action, Command, Record};
+use super::outage::Outage;
 use super::report::count_outcome;
 use crate::error::{Error, ErrorKind};
 use crate::outcome::Begin;
@@ -30,6 +31,7 @@ pub(super) struct Repeater<S> {
     pub(super) store: S,
     pub(super) confirm_for: Duration,
     pub(super) backlog: Arc<Backlog>,
+    pub(super) outage: Outage,
 }
 
 impl<S: Store> Repeater<S> {

@@ -1,4 +1,4 @@
-//! Metrics and log lines. They carry only error kinds, because the message of a custom store could contain a key.
+//! The metrics and log lines about COMPLETE and ABORT. They carry only error kinds, because the message of a custom store could contain a key.
 //!
 //! Only the warning about a dropped result names its key, because a person must look for a second effect of that operation.
 

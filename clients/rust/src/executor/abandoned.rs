@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use crate::derive::derive;
 use crate::error::Error;
 
-/// The argument of the [`resolve_abandoned`](crate::Call::resolve_abandoned) callback.
+/// The argument of the [`resolve_abandoned`](crate::Call::resolve_abandoned) callback, and of a [sweep](crate::IdempotentExecutor::sweep)'s resolver.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct AbandonedOperation {
@@ -25,6 +25,12 @@ pub struct AbandonedOperation {
     /// The server has no record of an attempt, but cannot rule one out. The work may have completed long ago, or may never
     /// have begun; see [`created_at`](crate::Call::created_at).
     pub forgotten: bool,
+    /// The [`name`](crate::Call::name) of the abandoned attempt, or empty.
+    pub name: String,
+    /// The [`note`](crate::Call::note) of the abandoned attempt, or empty. Any client of the server can have written it.
+    pub note: String,
+    /// The trace id of the abandoned attempt, as 32 hexadecimal digits, or empty.
+    pub trace_id: String,
     pub(super) full_key: Arc<[u8]>,
 }
 
@@ -38,10 +44,11 @@ impl AbandonedOperation {
     }
 }
 
-/// Omits the key and the tokens.
+/// Omits the key, the note and the tokens.
 impl fmt::Debug for AbandonedOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AbandonedOperation")
+            .field("name", &self.name)
             .field("since", &self.since)
             .field("created_at", &self.created_at)
             .field("forgotten", &self.forgotten)

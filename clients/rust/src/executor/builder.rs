@@ -137,7 +137,8 @@ impl<S: Store, C: Codec> ExecutorBuilder<S, C> {
     }
 
     /// Sets how long a call repeats a BEGIN that gets no reply, `READONLY`, `NOREPLICAS`, `MISCONF`, `LOADING` or
-    /// `CLUSTERDOWN`. A failover then delays the call instead of failing it. Default: 15 s for a cluster or shards, otherwise zero.
+    /// `CLUSTERDOWN`. A restart or a failover then delays the call instead of failing it. Default: 15 s. The first failed attempt
+    /// of an outage logs a warning. A sweep repeats its reads in the same way, and so does a call before it asks its resolver.
     ///
     /// A call fails at once if every address leads to another deployment, or fails TLS or the login.
     ///

@@ -1,5 +1,6 @@
 //! One call of an executor: its options, and the four ways to run it.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -18,6 +19,7 @@ use crate::codec::{Codec, Json};
 use crate::confirmer::{Age, Claim, Resolution};
 use crate::error::Error;
 use crate::fingerprint::Fingerprint;
+use crate::label::Label;
 use crate::store::Store;
 use crate::validate;
 
@@ -49,11 +51,15 @@ pub struct Call<'a, T, E, S, C = Json> {
     pub(super) executor: &'a IdempotentExecutor<S, C>,
     pub(super) full_key: Arc<[u8]>,
     fingerprint: Fingerprint<'a>,
+    pub(super) name: Cow<'a, str>,
+    note: Cow<'a, str>,
     created_at: Option<SystemTime>,
     pub(super) retention: Duration,
     pub(super) resolver: Option<Resolver<'a, T, E>>,
     pub(super) no_effect_for: Option<ErrorFilter<'a, E>>,
     needs_fence: bool,
+    /// The server has stored the value of this call's resolver.
+    pub(super) is_resolved: bool,
 }
 
 /// Omits the key.
@@ -77,16 +83,35 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             executor: self,
             full_key: [&self.options.key_prefix, key.as_ref()].concat().into(),
             fingerprint: fingerprint.into(),
+            name: Cow::default(),
+            note: Cow::default(),
             created_at: None,
             retention: self.options.retention,
             resolver: None,
             no_effect_for: None,
             needs_fence: false,
+            is_resolved: false,
         }
     }
 }
 
 impl<'a, T, E, S, C> Call<'a, T, E, S, C> {
+    /// Sets the kind of operation, such as `charge`. A [sweep](IdempotentExecutor::sweep) and `idemctl` select unfinished operations
+    /// by their name, so do not put an id into it. Default: empty.
+    pub fn name(mut self, name: impl Into<Cow<'a, str>>) -> Self {
+        self.name = name.into();
+        self
+    }
+
+    /// Sets a text for the resolver and the operator, such as an order's number. The record keeps it unencrypted until the operation
+    /// is completed. If the name and the note have more than 256 bytes together, the call fails with [`Failure::Invalid`].
+    ///
+    /// A `tracing` span has no trace id. To store one, begin the note with `trace=`, its 32 hexadecimal digits, and a space.
+    pub fn note(mut self, note: impl Into<Cow<'a, str>>) -> Self {
+        self.note = note.into();
+        self
+    }
+
     /// Sets the *resolver*, which finds out whether abandoned work took effect, for example by asking the payment provider. Without
     /// it, the operation stays abandoned until an operator resolves it.
     ///
@@ -258,10 +283,12 @@ where
         self.validate().map_err(Failure::Invalid)?;
         let age = self.created_at.map(Age::since).transpose();
         let age = age.map_err(Failure::Invalid)?;
+        let label = Label::new(self.name.as_bytes(), self.note.as_bytes()).map_err(Failure::Invalid)?;
         let confirmer = &self.executor.confirmer;
         let claim = confirmer.claim(&self.full_key, fingerprint, self.retention, Some(options.hold));
         let mut claim = claim.await.map_err(Failure::before_work)?;
         claim.fence = self.needs_fence;
+        claim.label = label;
         if options.keep_unresolved {
             claim.keep(age);
         }

@@ -30,6 +30,7 @@ mod options;
 mod outcome;
 mod resolver;
 mod run;
+mod sweep;
 mod work_error;
 
 use std::sync::Arc;
@@ -40,6 +41,7 @@ pub use call::Call;
 pub use error::{CallError, Failure};
 pub use operation::Operation;
 pub use outcome::Outcome;
+pub use sweep::{Sweep, SweepOutcome, SweepReport};
 pub use work_error::WorkError;
 
 use crate::codec::{Codec, Json};
@@ -49,9 +51,10 @@ use options::Options;
 
 /// Runs work once per key. Cheap to clone. Calls need a tokio runtime with timers.
 ///
-/// The span `idem_execute_once` records only the outcome of a call. The executor also reports these `metrics`:
+/// The span `idem_execute_once` records only the name and the outcome of a call. The executor also reports these `metrics`:
 /// * The counter `idem_outcomes_total{outcome}` counts `executed`, `replayed`, `pending`, `conflict`, `aborted`, `abandoned` and
-///   `superseded`.
+///   `superseded`. A call or a sweep that stores its resolver's value counts as `resolved`, and not as `replayed`. `run_again` counts
+///   each key that a call's resolver has freed, beside the outcome of that call.
 /// * The gauges `idem_unconfirmed_operations` and `idem_unconfirmed_bytes` measure the commands that background tasks repeat.
 /// * The counter `idem_confirmed_total{command, result}` counts the ends of those tasks. The unanswered `command` is `begin`,
 ///   `complete` or `abort`. The `result` is `applied`, `no_effect`, `failed` or `expired`.

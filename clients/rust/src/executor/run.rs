@@ -35,10 +35,15 @@ where
         work: impl FnOnce(u64) -> F,
     ) -> Result<Outcome<T>, Failure<T, E>> {
         let claim = self.claim().await?;
-        let span = tracing::info_span!("idem_execute_once", outcome = tracing::field::Empty);
+        let name = Some(&*self.name).filter(|name| !name.is_empty());
+        let span = tracing::info_span!("idem_execute_once", name, outcome = tracing::field::Empty);
         let result = self.run_in_span(claim, returns, work);
         let result = result.instrument(span.clone()).await;
-        let outcome = result.as_ref().map_or_else(Failure::kind, Outcome::name);
+        let outcome = match &result {
+            Ok(_) if self.is_resolved => "resolved",
+            Ok(outcome) => outcome.name(),
+            Err(failure) => failure.kind(),
+        };
         span.record("outcome", outcome);
         if matches!(result, Ok(_) | Err(Failure::Superseded { .. })) {
             count_outcome(outcome);

@@ -14,6 +14,7 @@
 //! stall while that runtime is idle, and close when it shuts down.
 
 mod link;
+mod scan;
 mod send;
 
 use std::collections::BTreeMap;
@@ -26,12 +27,14 @@ use redis::Client;
 use tokio::runtime;
 
 use self::link::{Link, Target};
+use self::send::Addressed;
 use crate::commands::AsyncIdempotencyCommands;
 use crate::connect::{Options, ServerAddress, with_resp3_and_nodelay};
 use crate::error::Error;
 use crate::identity::Identity;
 use crate::outcome::{Begin, BeginOptions, Inspection};
 use crate::routing::{Node, Routing};
+use crate::scan::{ScanCursor, ScanPage};
 use crate::store::Store;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -237,7 +240,7 @@ impl Store for RedisStore {
         ttl: Duration,
         options: BeginOptions,
     ) -> Result<Begin, Error> {
-        self.clone()
+        Addressed(self)
             .idempotency_begin(key, fingerprint, owner, ttl, options)
             .await
     }
@@ -271,6 +274,15 @@ impl Store for RedisStore {
     }
 
     async fn inspect(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
-        self.clone().idempotency_inspect(key).await
+        Addressed(self).idempotency_inspect(key).await
+    }
+
+    async fn scan_abandoned(
+        &self,
+        key_prefix: &[u8],
+        name: &[u8],
+        cursor: ScanCursor,
+    ) -> Result<ScanPage, Error> {
+        self.scan(key_prefix, name, cursor).await
     }
 }

@@ -19,6 +19,25 @@ use crate::routing::{Node, Routing, redirect};
 /// A replica redirects to its primary, and a stale hint costs one more redirect.
 const REDIRECTS_MAX: usize = 5;
 
+/// A reply, and the address of the server that has sent it.
+pub(super) struct Answer {
+    value: Value,
+    address: Arc<str>,
+}
+
+impl Answer {
+    /// Turns an error reply into an error. If it stands for an outage, the error names the server for the log.
+    pub(super) fn into_value(self) -> Result<Value, Error> {
+        let Value::ServerError(reply) = self.value else {
+            return Ok(self.value);
+        };
+        match Error::from_command(reply.into()) {
+            error if error.may_end_with_failover() => Err(error.replied_by(&self.address)),
+            error => Err(error),
+        }
+    }
+}
+
 impl RedisStore {
     /// Returns the current runtime's link. Starts connecting if the link is missing or lost.
     ///
@@ -53,24 +72,47 @@ impl RedisStore {
         Ok((connection, link))
     }
 
-    async fn send(&self, cmd: &Cmd) -> Result<Value, Error> {
+    async fn send(&self, cmd: &Cmd) -> Result<Answer, Error> {
         let ((mut connection, address), link) = self.connected(cmd).await?;
         let sent_at = SystemTime::now();
         let result = connection.req_packed_command(cmd).await;
         link.check_result(&result, sent_at);
-        result.map_err(|error| Error::from_command(with_address(error, address)))
+        match result {
+            Ok(value) => Ok(Answer { value, address }),
+            Err(error) => Err(Error::from_command(with_address(error, address))),
+        }
+    }
+
+    /// Sends a command to the primary. With shards, its first argument is its key.
+    pub(super) async fn route(&self, cmd: &Cmd) -> Result<Answer, Error> {
+        if let Target::Shards(routing) = &self.shared.target {
+            let key = match cmd.args_iter().nth(1) {
+                Some(Arg::Simple(key)) => key,
+                _ => &[],
+            };
+            return self.send_to_shard(routing, slot(key), cmd).await;
+        }
+        let answer = self.send(cmd).await?;
+        // Otherwise a planned switchover would reject COMPLETE and leave finished operations pending.
+        if let (Target::Cluster(..), Value::ServerError(error)) = (&self.shared.target, &answer.value)
+            && may_be_demoted(error)
+        {
+            return self.send(cmd).await;
+        }
+        Ok(answer)
     }
 
     /// Resends a command only after `MOVED`, which proves that it has not run.
-    async fn send_to_shard(&self, routing: &Routing, cmd: &Cmd) -> Result<Value, Error> {
-        let key = match cmd.args_iter().nth(1) {
-            Some(Arg::Simple(key)) => key,
-            _ => &[],
-        };
-        let (mut node, mut redirects) = (routing.primary(slot(key), self.identity()).await?, 0);
+    pub(super) async fn send_to_shard(
+        &self,
+        routing: &Routing,
+        slot: u16,
+        cmd: &Cmd,
+    ) -> Result<Answer, Error> {
+        let (mut node, mut redirects) = (routing.primary(slot, self.identity()).await?, 0);
         loop {
             let result = self.to_node(routing, &node)?.send(cmd).await;
-            let next = match &result {
+            let next = match result.as_ref().map(|answer| &answer.value) {
                 Ok(Value::ServerError(error)) if error.code() == "MOVED" => {
                     error.details().and_then(redirect)
                 }
@@ -131,16 +173,15 @@ async fn yield_to_reader() {
 
 impl AsyncIdempotencyCommands for RedisStore {
     async fn send_command(&mut self, cmd: &Cmd) -> Result<Value, Error> {
-        if let Target::Shards(routing) = &self.shared.target {
-            return self.send_to_shard(routing, cmd).await;
-        }
-        let reply = self.send(cmd).await?;
-        // Otherwise a planned switchover would reject COMPLETE and leave finished operations pending.
-        if let (Target::Cluster(..), Value::ServerError(error)) = (&self.shared.target, &reply)
-            && may_be_demoted(error)
-        {
-            return self.send(cmd).await;
-        }
-        Ok(reply)
+        self.route(cmd).await.map(|answer| answer.value)
+    }
+}
+
+/// The typed commands, with the errors of [`Answer::into_value`].
+pub(super) struct Addressed<'a>(pub(super) &'a RedisStore);
+
+impl AsyncIdempotencyCommands for Addressed<'_> {
+    async fn send_command(&mut self, cmd: &Cmd) -> Result<Value, Error> {
+        self.0.route(cmd).await?.into_value()
     }
 }

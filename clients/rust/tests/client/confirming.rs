@@ -100,7 +100,7 @@ async fn waiting_results_are_bounded_in_bytes() {
         store,
         ConfirmerOptions {
             confirm_for: SECOND,
-            retry_for: None,
+            retry_for: Some(Duration::ZERO),
             wait: Duration::ZERO,
             instrumented: false,
             encryption: None,

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, UNIX_EPOCH};
 
 use idem_client::{
-    Begin, BeginOptions, Error, ErrorKind, Inspection, MemoryStore, OwnerToken, RedisStore, State, Store,
+    Begin, BeginOptions, Error, ErrorKind, Inspection, Label, MemoryStore, OwnerToken, RedisStore, State,
+    Store,
 };
 use idem_harness::contract::{Case, CaseStep, files};
 use idem_harness::nodes::Node;
@@ -15,7 +16,7 @@ use idem_protocol::resp::value::Value;
 
 use crate::support::{options, store_on};
 
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     "abort.case",
     "age.case",
     "begin.case",
@@ -26,6 +27,7 @@ const FILES: [&str; 13] = [
     "hold.case",
     "inspect.case",
     "keep.case",
+    "label.case",
     "repeat.case",
     "results.case",
     "retryable.case",
@@ -221,12 +223,16 @@ fn inspect_reply(found: Inspection) -> Value {
             .created_ms
             .map(|created_ms| (word("created_ms"), int(created_ms))),
     );
+    for (field, text) in [("name", found.name), ("note", found.note)] {
+        fields.extend((!text.is_empty()).then(|| (word(field), Value::Bulk(text))));
+    }
     Value::Map(fields)
 }
 
 /// Returns `None` for options that the typed interface cannot express.
 fn begin_options(words: &[Vec<u8>]) -> Option<BeginOptions> {
     let (mut options, mut words) = (BeginOptions::default(), words.iter());
+    let (mut name, mut note) = (None, None);
     while let Some(word) = words.next() {
         match word.to_ascii_uppercase().as_slice() {
             b"HOLD" if options.hold.is_none() => options.hold = Some(millis(words.next()?)?),
@@ -238,9 +244,13 @@ fn begin_options(words: &[Vec<u8>]) -> Option<BeginOptions> {
             }
             b"RETRYABLE" if !options.retryable => options.retryable = true,
             b"FENCE" if !options.fence => options.fence = true,
+            b"SLIDING" if !options.sliding => options.sliding = true,
+            b"NAME" if name.is_none() => name = Some(words.next()?.as_slice()),
+            b"NOTE" if note.is_none() => note = Some(words.next()?.as_slice()),
             _ => return None,
         }
     }
+    options.label = Label::new(name.unwrap_or_default(), note.unwrap_or_default()).ok()?;
     Some(options)
 }
 

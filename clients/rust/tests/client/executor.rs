@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use idem_client::{
-    CallError, Codec, CodecError, ErrorKind, Failure, IdempotentExecutor, MemoryStore, Outcome, OwnerToken,
-    Resolution, Store,
+    CallError, Codec, CodecError, ErrorKind, ExecutorBuilder, Failure, IdempotentExecutor, MemoryStore,
+    Outcome, OwnerToken, Resolution, Store,
 };
 use idem_harness::nodes::Node;
 use serde::Serialize;
@@ -24,15 +24,17 @@ pub(crate) struct OutOfStock;
 
 pub(crate) type Call<T> = Result<Outcome<T>, CallError<T, OutOfStock>>;
 
+/// A failed BEGIN is not repeated, so that a test of an outage gets its error at once.
+pub(crate) fn builder<S: Store>(store: &S) -> ExecutorBuilder<S> {
+    IdempotentExecutor::builder(store.clone(), "test:").retry_for(Duration::ZERO)
+}
+
 pub(crate) fn executor<S: Store>(store: &S) -> IdempotentExecutor<S> {
-    IdempotentExecutor::builder(store.clone(), "test:")
-        .build()
-        .unwrap()
+    builder(store).build().unwrap()
 }
 
 pub(crate) fn aborting<S: Store>(store: &S) -> IdempotentExecutor<S> {
-    let builder = IdempotentExecutor::builder(store.clone(), "test:");
-    builder.abort_on_error(true).build().unwrap()
+    builder(store).abort_on_error(true).build().unwrap()
 }
 
 pub(crate) async fn succeed() -> Result<u32, OutOfStock> {

@@ -46,6 +46,41 @@ fn the_cluster_accepts_its_options() -> Fallible<()> {
     Ok(())
 }
 
+/// The example needs only to compile, because `sweep.rs` and the conformance suite run sweeps.
+#[rustfmt::skip]
+#[expect(dead_code)]
+mod sweep {
+    use idem_client::{AbandonedOperation, Error, IdempotentExecutor, RedisStore, Resolution, SweepOutcome};
+
+    mod outbox {
+        pub(super) async fn load(key: &[u8]) -> Vec<u8> { key.to_vec() }
+        pub(super) fn enqueue(_: &[u8]) {}
+    }
+
+    async fn search(_: AbandonedOperation, _: &[u8]) -> Result<Resolution<String>, Error> {
+        Ok(Resolution::Unknown)
+    }
+
+    async fn sweep(once: &IdempotentExecutor<RedisStore>) -> Result<(), Error> {
+        let mut sweep = once.sweep("sms", async |abandoned| {
+            let sms = outbox::load(&abandoned.key).await;
+            search(abandoned, &sms).await
+        });
+        while let Some(report) = sweep.next().await? {
+            match report.outcome {
+                SweepOutcome::Completed(_) => {}
+                SweepOutcome::RunAgain => outbox::enqueue(&report.key),
+                _ => eprintln!("still unknown: {report:?}"),
+            }
+        }
+        Ok(())
+    }
+
+    fn can_be_spawned(once: IdempotentExecutor<RedisStore>) {
+        tokio::spawn(async move { sweep(&once).await });
+    }
+}
+
 #[test]
 fn the_guide_has_these_examples() {
     let without_spaces = |text: &str| String::from_iter(text.split_whitespace());
@@ -55,7 +90,7 @@ fn the_guide_has_these_examples() {
     let tested = without_spaces(&[include_str!("guide.rs"), &http_doctest, &workers].concat());
     let guide = include_str!("../../../../docs/guides/rust.md");
     let examples = Vec::from_iter(guide.split("```rust\n").skip(2));
-    assert_eq!(examples.len(), 6);
+    assert_eq!(examples.len(), 7);
     for rest in examples {
         let (example, _) = rest.split_once("```").unwrap();
         assert!(tested.contains(&without_spaces(example)), "{example}");

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use idem_client::{ErrorKind, IdempotentExecutor, WorkError};
+use idem_harness::nodes::Node;
 use metrics::{Counter, CounterFn, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -13,6 +16,7 @@ use tracing::{Event, Level, Subscriber};
 use crate::executor::OutOfStock;
 use crate::hold::abandon;
 use crate::recording::{Fault, RecordingStore};
+use crate::support::{options, store_on};
 
 /// Counters by name and labels.
 #[derive(Debug, Default)]
@@ -162,7 +166,7 @@ fn a_superseded_call_has_its_own_outcome() {
 }
 
 #[tokio::test]
-async fn the_span_of_an_operation_has_only_its_outcome() {
+async fn the_span_of_an_operation_has_only_its_name_and_outcome() {
     let logs = CapturedLogs::default();
     let _guard = capture(&logs);
     let once = IdempotentExecutor::builder(RecordingStore::new(), "secret:")
@@ -170,11 +174,13 @@ async fn the_span_of_an_operation_has_only_its_outcome() {
         .unwrap();
     let call = once
         .call("secret", None)
+        .name("charge")
+        .note("secret")
         .run_operation(async |_| Err::<u8, _>(WorkError::no_effect("secret")));
     call.await.unwrap_err();
     let (text, _) = logs.0.lock().unwrap().clone();
     assert!(
-        text.contains("idem_execute_once") && text.contains("no_effect"),
+        text.contains(r#"name="charge" idem_execute_once"#) && text.contains("no_effect"),
         "{text}"
     );
     assert!(!text.contains("secret"), "{text}");
@@ -202,6 +208,49 @@ async fn each_dropped_result_is_a_warning() {
     assert_eq!(text.matches("its result was dropped").count(), 2, "{text}");
     // Each of the two error kinds adds one warning.
     assert_eq!(warnings, 4, "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_outage_is_one_warning() {
+    let (logs, store) = (CapturedLogs::default(), RecordingStore::new());
+    let _guard = capture(&logs);
+    let once = IdempotentExecutor::builder(store.clone(), "jobs:")
+        .build()
+        .unwrap();
+    let call = async |key: u8| {
+        once.call([key], None)
+            .run_once(async || Ok::<_, OutOfStock>(1))
+            .await
+    };
+    for outages in 1..=2 {
+        store.fail_all("begin", Fault::Refused(ErrorKind::Connection));
+        assert!(join_all((0..20).map(call)).await.iter().all(Result::is_err));
+        assert_eq!(logs.0.lock().unwrap().1, outages);
+        store.recover();
+        call(0).await.unwrap();
+    }
+    // While one shard is down, failures and replies alternate.
+    for key in 0..20 {
+        store.fail_next("begin", Fault::Refused(ErrorKind::Connection));
+        call(key).await.unwrap();
+    }
+    assert_eq!(logs.0.lock().unwrap().1, 3);
+}
+
+#[tokio::test]
+async fn the_warning_about_an_error_reply_names_the_server() {
+    let (logs, server) = (CapturedLogs::default(), Node::primary(options()));
+    let _guard = capture(&logs);
+    let replica = Node::replica(server.address, options());
+    let once = IdempotentExecutor::builder(store_on(&replica), "jobs:").retry_for(Duration::from_millis(1));
+    let once = once.build().unwrap();
+    once.call("k", None)
+        .run_once(async || Ok::<_, OutOfStock>(1))
+        .await
+        .unwrap_err();
+    let (text, warnings) = logs.0.lock().unwrap().clone();
+    let cause = format!("{}: the server replied", replica.address);
+    assert!(warnings == 1 && text.contains(&cause), "{text}");
 }
 
 /// The keys, fingerprints and values contain the word `secret`.

@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use idem_client::{Begin, BeginOptions, Error, ErrorKind, Inspection, MemoryStore, Store};
+use idem_client::{
+    Begin, BeginOptions, Error, ErrorKind, Inspection, MemoryStore, ScanCursor, ScanPage, Store,
+};
 use tokio::time::Instant;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +36,6 @@ pub(crate) enum Fault {
 #[derive(Clone, Debug)]
 pub(crate) struct RecordingStore {
     pub(crate) memory: MemoryStore,
-    pub(crate) is_cluster: bool,
     commands: Arc<Mutex<Vec<Command>>>,
     faults: Arc<Mutex<Vec<(&'static str, Fault)>>>,
     lasting_faults: Arc<Mutex<HashMap<&'static str, Fault>>>,
@@ -48,7 +49,6 @@ impl RecordingStore {
     pub(crate) fn over(memory: MemoryStore) -> RecordingStore {
         RecordingStore {
             memory,
-            is_cluster: false,
             commands: Arc::default(),
             faults: Arc::default(),
             lasting_faults: Arc::default(),
@@ -118,10 +118,6 @@ async fn reply<T>(fault: Option<Fault>, run: impl Future<Output = Result<T, Erro
 }
 
 impl Store for RecordingStore {
-    fn is_cluster(&self) -> bool {
-        self.is_cluster
-    }
-
     async fn begin(
         &self,
         key: &[u8],
@@ -164,5 +160,15 @@ impl Store for RecordingStore {
     async fn inspect(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
         let fault = self.record("inspect", key, b"", b"");
         reply(fault, Store::inspect(&self.memory, key)).await
+    }
+
+    async fn scan_abandoned(
+        &self,
+        key_prefix: &[u8],
+        name: &[u8],
+        cursor: ScanCursor,
+    ) -> Result<ScanPage, Error> {
+        let fault = self.record("scan", key_prefix, b"", b"");
+        reply(fault, self.memory.scan_abandoned(key_prefix, name, cursor)).await
     }
 }

@@ -11,7 +11,7 @@ use idem_harness::wait::TIMEOUT;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::executor::{OutOfStock, executor, never_run, succeed};
+use crate::executor::{OutOfStock, builder, executor, never_run, succeed};
 use crate::support::{options, start_loading, store_on};
 
 const CLIENTS: usize = 40;
@@ -36,7 +36,7 @@ async fn a_retry_runs_immediately_after_a_frozen_server_resumes() {
 #[tokio::test]
 async fn complete_and_abort_are_repeated_while_the_server_loads() {
     let mut server = Node::primary(options().busy().small_files());
-    let builder = IdempotentExecutor::builder(store_on(&server), "test:");
+    let builder = builder(&store_on(&server));
     let once = builder.abort_on_error(true).confirm_for(PAUSE).build().unwrap();
     for (key, result) in [("complete", Ok(42)), ("abort", Err(OutOfStock))] {
         let (is_completed, mut loading) = (result.is_ok(), None);

@@ -4,14 +4,12 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use idem_client::{
-    CallError, ErrorKind, ExecutorBuilder, Failure, IdempotentExecutor, Outcome, RedisStore, Store,
-};
+use idem_client::{CallError, ErrorKind, ExecutorBuilder, Failure, IdempotentExecutor, Outcome, Store};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::confirming::deliver_late_begin;
-use crate::executor::{OutOfStock, executor, never_run};
+use crate::executor::{OutOfStock, never_run};
 use crate::recording::{Fault, RecordingStore};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -43,25 +41,14 @@ fn check_pauses(store: &RecordingStore, pointer: &str, limit_ms: u128) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_cluster_retries_by_default() {
-    for (is_cluster, default) in [(true, "retry_for_cluster_ms"), (false, "retry_for_server_ms")] {
-        let mut store = RecordingStore::new();
-        store.is_cluster = is_cluster;
-        store.fail_all("begin", Fault::Refused(ErrorKind::NotWritable));
-        executor(&store)
-            .call("k", None)
-            .run_once(never_run)
-            .await
-            .unwrap_err();
-        check_pauses(
-            &store,
-            "/retry/pauses_ms",
-            vectors(&format!("/defaults/{default}")),
-        );
-    }
-    let cluster = RedisStore::open_cluster("idem", ["redis://a"]).unwrap();
-    assert!(cluster.with_response_timeout(SECOND).unwrap().is_cluster());
-    assert!(!RedisStore::open("redis://a").unwrap().is_cluster());
+async fn a_call_retries_by_default() {
+    let store = RecordingStore::new();
+    store.fail_all("begin", Fault::Refused(ErrorKind::NotWritable));
+    let once = IdempotentExecutor::builder(store.clone(), "test:")
+        .build()
+        .unwrap();
+    once.call("k", None).run_once(never_run).await.unwrap_err();
+    check_pauses(&store, "/retry/pauses_ms", vectors("/defaults/retry_for_ms"));
 }
 
 /// The first BEGIN is still in the network when the call gives its token up, and when an ABORT replies 1.

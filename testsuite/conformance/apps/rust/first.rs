@@ -2,7 +2,7 @@
 //! texts, which differ only in the calls of `scaled`.
 
 use std::env::var;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use idem_client::{ExecutorBuilder, RedisStore};
 
@@ -18,7 +18,7 @@ mod payment {
     }
 
     async fn pay(order: &Order) -> Result<String, bank::Error> {
-        match bank::charge(&order.card, order.cents, &order.id, Duration::from_secs(20)).await {
+        match bank::charge(&order.card_token, order.cents, &order.id, Duration::from_secs(20)).await {
             Err(bank::Error::Declined) => Ok("declined".to_owned()), // a final answer, which every duplicate gets too
             result => result,
         }
@@ -31,10 +31,15 @@ mod payment {
     }
 
     async fn handle(once: &IdempotentExecutor<RedisStore>, order: &Order) {
-        let fingerprint = digest(&(&order.card, order.cents)).expect("a string and an integer have a digest");
-        let call = once.call(&order.id, &fingerprint).resolve_abandoned(|_| ask_bank(order));
+        let fingerprint = digest(&(&order.card_token, order.cents)).expect("a string and an integer have a digest");
+        let call = once
+            .call(&order.id, &fingerprint)
+            .name("charge")
+            .created_at(order.created_at)
+            .resolve_abandoned(|_| ask_bank(order));
         match call.run_once(|| pay(order)).await {
             Ok(receipt) => queue::ack(&order.id, &receipt),
+            Err(error) if matches!(error.kind(), "pending" | "store" | "unconfirmed") => queue::postpone(&order.id, &error),
             Err(error) if error.retryable() => queue::retry_later(&order.id, &error),
             Err(error) => queue::dead_letter(&order.id, &error), // a person must look
         }
@@ -42,8 +47,9 @@ mod payment {
 
     pub(super) fn worker(store: RedisStore) -> Result<Worker, Error> {
         let once = charges(store)?;
-        Ok(Box::new(move |[id, card, cents]| {
-            let (once, order) = (once.clone(), Order { id, card, cents: cents.parse().expect("CENTS is a number") });
+        Ok(Box::new(move |[id, card_token, cents], created_at| {
+            let cents = cents.parse().expect("CENTS is a number");
+            let (once, order) = (once.clone(), Order { id, card_token, cents, created_at });
             tokio::spawn(async move { handle(&once, &order).await });
         }))
     }
@@ -65,10 +71,13 @@ mod sms {
         let fingerprint = digest(&(&sms.to, &sms.text)).expect("two strings have a digest");
         let call = once
             .call(&sms.id, &fingerprint)
+            .name("sms")
+            .created_at(sms.created_at) // only if the resolver can ask the provider
             .no_effect_for(|error| matches!(error, provider::Error::RateLimited))
             .resolve_abandoned(|abandoned| search(abandoned, sms));
         match call.run_once(|| provider::send(&sms.to, &sms.text, Duration::from_secs(20))).await {
             Ok(message_id) => queue::ack(&sms.id, &message_id),
+            Err(error) if matches!(error.kind(), "pending" | "store" | "unconfirmed") => queue::postpone(&sms.id, &error),
             Err(error) if error.retryable() => queue::retry_later(&sms.id, &error),
             Err(error) => queue::dead_letter(&sms.id, &error), // a person must look
         }
@@ -76,8 +85,8 @@ mod sms {
 
     pub(super) fn worker(store: RedisStore) -> Result<Worker, Error> {
         let once = messages(store)?;
-        Ok(Box::new(move |[id, to, text]| {
-            let (once, sms) = (once.clone(), Sms { id, to, text });
+        Ok(Box::new(move |[id, to, text], created_at| {
+            let (once, sms) = (once.clone(), Sms { id, to, text, created_at });
             tokio::spawn(async move { handle(&once, &sms).await });
         }))
     }
@@ -123,19 +132,21 @@ mod resolvers {
     }
 }
 
-/// Starts the delivery with these three fields.
-type Worker = Box<dyn Fn([String; 3])>;
+/// Starts the delivery with these three fields and its creation time.
+type Worker = Box<dyn Fn([String; 3], SystemTime)>;
 
 struct Order {
     id: String,
-    card: String,
+    card_token: String,
     cents: u64,
+    created_at: SystemTime,
 }
 
 struct Sms {
     id: String,
     to: String,
     text: String,
+    created_at: SystemTime,
 }
 
 fn time_divisor() -> u32 {
@@ -263,6 +274,9 @@ mod queue {
         println!("ack {id} {receipt}");
     }
 
+    /// The test's queue has no limit on retries.
+    pub(super) use retry_later as postpone;
+
     pub(super) fn retry_later(id: &str, reason: &impl Debug) {
         eprintln!("{reason:?}");
         println!("retry {id}");
@@ -284,7 +298,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("ready");
     for line in std::io::stdin().lines() {
         let fields = Vec::from_iter(line?.splitn(3, ' ').map(str::to_owned));
-        deliver(fields.try_into().map_err(|_| "expected three fields")?);
+        // A line has no creation time, and the record keeps that of the first delivery.
+        deliver(
+            fields.try_into().map_err(|_| "expected three fields")?,
+            SystemTime::now(),
+        );
     }
     Ok(())
 }
