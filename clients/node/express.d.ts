@@ -1,5 +1,5 @@
 // This file imports no Express types, because a symlinked package cannot resolve them.
-import type { Abandoned, BeginOptions, EncryptionOptions, ErrorClass, RepeatOptions, Store, Unconfirmed } from "./index.js";
+import type { Abandoned, BeginOptions, EncryptionOptions, ErrorClass, Label, RepeatOptions, Store, Unconfirmed } from "./index.js";
 
 type Awaitable<T> = T | PromiseLike<T>;
 /** An integer counts as its digits. */
@@ -25,7 +25,7 @@ export type OptionalOperation = Pick<Operation, "derive" | "signal"> & Partial<O
 
 export type IdempotentRequest<Req> = Req & { idempotency: Operation };
 
-export interface AbandonedRequest<Req> extends Abandoned {
+export interface AbandonedRequest<Req> extends Abandoned, Label {
   /** The unquoted `Idempotency-Key`. */
   key: string;
   /** Returns the id that the handler got from `req.idempotency.derive`. */
@@ -42,11 +42,16 @@ export type Resolution<Res> =
   | { action: "runAgain" }
   | { action: "unknown" };
 
+/** `resolved` replaces `replayed` if the request's own resolver gave the response. `run_again` means that the resolver freed the key. */
 export type Outcome =
-  | "executed" | "not_stored" | "replayed" | "pending" | "conflict" | "abandoned" | "refused" | "unavailable" | "failed";
+  | "executed" | "not_stored" | "replayed" | "resolved" | "run_again"
+  | "pending" | "conflict" | "abandoned" | "refused" | "unavailable" | "failed";
 
 export interface Options<Req, Res> extends BeginOptions, EncryptionOptions, RepeatOptions {
-  /** A stable name for the service: 1 to 8192 bytes. */
+  /**
+   * A stable name for the service: 1 to 8192 bytes. With the method and the route's pattern, it also names each unfinished request,
+   * as in `shop POST /orders/:id`. Outside a route, that name has no pattern. A name above 128 bytes is shortened, and ends with a hash.
+   */
   namespace: string;
   /** Returns the authenticated caller. A missing or empty subject gives 401. */
   principal: (req: Req, res: Res) => Awaitable<Principal | null | undefined>;
@@ -69,14 +74,23 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions, Repe
   retentionMs?: number;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
   maxRetentionMs?: number;
-  /** Keeps a request without a response until it is resolved. If false, it expires after the retention, and can then run again. Default: true. */
+  /**
+   * By default, a request without a response stays until no retry has come for seven days, or for the retention if that is longer.
+   * If true, it stays until it is resolved. If false, it expires after the retention. An expired request can run again.
+   */
   keepUnresolved?: boolean;
   /**
    * Returns when the client created the request, equal in every retry: a Date or Unix milliseconds, from 2001 to 60 s in the future.
    * Any other result gives 400. A request that the server may have forgotten is then abandoned, and does not run again.
-   * `key` is the unquoted `Idempotency-Key`. The callback runs before the body is read. Needs `keepUnresolved`.
+   * `key` is the unquoted `Idempotency-Key`. The callback runs before the body is read. Excludes `keepUnresolved: false`.
    */
   createdAt?: (req: Req, key: string) => Awaitable<Date | number | null | undefined>;
+  /**
+   * Returns a text for the resolver or an operator, such as the order's number. The record keeps it, unencrypted, until it is completed.
+   * With the request's name, it has at most 256 bytes of UTF-8, so 128 always fit. A longer text is an error, and the handler does not run.
+   * The parsers inside the adapter have not run yet.
+   */
+  note?: (req: Req, res: Res) => Awaitable<Id | null | undefined>;
   /** Finds out whether an abandoned request took effect. After 30 s, the answer is `unknown`. */
   resolveAbandoned?: (abandoned: AbandonedRequest<Req>) => Awaitable<Resolution<Res>>;
   /** Selects the statuses to store. It also gets the `status` of an error. Only `false` releases the key, so that the handler runs again. Default: all. */
@@ -102,7 +116,7 @@ export interface Options<Req, Res> extends BeginOptions, EncryptionOptions, Repe
   challenge?: string;
   /** The prefix of problem types. Default: `urn:idem:http:problem:`. */
   problemBase?: string;
-  /** A hook for metrics and logs, called once per covered request. `error` is a failure of the store or of the application. */
+  /** A hook for metrics and logs, called once per covered request, and in addition for `run_again`. `error` is a failure of the store or of the application. */
   onOutcome?: (outcome: Outcome, error?: unknown) => void;
 }
 

@@ -33,7 +33,7 @@ export class MemoryStore {
   advance(ms: number): void;
   /** Removes all records, so that the next test can use the same keys. The clock stays as it is. */
   clear(): void;
-  /** Runs an IDEM command, such as `["IDEM", key, "INSPECT"]`. Bulk strings are Buffers, and a map is a flat array. */
+  /** Runs IDEM or IDEMSCAN, such as `["IDEM", key, "INSPECT"]`. Bulk strings are Buffers, and a map is a flat array. */
   send(command: readonly Bytes[]): Promise<unknown>;
 }
 
@@ -72,7 +72,16 @@ export interface Abandoned {
   forgotten: boolean;
 }
 
-export interface AbandonedCall extends Abandoned {
+/** What the abandoned attempt has stored about itself. An absent part is empty. Any client of the server can write these texts. */
+export interface Label {
+  name: string;
+  /** The application's own text. */
+  note: string;
+  /** The OpenTelemetry trace of that attempt: 32 hexadecimal digits. */
+  traceId: string;
+}
+
+export interface AbandonedCall extends Abandoned, Label {
   /** The key of the call, without the prefix. */
   key: Bytes;
   /**
@@ -86,6 +95,16 @@ export interface AbandonedCall extends Abandoned {
 
 /** `runAgain` is safe only when the old worker can no longer act, or when the provider deduplicates by key. */
 export type Resolution<T> = { action: "complete"; value: T } | { action: "runAgain" } | { action: "unknown" };
+
+/** What a sweep has done with one operation. `key` has no prefix, and `note` is the application's own text. */
+export type SweepReport<T> = { key: string; note: string } & (
+  | { outcome: "completed"; value: T }
+  /** The operation is still abandoned. Enqueue its job again, whose call repeats the work or asks its own resolver. */
+  | { outcome: "run_again" }
+  | { outcome: "unknown" }
+  /** The resolver has thrown `error`, or this executor cannot store a result for the operation. The error is also logged. */
+  | { outcome: "failed"; error: unknown }
+);
 
 export type Outcome<T> =
   /** `stored` is false if the record expired, was lost or was resolved before COMPLETE. Another attempt may then run the work too. */
@@ -134,6 +153,13 @@ export type ErrorClass = abstract new (...args: any[]) => unknown;
 export interface CallOptions<T = unknown> extends SharedOptions {
   /** A digest of the request: 1 to 128 bytes. By default, the key alone identifies the work. */
   fingerprint?: Bytes;
+  /** The kind of operation, such as `charge`, by which `sweep` and idemctl select it. The span has it too. Default: none. */
+  name?: string;
+  /**
+   * A text for a resolver or an operator, such as the order's number. With the name, it has at most 256 bytes of UTF-8.
+   * The record keeps both, unencrypted, until it is completed. The current trace id is added if it fits. Default: none.
+   */
+  note?: string;
   /**
    * When the operation was created: a Date or Unix milliseconds, from 2001 to 60 s in the future. It must be equal in every delivery,
    * and not after the first attempt. If the server then has no record, and the time is before its horizon or more than nine tenths of
@@ -165,7 +191,7 @@ export interface Operation {
 export type OperationWork<T> = (operation: Operation) => Awaitable<T>;
 
 export interface BeginOptions {
-  /** How long to repeat BEGIN while the store is unreachable or has no primary. Default: 15 s for a cluster or shards, otherwise 0. */
+  /** How long to wait for a store that is unreachable or has no primary, before the work or in a sweep. 0 fails at once. Default: 15 s. */
   retryForMs?: number;
   /** How long a duplicate waits for the result of a pending operation. Default: 0. */
   waitMs?: number;
@@ -207,8 +233,12 @@ export interface ExecutorOptions<C extends Codec | undefined = undefined> extend
    * subscribables, and an instance without such a field.
    */
   codec?: C;
-  /** A hook for metrics. `aborted` means that an error of the work freed a key. `superseded` replaces `executed` for a SupersededError. */
-  onOutcome?: (outcome: Outcome<unknown>["outcome"] | "aborted" | "superseded") => void;
+  /**
+   * A hook for metrics. `aborted` means that an error of the work freed a key. `superseded` replaces `executed` for a SupersededError.
+   * `resolved` replaces `replayed` if the call's own resolver gave the value, and also counts each operation that a sweep completes.
+   * `run_again` means that a call's resolver freed a key, and comes in addition to that call's outcome.
+   */
+  onOutcome?: (outcome: Outcome<unknown>["outcome"] | "aborted" | "superseded" | "resolved" | "run_again") => void;
 }
 
 type Stored<T, C> = C extends Codec ? T : Json<T>;
@@ -231,6 +261,20 @@ export class Executor<C extends Codec | undefined = undefined> {
   runOperation<T>(key: Bytes, work: OperationWork<T>, options?: CallOptions<T>): Promise<Stored<T, C>>;
   /** Like `executeOnce`, but the work gets an operation. */
   executeOperation<T>(key: Bytes, work: OperationWork<T>, options?: CallOptions<T>): Promise<Outcome<Stored<T, C>>>;
+  /**
+   * Asks `resolveAbandoned` about each abandoned operation with this `name` under the prefix, as the loop over the reports proceeds.
+   * The name "" selects the operations without a name. A sweep only stores values, and is safe beside workers and other sweeps.
+   *
+   * A forgotten operation, and a `repeatable` one that is younger than `repeatForMs`, get `run_again` without a question.
+   * The record of an HTTP route or of another key ring, and a key that is not UTF-8, get `failed`.
+   * After a restart or a failover, an operation that is still abandoned can be reported twice. One that moves to another shard can be
+   * left to the next sweep. If the store fails for longer than `retryForMs`, or does not confirm a value, the loop throws a StoreError.
+   */
+  sweep<T>(
+    name: string,
+    resolveAbandoned: (abandoned: AbandonedCall & { key: string }) => Awaitable<Resolution<T>>,
+    options?: Pick<RepeatOptions, "repeatForMs">,
+  ): AsyncGenerator<SweepReport<Stored<T, C>>, void, undefined>;
   /** Waits until all calls have ended and the server has confirmed each COMPLETE and ABORT, then closes the connection. */
   idle(): Promise<void>;
   readonly unconfirmed: Unconfirmed;
@@ -240,7 +284,7 @@ export type ErrorKind =
   | "invalid" | "pending" | "abandoned" | "conflict" | "store" | "no_effect"
   | "hold_lost" | "unconfirmed" | "superseded" | "unstorable" | "undecodable" | "key_destroyed" | "key_unavailable";
 
-/** The base of the package's errors. An error of the work reaches the caller unchanged. */
+/** The base of the package's errors. An error of the work reaches the caller unchanged. `instanceof` also recognizes the errors of another copy of the package. */
 export class IdemError<Kind extends ErrorKind = ErrorKind> extends Error {
   protected constructor();
   readonly kind: Kind;

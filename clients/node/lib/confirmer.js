@@ -7,6 +7,7 @@
 
 const { setTimeout: sleep } = require("node:timers/promises");
 const { isRepeatable, newOwner } = require("./marks.js");
+const { Retrier } = require("./retrier.js");
 const { Store } = require("./store.js");
 const { TIMED_OUT, pauseMs, within } = require("./timeout.js");
 const validate = require("./validate.js");
@@ -16,7 +17,8 @@ const WAITING_BYTES_MAX = 64 * 1024 * 1024;
 const JOB_OVERHEAD_BYTES = 1024;
 /** ABORT is repeated 1, 3 and 10 s after its first reply, because an unanswered BEGIN may still be on its way. */
 const LATE_BEGIN_PAUSES_MS = [1000, 2000, 7000];
-const CLUSTER_RETRY_FOR_MS = 15_000;
+/** This outlasts a restart of a single server, and a failover. */
+const RETRY_FOR_MS = 15_000;
 const RETRY_MS_MIN = 25;
 const RETRY_MS_MAX = 500;
 const WARNINGS_MAX = 100;
@@ -33,12 +35,16 @@ function warnDropped({ key, isHttp }, reason) {
 /** Work needs half of its hold, so that its request to a provider is over before another attempt can take the operation. */
 const isTooLate = ({ holdEnd, holdMs }) => performance.now() >= holdEnd - holdMs / 2;
 
+const attemptOf = (operation, owner) => ({ ...operation, owner, deadline: performance.now() + operation.retentionMs });
+
 class Confirmer {
   #store;
   #confirmForMs;
   #retryForMs;
   #waitMs;
-  /** The commands that wait for a repeat. */
+  #retrier = new Retrier();
+  /** Each COMPLETE and ABORT that has not ended, and those among them that wait for a repeat. */
+  #jobs = new Set();
   #waiting = new Set();
   #waitingBytes = 0;
   #tasks = new Set();
@@ -47,7 +53,7 @@ class Confirmer {
   constructor(store, { confirmForMs, retryForMs, waitMs }) {
     this.#store = new Store(store);
     this.#confirmForMs = confirmForMs;
-    this.#retryForMs = validate.period("retryForMs", retryForMs ?? (this.#store.hasFailover ? CLUSTER_RETRY_FOR_MS : 0));
+    this.#retryForMs = validate.period("retryForMs", retryForMs ?? RETRY_FOR_MS);
     this.#waitMs = validate.period("waitMs", waitMs);
   }
 
@@ -56,8 +62,8 @@ class Confirmer {
   }
 
   /**
-   * Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs, isKept, ageMs, repeatForMs }`. The state `acquired` comes with an `attempt`.
-   * The executor adds `wantsFence`, and the middleware adds `isHttp`.
+   * Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs, isKept, ageMs, repeatForMs, label }`. The state `acquired` comes with an `attempt`.
+   * The executor adds `wantsFence`, and the middleware adds `isHttp` and `isSliding`.
    */
   async begin(operation) {
     const waitEnd = performance.now() + this.#waitMs;
@@ -117,19 +123,22 @@ class Confirmer {
   }
 
   async #beginUntilAnswered(attempt, retryEnd) {
-    for (let pauses = 0; ; pauses++) {
+    let sends = 0;
+    const send = async () => {
+      sends++;
       // The local hold starts before the first BEGIN that may have run, and thus before the server's hold.
       if (!attempt.unanswered) attempt.holdEnd = performance.now() + attempt.holdMs;
       try {
-        return { reply: await this.#store.begin(attempt), repeated: pauses > 0 };
+        return await this.#store.begin(attempt);
       } catch (error) {
         attempt.unanswered ||= error.mayHaveRun;
-        const leftMs = retryEnd - performance.now();
-        if (!error.allowsRetry || leftMs <= 0) return { error };
-        await sleep(Math.min(pauseMs(pauses), leftMs));
-        // A timer can fire early, so the clock cannot show that the next BEGIN is the last one.
-        if (leftMs <= pauseMs(pauses)) retryEnd = 0;
+        throw error;
       }
+    };
+    try {
+      return { reply: await this.#retrier.untilAnswered(send, retryEnd), repeated: sends > 1 };
+    } catch (error) {
+      return { error };
     }
   }
 
@@ -141,8 +150,28 @@ class Confirmer {
     return isTooLate(attempt) ? this.abort(attempt).then(() => refuse(new Error(TOO_LATE))) : start();
   }
 
-  inspect(record) {
-    return this.#store.inspect(record);
+  /** Resolves to the fields of the record, or to undefined if it is no longer the pending record of `owner`. */
+  async inspectAbandoned(record, owner) {
+    const current = await this.#read(() => this.#store.inspect(record));
+    return current?.isPending && current.owner.equals(owner) ? current : undefined;
+  }
+
+  listShards() {
+    return this.#read(() => this.#store.listShards());
+  }
+
+  /** A cursor of another server process starts the scan again, so a failed step can be repeated after a restart or a failover. */
+  scan(shard, step) {
+    return this.#read(() => this.#store.scan(shard, step));
+  }
+
+  #read(send) {
+    return this.#retrier.untilAnswered(send, performance.now() + this.#retryForMs);
+  }
+
+  /** Whether a COMPLETE or an ABORT for `key` has not ended. */
+  isConfirming(key) {
+    return this.#jobs.values().some((job) => job.key.equals(key));
   }
 
   /** Whether another attempt has the record, after COMPLETE was refused. Repeats INSPECT until the time `end`, and then resolves to false. */
@@ -150,7 +179,7 @@ class Confirmer {
     let reason = "no reply";
     for (let pauses = 0; ; pauses++) {
       try {
-        const record = await within(end - performance.now(), this.inspect(attempt));
+        const record = await within(end - performance.now(), this.#store.inspect(attempt));
         if (record === TIMED_OUT) break;
         return record !== undefined && !record.owner.equals(Buffer.from(attempt.owner));
       } catch (error) {
@@ -168,12 +197,14 @@ class Confirmer {
     return this.#store.extend(attempt, isWanted);
   }
 
-  /** Completes an abandoned operation with `result`, or aborts it without one. Resolves to whether `result` is stored. */
-  async resolve(operation, owner, result) {
-    const attempt = { ...operation, owner, deadline: performance.now() + operation.retentionMs };
-    if (result !== undefined) return this.complete(attempt, result, () => {});
-    await this.abort(attempt);
-    return false;
+  /** Completes the abandoned attempt of `owner`. Resolves to whether `result` is stored. */
+  completeAbandoned(operation, owner, result) {
+    return this.complete(attemptOf(operation, owner), result, () => {});
+  }
+
+  /** Aborts the abandoned attempt of `owner`. Calls `onAborted` if the server accepts that, even at a later repeat. */
+  abortAbandoned(operation, owner, onAborted) {
+    return this.abort(attemptOf(operation, owner), onAborted);
   }
 
   /**
@@ -202,7 +233,7 @@ class Confirmer {
    * Resolves after the first try: to whether it removed the record, or to undefined if it failed.
    * Repeats continue in the background.
    */
-  abort(attempt) {
+  abort(attempt, onAborted = () => {}) {
     // The attempt before a takeover may have had its effect. ABORT would let the work run after `repeatForMs`.
     if (attempt.isTakeover) return Promise.resolve(false);
     // After several BEGINs, a late one can create the record again, so the reply 1 is not final.
@@ -211,7 +242,9 @@ class Confirmer {
       const command = async () => {
         const reply = this.#store.abort(attempt);
         resolve(reply.catch(() => undefined));
-        return (await reply) && !mayReturn;
+        const isAborted = await reply;
+        if (isAborted) onAborted();
+        return isAborted && !mayReturn;
       };
       this.track(this.#repeat(attempt, command, 0, attempt.unanswered ? [...LATE_BEGIN_PAUSES_MS] : [])).catch((error) => {
         this.warnOnce(`ABORT failed, so its record stays pending: ${error.message}`);
@@ -238,6 +271,7 @@ class Confirmer {
     // A kept record does not expire, but the repeats must end to free their memory.
     const deadline = isKept ? performance.now() + retentionMs : attempt.deadline;
     const job = new Job(key, command, JOB_OVERHEAD_BYTES + key.length + resultBytes);
+    this.#jobs.add(job);
     if (pausesAfterZeroMs.length > 0) this.#enlist(job);
     try {
       for (let retryMs = RETRY_MS_MIN; ; retryMs = Math.min(2 * retryMs, RETRY_MS_MAX)) {
@@ -252,6 +286,7 @@ class Confirmer {
         await job.pause(Math.min(restMs, leftMs));
       }
     } finally {
+      this.#jobs.delete(job);
       if (this.#waiting.delete(job)) this.#waitingBytes -= job.bytes;
     }
   }

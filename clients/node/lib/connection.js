@@ -5,16 +5,15 @@
 "use strict";
 
 const { isIP } = require("node:net");
-const { Redis, ReplyError } = require("ioredis");
+const { AbstractConnector, Redis, ReplyError: DriverReplyError } = require("ioredis");
+const { shareClass } = require("./copies.js");
+const { Socket } = require("./socket.js");
 
 const OPTIONS = {
   lazyConnect: true,
   enableOfflineQueue: false,
   autoResendUnfulfilledCommands: false,
   retryStrategy: null,
-  // The store has its own timeout, and a paused node never answers a graceful close.
-  connectTimeout: 0,
-  disconnectTimeout: 0,
   // Without a handshake of ioredis, each error reply reaches the store, and the user needs no further commands.
   protocol: 2,
   enableReadyCheck: false,
@@ -29,30 +28,53 @@ function splitAddress(address) {
   return { host: address.slice(0, colon).replace(/^\[(.*)\]$/, "$1"), port: Number(address.slice(colon + 1)) };
 }
 
+/** An error reply of the server. */
+class ReplyError extends Error {
+  name = "ReplyError";
+}
+shareClass("ReplyError", ReplyError);
+
+/** Gives ioredis the open socket of the option `stream`. */
+class OpenConnector extends AbstractConnector {
+  constructor({ stream }) {
+    // A paused node never answers a graceful close, so the connector does not wait for that.
+    super(0);
+    this.stream = stream;
+  }
+
+  async connect() {
+    return this.stream;
+  }
+}
+
 class Connection {
+  #tls;
+  #socket = new Socket();
+  /** The client exists once the socket is open. */
   #client;
   /** Only the event `error` names the reason why a connection has closed. */
   #failure;
 
   /** `tls` has the options of `tls.connect`, or is undefined. */
   constructor(address, tls) {
-    const { host, port } = splitAddress(address);
-    const servername = isIP(host) ? undefined : host.replace(/\.$/, "");
     this.address = address;
-    this.#client = new Redis({ ...OPTIONS, host, port, tls: tls && { servername, ...tls } });
-    this.#client.on("error", (error) => (this.#failure ??= error));
+    this.#tls = tls;
   }
 
   async open({ username, password, database }) {
+    const { host, port } = splitAddress(this.address);
+    const stream = await this.#socket.open(host, port, this.#tls);
+    this.#client = new Redis({ ...OPTIONS, host, port, stream, Connector: OpenConnector });
+    this.#client.on("error", (error) => (this.#failure ??= error));
     await this.#client.connect().catch((error) => this.#rethrow(error));
     // An open connection must not keep the process alive. The timeout of a running command does.
-    this.#client.stream.unref();
+    stream.unref();
     if (username || password) await this.send(["AUTH", username || "default", password]);
     if (database !== 0) await this.send(["SELECT", String(database)]);
   }
 
   get isOpen() {
-    return this.#client.status === "ready" && this.#client.stream.writable;
+    return this.#client?.status === "ready" && this.#client.stream.writable;
   }
 
   send(command) {
@@ -66,12 +88,18 @@ class Connection {
   }
 
   close() {
-    if (this.#client.status !== "end") this.#client.disconnect();
+    if (this.isOpen) this.#client.disconnect();
+    else this.reset();
+  }
+
+  /** Closes the connection so that an unanswered command cannot arrive later, when the network works again. */
+  reset() {
+    this.#socket.reset();
   }
 
   /** ioredis attaches the command to an error reply. Logging that error would print a password, a key or a result. */
   #rethrow(error) {
-    throw error instanceof ReplyError ? new ReplyError(error.message) : (this.#failure ?? error);
+    throw error instanceof DriverReplyError ? new ReplyError(error.message) : (this.#failure ?? error);
   }
 }
 

@@ -47,10 +47,21 @@ class Encryption {
     if (this.#allowPlaintext && !this.#ring) throw new InvalidError("allowPlaintext needs keyRing or keyFile");
   }
 
+  /** The id of the ring in an owner's mark, or undefined without a ring. */
+  get ringId() {
+    return this.#ring && this.#hide("owner").slice(0, 8);
+  }
+
+  /** Returns `record` with the `encryptionKey` that `encrypt` needs. */
+  async withCurrentKey(record) {
+    return this.#ring ? { ...record, encryptionKey: await this.#currentKey(record.key) } : record;
+  }
+
   /** Calls `send(record)` for BEGIN. Returns the reply, and the record with its stored `fingerprint` and its `encryptionKey`. */
   async begin(given, send) {
-    const plain = { ...given, encryptionKey: this.#ring && (await this.#currentKey(given.key)) };
-    if (!this.#ring || String(given.fingerprint) === "-") return [await send(plain), plain];
+    if (!this.#ring) return [await send(given), given];
+    const plain = await this.withCurrentKey(given);
+    if (String(given.fingerprint) === "-") return [await send(plain), plain];
     const hidden = { ...plain, fingerprint: this.#hide(given.fingerprint) };
     const reply = await send(hidden);
     // During a migration, a record from before the ring has the plain fingerprint.
@@ -90,7 +101,7 @@ class Encryption {
   async #currentKey(fullKey) {
     const { id, secret } = await this.#ask("current", Buffer.from(fullKey), (key) => isKeyId(key?.id) && isSecret(key.secret), "the current key");
     // The ring may erase its own copy during the work.
-    return { id, secret: Buffer.from(secret), ringId: this.#hide("owner").slice(0, 8) };
+    return { id, secret: Buffer.from(secret), ringId: this.ringId };
   }
 
   async #ask(method, argument, isValid, what) {

@@ -3,6 +3,8 @@
 // Each `name` is a literal, because a minifier renames classes.
 "use strict";
 
+const { shareClass } = require("./copies.js");
+
 class IdemError extends Error {
   name = "IdemError";
 
@@ -13,12 +15,14 @@ class IdemError extends Error {
     Object.defineProperty(this, "value", { value });
   }
 }
+shareClass("IdemError", IdemError);
 
 class InvalidError extends IdemError {
   name = "InvalidError";
   kind = "invalid";
   retryable = false;
 }
+shareClass("InvalidError", InvalidError);
 
 /** Returns the class for a kind. `message` is a text, or a function of the error's details. */
 function defineError(name, kind, retryable, message) {
@@ -31,7 +35,7 @@ function defineError(name, kind, retryable, message) {
       super(typeof message === "function" ? message(details) : message, details);
     }
   };
-  return Object.defineProperty(defined, "name", { value: name });
+  return shareClass(name, Object.defineProperty(defined, "name", { value: name }));
 }
 
 function abandonedMessage({ forgotten }) {
@@ -83,6 +87,14 @@ const KeyUnavailableError = defineError(
   "the key ring failed or is missing the encryption key, and this call did not run the work; retry later",
 );
 
+/**
+ * Rethrows a command's failure as the error of a call.
+ * @returns {never}
+ */
+function unavailable(cause) {
+  throw new StoreError({ cause });
+}
+
 /** Adds a call's key to an error of this package. Errors begin without a key, because the HTTP adapters and the warnings use them too. */
 function withKey(error, key, fullKey) {
   const message = `key ${JSON.stringify(String(fullKey))}: ${error.message}`;
@@ -107,6 +119,7 @@ const isRetryable = (error) => withCauses(error).every((each) => !(each instance
 class NoEffect extends Error {
   name = "NoEffect";
 }
+shareClass("NoEffect", NoEffect);
 
 /**
  * Carries an error of the work or the resolver through the package, unchanged. Both can throw any value, even the IdemError of another call.
@@ -121,6 +134,6 @@ class CallbackFailed {
 
 module.exports = {
   AbandonedError, CallbackFailed, ConflictError, HoldLostError, IdemError, InvalidError, KeyDestroyedError, KeyUnavailableError, NoEffect,
-  NoEffectError, PendingError, StoreError, SupersededError, UnconfirmedError, UndecodableError, UnstorableError, isRetryable, withCauses,
-  withKey,
+  NoEffectError, PendingError, StoreError, SupersededError, UnconfirmedError, UndecodableError, UnstorableError, isRetryable, unavailable,
+  withCauses, withKey,
 };

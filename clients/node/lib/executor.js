@@ -1,6 +1,7 @@
 // Runs work once per key. index.d.ts documents the API.
 //
-// A record is `{ key, fingerprint, retentionMs, holdMs, renewForMs, isKept, ageMs, repeatForMs, wantsFence }`. An attempt is a record with an owner.
+// A record is `{ key, fingerprint, retentionMs, holdMs, renewForMs, isKept, ageMs, repeatForMs, wantsFence, label }`.
+// An attempt is a record with an owner.
 // A call is `{ key, work, options, isOperation, returnsValue }`, as the application has made it.
 "use strict";
 
@@ -11,12 +12,14 @@ const { derive } = require("./digest.js");
 const { Encryption } = require("./encryption.js");
 const {
   AbandonedError, CallbackFailed, ConflictError, HoldLostError, IdemError, InvalidError, NoEffect, NoEffectError, PendingError, StoreError,
-  SupersededError, UnconfirmedError, UndecodableError, UnstorableError, withKey,
+  SupersededError, UnconfirmedError, UndecodableError, UnstorableError, unavailable, withKey,
 } = require("./errors.js");
 const { Hold } = require("./hold.js");
 const { JSON_CODEC } = require("./json.js");
+const { makeLabel } = require("./label.js");
 const { countExits, isFromInnerCall, noteExit } = require("./nesting.js");
-const { traced } = require("./tracing.js");
+const { sweepAll } = require("./sweep.js");
+const { nameSpan, traceIdOf, traced } = require("./tracing.js");
 const validate = require("./validate.js");
 
 /** The server writes no new record under a longer key. */
@@ -47,6 +50,8 @@ const DEFAULTS = {
 /** The options of a call that have no default in the executor. `holdMs` and `repeatForMs` get theirs later, because they depend on other options. */
 const CALL_DEFAULTS = {
   fingerprint: "-",
+  name: "",
+  note: "",
   createdAt: undefined,
   resolveAbandoned: undefined,
   noEffectFor: [],
@@ -62,9 +67,8 @@ function valueOf({ outcome, ...details }) {
   throw new OUTCOME_ERRORS[outcome](details);
 }
 
-function unavailable(cause) {
-  throw new StoreError({ cause });
-}
+/** Returns the members that an attempt and a resolver share. */
+const operationOf = (key, fullKey) => ({ key, derive: (name) => derive(name, fullKey) });
 
 class Executor {
   #settings;
@@ -114,10 +118,33 @@ class Executor {
     return this.#call({ key, work, options, isOperation: true, returnsValue: false });
   }
 
+  async *sweep(name, resolveAbandoned, options = {}) {
+    makeLabel(name, "");
+    validate.type("resolveAbandoned", resolveAbandoned, "function");
+    const { prefix, retentionMs, onOutcome } = this.#settings;
+    const { repeatForMs } = validate.withDefaults(options, { repeatForMs: this.#settings.repeatForMs });
+    const settle = async (key, { key: fullKey, fingerprint, owner, since }) => {
+      const record = await this.#encryption.withCurrentKey({ key: fullKey, fingerprint, retentionMs });
+      const settled = await this.#settle(record, { ...operationOf(key, fullKey), owner, since, forgotten: false }, resolveAbandoned);
+      if (settled.action === "complete") onOutcome("resolved");
+      return settled;
+    };
+    yield* sweepAll({
+      confirmer: this.#confirmer,
+      prefix,
+      name,
+      ringId: this.#encryption.ringId,
+      repeatForMs: validate.repeatFor({ repeatable: true, repeatForMs }),
+      settle,
+    });
+  }
+
   async #call(call) {
     try {
-      const result = await this.#confirmer.track(traced("idem_execute_once", () => this.#execute(call)));
+      const result = await this.#confirmer.track(traced("idem_execute_once", (span) => this.#execute(call, span)));
       this.#settings.onOutcome(result.outcome);
+      // Only the metrics and the span tell a resolver's result from a replay.
+      if (result.outcome === "resolved") result.outcome = "replayed";
       return call.returnsValue ? valueOf(result) : result;
     } catch (failure) {
       const error = failure instanceof CallbackFailed ? failure.error : this.#addKey(failure, call.key);
@@ -132,16 +159,16 @@ class Executor {
     return withKey(error, key, Buffer.concat([this.#settings.prefix, Buffer.from(key).subarray(0, KEY_BYTES_MAX)]));
   }
 
-  async #execute(call) {
+  async #execute(call, span) {
     const { key, work, isOperation } = call;
-    const { abortOnError, noEffectFor, resolveAbandoned, terms } = this.#callOptions(call.options);
+    const { abortOnError, noEffectFor, resolveAbandoned, terms } = this.#callOptions(call.options, traceIdOf(span));
+    nameSpan(span, terms.label.name);
     validate.type("work", work, "function");
     const given = { ...terms, key: this.#fullKey(key), wantsFence: isOperation };
-    const operation = { key, derive: (name) => derive(name, given.key) };
+    const operation = operationOf(key, given.key);
 
     const [reply, record] = await this.#encryption.begin(given, (record) => this.#confirmer.begin(record).catch(unavailable));
-    const resolve = async (abandoned) => resolveAbandoned({ ...operation, ...abandoned });
-    const { state, attempt, result, ...details } = resolveAbandoned ? await this.#resolve(record, reply, resolve) : reply;
+    const { state, attempt, result, ...details } = resolveAbandoned ? await this.#resolve(record, reply, operation, resolveAbandoned) : reply;
     if (state === "completed") return { outcome: "replayed", value: await this.#decode(await this.#encryption.decrypt(record, result)) };
     if (state === "pending") return { outcome: state, retryAfterMs: record.holdMs };
     if (state !== "acquired") return { outcome: state, ...details };
@@ -163,7 +190,7 @@ class Executor {
   }
 
   /** `terms` is the record without its key. */
-  #callOptions(options) {
+  #callOptions(options, traceId) {
     const { maxRetentionMs, keepUnresolved } = this.#settings;
     const call = validate.withDefaults(options, this.#callDefaults);
     const { abortOnError, noEffectFor, resolveAbandoned, repeatable, createdAt } = call;
@@ -178,33 +205,43 @@ class Executor {
     const { retentionMs, holdMs } = validate.times(call, this.#settings.holdMs ?? HOLD_MS, maxRetentionMs);
     const { renewForMs = Math.min(RENEW_FOR_MS, retentionMs - holdMs) } = call;
     validate.integer("renewForMs, which with holdMs must fit retentionMs,", renewForMs, 0, retentionMs - holdMs);
-    const terms = { fingerprint, retentionMs, holdMs, renewForMs, isKept: keepUnresolved, ageMs, repeatForMs };
+    const label = makeLabel(call.name, call.note, traceId);
+    const terms = { fingerprint, retentionMs, holdMs, renewForMs, isKept: keepUnresolved, ageMs, repeatForMs, label };
     return { abortOnError, noEffectFor, resolveAbandoned, terms };
   }
 
-  /** Returns the first reply that is not `abandoned`, or the one that `resolve` leaves undecided. */
-  async #resolve(record, firstReply, resolve) {
+  /** Returns the first reply that is not `abandoned`, or the one that the resolver leaves undecided. A value that it stores has the state `resolved`. */
+  async #resolve(record, firstReply, operation, resolveAbandoned) {
     let reply = firstReply;
     for (let resolutions = 0; reply.state === "abandoned" && resolutions < RESOLUTIONS_MAX; resolutions++) {
       const { owner, since, forgotten } = reply;
-      const current = await this.#confirmer.inspect(record).catch(unavailable);
-      // Otherwise another caller has resolved the operation since BEGIN.
-      if (current?.isPending && current.owner.equals(owner)) {
-        const { action, value } = await this.#decide({ owner, since, forgotten, createdAt: current.createdAt }, resolve);
-        if (action === "unknown") break;
-        const { result } = action === "complete" ? await this.#encode(record, value) : {};
-        const isStored = await this.#confirmer.resolve(record, owner, result).catch((cause) => {
-          throw cause.isFinal ? new UnstorableError({ cause, value }) : new StoreError({ cause });
-        });
-        if (isStored) return { state: "completed", result };
-      }
+      const { action, value } = await this.#settle(record, { ...operation, owner, since, forgotten }, resolveAbandoned);
+      if (action === "unknown") break;
+      if (action === "complete") return { state: "resolved", value };
+      if (action === "runAgain") await this.#confirmer.abortAbandoned(record, owner, () => this.#settings.onOutcome("run_again"));
       reply = await this.#confirmer.begin(record).catch(unavailable);
     }
     return reply;
   }
 
-  async #decide(abandoned, resolve) {
-    const resolution = await resolve(abandoned).catch((error) => {
+  /**
+   * Asks the resolver about one abandoned attempt, and stores the value of a "complete". Returns the resolver's action and that value.
+   * The action is "none" if another caller has resolved the attempt first.
+   */
+  async #settle(record, abandoned, resolveAbandoned) {
+    const current = await this.#confirmer.inspectAbandoned(record, abandoned.owner).catch(unavailable);
+    if (!current) return { action: "none" };
+    const resolution = await this.#decide({ ...abandoned, createdAt: current.createdAt, ...current.label }, resolveAbandoned);
+    if (resolution.action !== "complete") return { action: resolution.action };
+    const { result, value } = await this.#encode(record, resolution.value);
+    const isStored = await this.#confirmer.completeAbandoned(record, abandoned.owner, result).catch((cause) => {
+      throw cause.isFinal ? new UnstorableError({ cause, value: resolution.value }) : new StoreError({ cause });
+    });
+    return isStored ? { action: "complete", value } : { action: "none" };
+  }
+
+  async #decide(abandoned, resolveAbandoned) {
+    const resolution = await Promise.try(resolveAbandoned, abandoned).catch((error) => {
       throw new CallbackFailed("abandoned", error);
     });
     const action = validate.action(resolution);

@@ -14,7 +14,7 @@ const TOKEN_BYTES = 16;
 /** A shortened host keeps its end, which tells the pods of one deployment apart. */
 const HOST_END_BYTES = 10;
 /** Marks count only in an owner that has the whole format, because another client's owner can contain any text. */
-const FORMAT = /^idemd1:(?:enc-[0-9a-f]{8}-)?(?<http>http-|http-gateway-)?(?<repeatable>repeatable-)?[0-9a-f]{32}@[A-Za-z0-9._-]+:[0-9]{1,10}(?:-forgotten)?$/;
+const FORMAT = /^idemd1:(?:enc-(?<ring>[0-9a-f]{8})-)?(?<http>http-|http-gateway-)?(?<repeatable>repeatable-)?[0-9a-f]{32}@[A-Za-z0-9._-]+:[0-9]{1,10}(?:-forgotten)?$/;
 
 /** Replaces each byte that the format does not allow. */
 const cleanHost = (name) => Buffer.from(name).toString("latin1").replace(/[^A-Za-z0-9._-]/g, "_") || "unknown";
@@ -57,6 +57,7 @@ const newOwner = (record) => formatOwner(record, newToken(), HOST, process.pid);
 const marksOf = (owner) => FORMAT.exec(String(owner))?.groups ?? {};
 const hasHttpMark = (owner) => marksOf(owner).http !== undefined;
 const isRepeatable = (owner) => marksOf(owner).repeatable !== undefined;
+const ringIdOf = (owner) => marksOf(owner).ring;
 const isForgotten = (owner) => String(owner).endsWith(FORGOTTEN_SUFFIX);
 
-module.exports = { FORGOTTEN_SUFFIX, cleanHost, formatOwner, hasHttpMark, isForgotten, isRepeatable, newOwner };
+module.exports = { FORGOTTEN_SUFFIX, cleanHost, formatOwner, hasHttpMark, isForgotten, isRepeatable, newOwner, ringIdOf };

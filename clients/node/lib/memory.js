@@ -1,21 +1,27 @@
-// A store for the tests of applications. It runs IDEM as the server does, with a clock that only `advance` moves.
+// A store for the tests of applications. It runs IDEM and IDEMSCAN as the server does, with a clock that only `advance` moves.
 // It has no horizon, because it loses no record before its deadline.
 "use strict";
 
 const { ReplyError } = require("./connection.js");
+const { shareClass } = require("./copies.js");
+const { toRegExp } = require("./glob.js");
+const { LABEL_BYTES_MAX } = require("./label.js");
 const { FORGOTTEN_SUFFIX } = require("./marks.js");
 const validate = require("./validate.js");
 
 const { RESULT_BYTES_MAX } = validate;
 /** The least and the most arguments after each action. */
-const ARITIES = new Map([["BEGIN", [3, 12]], ["COMPLETE", [3, 3]], ["ABORT", [2, 2]], ["EXTEND", [4, 4]], ["INSPECT", [0, 0]]]);
+const ARITIES = new Map([["BEGIN", [3, 17]], ["COMPLETE", [3, 3]], ["ABORT", [2, 2]], ["EXTEND", [4, 4]], ["INSPECT", [0, 0]]]);
 const WRONG_ARITY = "wrong number of arguments for IDEM";
 /** The deadline of a kept record, and the greatest age. */
 const TIME_MS_MAX = 2 ** 48 - 1;
 const OWNER_BYTES_MAX = 128;
+const BEGIN_OPTIONS = ["HOLD", "KEEP", "SLIDING", "AGE", "REPEAT", "RETRYABLE", "FENCE", "NAME", "NOTE"];
+/** A sliding deadline is this much later than it must be, so that retries move it at most this often. */
+const SLIDE_MS = 3_600_000;
 /** The methods for assertIdempotent. The package does not export these symbols, and no command reaches them. */
-const LIST = Symbol("list");
-const REMOVE = Symbol("remove");
+const LIST = Symbol.for("idemd.MemoryStore.list");
+const REMOVE = Symbol.for("idemd.MemoryStore.remove");
 
 function refuse(text) {
   throw new ReplyError(`ERR ${text}`);
@@ -35,8 +41,8 @@ const abandoned = ({ owner, holdUntil }) => ["abandoned", owner, String(holdUnti
 
 class MemoryStore {
   /**
-   * Each record is `{ fingerprint, owner, deadline, holdUntil, result }`. A pending record with KEEP adds `kept`,
-   * which is `{ ttlMs, created, followsRelease }`. After ABORT, it can stay with `isReleased`, which only the next BEGIN sees.
+   * Each record is `{ fingerprint, owner, deadline, holdUntil, name, note, result }`. A pending record with KEEP adds `kept`,
+   * which is `{ ttlMs, created, followsRelease, isSliding }`. After ABORT, it can stay with `isReleased`, which only the next BEGIN sees.
    */
   #records = new Map();
   #now = Date.now();
@@ -58,7 +64,8 @@ class MemoryStore {
 
   async send(command) {
     const [name, key, word, ...args] = command.map(toWord);
-    if (name?.toUpperCase() !== "IDEM") refuse("unknown command; a MemoryStore runs only IDEM");
+    if (name?.toUpperCase() === "IDEMSCAN") return toReply(this.#scan(...command.slice(1).map(toWord)));
+    if (name?.toUpperCase() !== "IDEM") refuse("unknown command; a MemoryStore runs only IDEM and IDEMSCAN");
     const action = word?.toUpperCase();
     const [min, max] = ARITIES.get(action) ?? refuse("unknown action; expected BEGIN, COMPLETE, ABORT, EXTEND or INSPECT");
     if (args.length < min || args.length > max) refuse(WRONG_ARITY);
@@ -92,22 +99,45 @@ class MemoryStore {
     return record?.isReleased ? undefined : record;
   }
 
+  /** The first page has all records, so COUNT changes nothing. */
+  #scan(cursor, ...words) {
+    if (cursor === undefined) refuse("wrong number of arguments for IDEMSCAN");
+    if (!/^\d+$/.test(cursor)) refuse("invalid cursor");
+    const options = { MATCH: "*" };
+    while (words.length > 0) {
+      const name = words.shift().toUpperCase();
+      if (name === "ABANDONED") options.ABANDONED = true;
+      else if (["MATCH", "NAME", "COUNT"].includes(name) && words.length > 0) options[name] = words.shift();
+      else refuse("syntax error; expected MATCH pattern, NAME name, COUNT count or ABANDONED");
+    }
+    const pattern = toRegExp(options.MATCH);
+    const found = [...this.#records].filter(([key, { name, holdUntil, result }]) => {
+      if (!this.#live(key) || result !== undefined || !pattern.test(key)) return false;
+      return (options.NAME ?? name) === name && (!options.ABANDONED || this.#now >= holdUntil);
+    });
+    return ["0", found.map(([key, record]) => ["key", key, ...this.#inspect(record)])];
+  }
+
   #beginOptions(ttl, ...words) {
     const options = { ttlMs: milliseconds("ttl_ms", ttl, this.#ttlMsMax) };
     while (words.length > 0) {
       const name = words.shift().toUpperCase();
-      if (!["HOLD", "KEEP", "AGE", "REPEAT", "RETRYABLE", "FENCE"].includes(name) || name in options) {
-        refuse("syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, REPEAT repeat_ms, RETRYABLE or FENCE, each once");
+      if (!BEGIN_OPTIONS.includes(name) || name in options) {
+        refuse("syntax error; expected HOLD hold_ms, KEEP, SLIDING, AGE age_ms, REPEAT repeat_ms, RETRYABLE, FENCE, NAME name or NOTE note, each once");
       }
       if (name === "HOLD") options.HOLD = milliseconds("hold_ms", words.shift(), options.ttlMs);
       else if (name === "AGE") options.AGE = milliseconds("age_ms", words.shift(), TIME_MS_MAX, 0);
       else if (name === "REPEAT") options.REPEAT = milliseconds("repeat_ms", words.shift(), TIME_MS_MAX);
+      else if (name === "NAME" || name === "NOTE") options[name] = words.shift() ?? refuse(WRONG_ARITY);
       else options[name] = true;
     }
     if (options.KEEP && !options.HOLD) refuse("syntax error; KEEP needs HOLD");
     if ("AGE" in options && !options.KEEP) refuse("syntax error; AGE needs KEEP");
     if (options.REPEAT && !options.KEEP) refuse("syntax error; REPEAT needs KEEP");
-    return options;
+    if (options.SLIDING && !options.KEEP) refuse("syntax error; SLIDING needs KEEP");
+    const { NAME: name = "", NOTE: note = "" } = options;
+    if (name.length + note.length > LABEL_BYTES_MAX) refuse(`name and note must have at most ${LABEL_BYTES_MAX} bytes together`);
+    return { ...options, label: { name, note } };
   }
 
   #begin(key, fingerprint, owner, options) {
@@ -115,6 +145,7 @@ class MemoryStore {
     if (!record) return this.#create(key, fingerprint, owner, options);
     if (record.fingerprint !== fingerprint) return ["conflict"];
     if (record.result !== undefined) return ["completed", record.result];
+    if (record.kept?.isSliding && this.#keptDeadline(record.kept) - SLIDE_MS > record.deadline) record.deadline = this.#keptDeadline(record.kept);
     if (this.#now >= record.holdUntil) return options.HOLD ? this.#repeatOrReport(record, owner, options) : ["pending"];
     return options.RETRYABLE && record.owner === owner ? this.#acquired(options) : ["pending"];
   }
@@ -124,14 +155,19 @@ class MemoryStore {
     const { ttlMs, HOLD: holdMs, AGE: ageMs = 0, REPEAT: repeatMs = 0 } = options;
     const created = Math.min(Math.max(this.#now - ageMs, 0), record.kept?.created ?? Infinity);
     if (this.#now - created >= repeatMs) return abandoned(record);
-    Object.assign(record, { owner, holdUntil: this.#now + holdMs, deadline: TIME_MS_MAX, kept: { ttlMs, created, followsRelease: true } });
+    const kept = { ttlMs, created, followsRelease: true, isSliding: options.SLIDING };
+    Object.assign(record, { owner, holdUntil: this.#now + holdMs, deadline: this.#keptDeadline(kept), kept, ...options.label });
     return this.#acquired(options);
+  }
+
+  #keptDeadline({ ttlMs, isSliding }) {
+    return isSliding ? this.#now + Math.max(ttlMs, validate.WEEK_MS) + SLIDE_MS : TIME_MS_MAX;
   }
 
   #create(key, fingerprint, owner, options) {
     const { ttlMs, HOLD: holdMs, KEEP: isKept, AGE: ageMs = 0 } = options;
     const released = this.#records.get(key);
-    const record = { fingerprint, owner, deadline: this.#now + ttlMs, holdUntil: holdMs && this.#now + holdMs };
+    const record = { fingerprint, owner, deadline: this.#now + ttlMs, holdUntil: holdMs && this.#now + holdMs, ...options.label };
     this.#records.set(key, record);
     if (!isKept) return this.#acquired(options);
 
@@ -143,7 +179,8 @@ class MemoryStore {
       record.holdUntil = this.#now;
       return abandoned(record);
     }
-    record.deadline = TIME_MS_MAX;
+    record.kept.isSliding = options.SLIDING;
+    record.deadline = this.#keptDeadline(record.kept);
     return this.#acquired(options);
   }
 
@@ -153,7 +190,7 @@ class MemoryStore {
 
   #complete(record, result) {
     if (record.kept) record.deadline = this.#now + record.kept.ttlMs;
-    Object.assign(record, { result, holdUntil: undefined, kept: undefined });
+    Object.assign(record, { result, holdUntil: undefined, kept: undefined, name: "", note: "" });
   }
 
   #abort(key, record) {
@@ -176,13 +213,16 @@ class MemoryStore {
     return true;
   }
 
-  #inspect({ fingerprint, owner, deadline, holdUntil, kept, result }) {
+  #inspect({ fingerprint, owner, deadline, holdUntil, kept, name, note, result }) {
     const state = result === undefined ? "pending" : "completed";
     const fields = { state, fingerprint, owner, deadline_ms: deadline, ttl_ms: deadline - this.#now, result_bytes: result?.length ?? 0 };
     if (holdUntil) fields.hold_until_ms = holdUntil;
     if (kept) fields.created_ms = kept.created;
+    if (name) fields.name = name;
+    if (note) fields.note = note;
     return Object.entries(fields).flat();
   }
 }
+shareClass("MemoryStore", MemoryStore);
 
 module.exports = { LIST, MemoryStore, REMOVE };

@@ -2,6 +2,7 @@
 "use strict";
 
 const { Connection } = require("./connection.js");
+const { shareClass } = require("./copies.js");
 const { InvalidError } = require("./errors.js");
 const { CommandFailure } = require("./failure.js");
 const { Identity } = require("./identity.js");
@@ -67,20 +68,16 @@ class RedisStore {
     if (clusterName) this.#router = new Router(addresses, (address) => readPrimary(ask, address, clusterName), timeoutMs);
   }
 
-  get hasFailover() {
-    return this.#router !== undefined;
-  }
-
   /**
    * Sends a command whose second word is its key.
    * Connecting takes time, so `isWanted()` can still withdraw the command. The reply is then undefined.
    * For the same reason, a word can be a function, which is called just before the command is sent.
    */
   async send(command, isWanted = () => true) {
-    // An unanswered BEGIN fails its call. The other commands are repeated, so they can try an old connection.
+    // An unanswered BEGIN delays its call by a timeout, or fails it. The other commands can try an old connection.
     if (command[2] === "BEGIN") this.#dropSilent();
     if (!this.#router) return this.#sendTo(this.#settings.addresses[0], command, isWanted);
-    for (const address of this.#links.keys()) this.#dropIfClosed(address);
+    this.#dropClosed();
     let address = await this.#router.primary(command[1]);
     for (let redirects = 0; ; redirects++) {
       try {
@@ -91,6 +88,18 @@ class RedisStore {
         address = movedTo(failure.cause.message);
       }
     }
+  }
+
+  /** Resolves to a `shard` for each primary. */
+  async listShards() {
+    return this.#settings.shards ? this.#router.listShards() : [0];
+  }
+
+  /** Sends a command without a key to the current primary of `shard`. */
+  async sendToShard(shard, command) {
+    this.#dropClosed();
+    const address = this.#router ? await this.#router.primaryOfSlot(shard) : this.#settings.addresses[0];
+    return this.#sendTo(address, command, () => true);
   }
 
   /** Closes each connection after its last command. The next command opens a new one. */
@@ -116,6 +125,7 @@ class RedisStore {
       return reply;
     } catch (cause) {
       const failure = new CommandFailure(cause, { sent, address });
+      link.hasUnanswered ||= failure.mayHaveRun;
       if (failure.needsReconnect && isCurrent()) this.#drop(address);
       throw failure;
     } finally {
@@ -129,11 +139,15 @@ class RedisStore {
     const { tls, login, identity, timeoutMs } = this.#settings;
     const connection = new Connection(address, tls);
     const opening = connection.open(login).then(() => identity.check(connection));
-    const link = { connection, commands: 0, wasReady: false, aliveAt: Date.now() };
+    const link = { connection, commands: 0, wasReady: false, hasUnanswered: false, aliveAt: Date.now() };
     link.ready = inTime("connection", timeoutMs, opening).then(() => (link.wasReady = true));
     link.unused = setTimeout(() => this.#drop(address), UNUSED_MS).unref();
     this.#links.set(address, link);
     return link;
+  }
+
+  #dropClosed() {
+    for (const address of this.#links.keys()) this.#dropIfClosed(address);
   }
 
   #dropIfClosed(address) {
@@ -160,9 +174,13 @@ class RedisStore {
     this.#router?.suspect(address);
   }
 }
+shareClass("RedisStore", RedisStore);
 
-function closeIfUnused({ commands, connection }) {
-  if (commands === 0) connection.close();
+/** A BEGIN that arrived after the last ABORT of its token would leave a pending record for work that never ran. */
+function closeIfUnused({ commands, connection, hasUnanswered }) {
+  if (commands > 0) return;
+  if (hasUnanswered) connection.reset();
+  else connection.close();
 }
 
 module.exports = { RedisStore };

@@ -32,18 +32,31 @@ class Router {
     this.#timeoutMs = timeoutMs;
   }
 
+  primary(key) {
+    return this.primaryOfSlot(slotOf(Buffer.from(key)));
+  }
+
   /** Only a key of a suspect node waits for a search, so a dead shard does not delay the other shards. */
-  async primary(key) {
-    const slot = slotOf(Buffer.from(key));
+  async primaryOfSlot(slot) {
     const find = () => this.#routes.ranges.find(({ first, last }) => first <= slot && slot <= last)?.primary;
     const known = find();
     if (known !== undefined && !this.#suspects.has(known)) return known;
-    await (this.#search ??= this.#refresh().finally(() => (this.#search = undefined)));
+    await this.#searchOnce();
     return find() ?? this.#fail(new Error(`the slot ${slot} has no primary`));
+  }
+
+  /** Returns one slot of each shard, which still leads to that shard after a failover. The known routes may lack a new shard. */
+  async listShards() {
+    await this.#searchOnce();
+    return [...new Map(this.#routes.ranges.map(({ first, primary }) => [primary, first])).values()];
   }
 
   suspect(address) {
     this.#suspects.add(address);
+  }
+
+  #searchOnce() {
+    return (this.#search ??= this.#refresh().finally(() => (this.#search = undefined)));
   }
 
   async #refresh() {

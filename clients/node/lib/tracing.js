@@ -8,12 +8,12 @@ try {
   if (error.code !== "MODULE_NOT_FOUND") throw error;
 }
 
-/** Runs `execute`, which resolves to `{ outcome }`, in an active span. */
+/** Runs `execute(span)`, which resolves to `{ outcome }`, in an active span. Without the API, the span is undefined. */
 function traced(name, execute) {
   if (!api) return execute();
   return api.trace.getTracer("idemd").startActiveSpan(name, async (span) => {
     try {
-      const result = await execute();
+      const result = await execute(span);
       span.setAttribute("outcome", result.outcome);
       return result;
     } catch (error) {
@@ -25,4 +25,15 @@ function traced(name, execute) {
   });
 }
 
-module.exports = { traced };
+/** Gives the span the name of its operation, if that has one. */
+function nameSpan(span, name) {
+  if (name !== "") span?.setAttribute("name", name);
+}
+
+/** Returns undefined unless the application records or propagates a trace. */
+function traceIdOf(span) {
+  const context = span?.spanContext();
+  return context && context.traceId !== api.INVALID_TRACEID && api.isSpanContextValid(context) ? context.traceId.toLowerCase() : undefined;
+}
+
+module.exports = { nameSpan, traceIdOf, traced };

@@ -14,9 +14,9 @@ const { restarts, freezeMs, timeoutMs, options } = LONG
 /** Returns an executor call and an HTTP call. Each resolves to the value, or to undefined for "retry". */
 async function startCallers(t, server, work) {
   const [store, callers] = [new RedisStore(server.url, { timeoutMs }), []];
-  const once = new Executor(store, { prefix: "p:" });
+  const once = new Executor(store, { prefix: "p:", retryForMs: 0 });
   callers.push((key) => once.runOnce(key, () => work(key)).catch(({ kind }) => assert.match(kind, /store|pending|unconfirmed/)));
-  const idempotent = idempotency(store, { namespace: "n", principal: () => "p", scope: () => "s" });
+  const idempotent = idempotency(store, { namespace: "n", principal: () => "p", scope: () => "s", retryForMs: 0 });
   const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
   callers.push((key) => post({ key }).then(({ status, text }) => (status === 200 ? text : assert.match(text, /503|in-progress/))));
   return callers;

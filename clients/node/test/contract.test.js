@@ -31,6 +31,18 @@ async function execute({ store, send }, words) {
   return Object.values(reply).map((part) => (part instanceof Date ? String(part.getTime()) : part));
 }
 
+/** Splits the text after an opening bracket into the patterns of its items, which can have brackets too. */
+function splitItems(text) {
+  const items = [];
+  let [depth, start] = [0, 0];
+  for (const { 0: token, index } of text.slice(0, -1).matchAll(new RegExp(`${QUOTED}|:[-\\d.]+|any|nil|[[\\]{}]`, "g"))) {
+    if (depth === 0) start = index;
+    depth += Number("[{".includes(token)) - Number("]}".includes(token));
+    if (depth === 0) items.push(text.slice(start, index + token.length));
+  }
+  return items;
+}
+
 function matches(pattern, reply) {
   const rest = pattern.slice(1);
   if (pattern === "any") return true;
@@ -41,7 +53,7 @@ function matches(pattern, reply) {
   if (pattern[0] === ":") return reply >= Number(rest.split("..")[0]) && reply <= Number(rest.split("..").at(-1));
   if (pattern[0] === '"') return toBytes(pattern).equals(Buffer.from(reply));
   const items = Array.isArray(reply) ? reply : Object.entries(reply).flat();
-  const patterns = rest.match(new RegExp(`${QUOTED}|:[-\\d.]+|any|nil`, "g")) ?? [];
+  const patterns = splitItems(rest);
   return items.length === patterns.length && patterns.every((item, index) => matches(item, items[index]));
 }
 
@@ -65,7 +77,7 @@ async function runCase([title, ...lines], store, { expire, restart }) {
 
 // The package uses no command that changes the state of a connection.
 const cases = readdirSync(treePath("protocol/testdata/contract"))
-  .filter((file) => /^(abort|age|begin|complete|errors|extend|fence|hold|inspect|keep|repeat|restart|results|retryable)\.case$/.test(file))
+  .filter((file) => /^(abort|age|begin|complete|errors|extend|fence|hold|idemscan|inspect|keep|label|repeat|restart|results|retryable)\.case$/.test(file))
   .flatMap((file) => readTree(`protocol/testdata/contract/${file}`).split(/^== /m).slice(1))
   .filter((text) => !/> (MULTI|SELECT|HELLO|CLIENT)/.test(text));
 const memoryCases = cases.filter((text) => !/^\w*> (?!IDEM|EXISTS|PTTL|PING|NOSUCH)/im.test(text));
@@ -117,17 +129,27 @@ test("derived ids of requests equal the shared vectors", () => {
 });
 
 test("owners equal the shared vectors", () => {
-  const { cleanHost, formatOwner, hasHttpMark, isRepeatable, newOwner } = internal("marks.js");
+  const { cleanHost, formatOwner, hasHttpMark, isRepeatable, newOwner, ringIdOf } = internal("marks.js");
   const { token, made, read } = VECTORS.owners;
   for (const { ring, kind, repeatable, host, pid, owner } of made) {
     const record = { encryptionKey: ring && { ringId: ring }, isHttp: kind === "http", repeatForMs: repeatable ? 1 : undefined };
     assert.equal(formatOwner(record, token, cleanHost(host), pid), owner);
   }
-  for (const { owner, kind, repeatable } of read) {
+  for (const { owner, ring, kind, repeatable } of read) {
+    assert.equal(ringIdOf(Buffer.from(owner)), ring ?? undefined, owner);
     assert.deepEqual([hasHttpMark(Buffer.from(owner)), isRepeatable(Buffer.from(owner))], [kind !== "plain", repeatable], owner);
   }
   assert.match(newOwner({}), new RegExp(`^idemd1:[0-9a-f]{32}@[\\w.-]+:${process.pid}$`));
   assert.equal(new Set(Array.from({ length: 1000 }, () => newOwner({}))).size, 1000);
+});
+
+test("notes and derived names equal the shared vectors", () => {
+  const { derivedName, makeLabel, readLabel } = internal("label.js");
+  for (const { stored, note, trace_id: traceId } of VECTORS.labels.notes) {
+    assert.deepEqual(readLabel(undefined, Buffer.from(stored)), { name: "", note, traceId });
+    assert.equal(makeLabel("", note, traceId || undefined).note, stored);
+  }
+  for (const { full, stored } of VECTORS.labels.derived_names) assert.equal(derivedName(full), stored);
 });
 
 test("envelopes equal the golden vectors, and damaged envelopes are rejected", () => {

@@ -116,7 +116,7 @@ scenario("a resolver, a codec or work of the wrong kind stores nothing", async (
 });
 
 scenario("COMPLETE outlives its caller, and an offline BEGIN is not queued", async ({ executor, server, state }) => {
-  const once = executor({ confirmForMs: 50 });
+  const once = executor({ confirmForMs: 50, retryForMs: 0 });
   await assert.rejects(once.runOnce("k", () => server.stop().then(() => 7)), { kind: "unconfirmed", value: 7 });
   await until(() => once.unconfirmed.operations === 1);
   await assert.rejects(once.runOnce("offline", mustNotRun), { kind: "store" });
@@ -183,7 +183,7 @@ for (const [count, bytes] of [[1024, 1], [16, 4 * 1024 * 1024]]) {
   test(`${count} waiting results of ${bytes} bytes make calls fail until the deadline`, async (t) => {
     const server = await new Server().start();
     const codec = { encode: () => Buffer.alloc(bytes), decode: () => 0 };
-    const once = new Executor(new RedisStore(server.url, { timeoutMs: 60_000 }), { prefix: "p", codec, confirmForMs: 1 });
+    const once = new Executor(new RedisStore(server.url, { timeoutMs: 60_000 }), { prefix: "p", codec, confirmForMs: 1, retryForMs: 0 });
     const warnings = recordWarnings(t);
     const stopped = gate();
     let started = 0;

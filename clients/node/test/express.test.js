@@ -317,7 +317,7 @@ both("compression works on both sides", async (start, express) => {
 });
 
 both("the request after a lost BEGIN runs", async (start) => {
-  const app = await start(echo);
+  const app = await start(echo, { retryForMs: 0 });
   app.proxy.faults = { BEGIN: "reply", COMPLETE: "request" };
   check(await app.post(), 503, /did not run/);
   check(await app.post(), 201);
@@ -393,8 +393,8 @@ both("fifty duplicates with waitMs get the first response", async (start) => {
   assert.equal(app.runs, 1);
 });
 
-both("retryForMs hides a lost BEGIN", async (start) => {
-  const app = await start(echo, { retryForMs: 60_000 });
+both("by default, a lost BEGIN fails no request", async (start) => {
+  const app = await start(echo);
   app.proxy.faults.BEGIN = "reply";
   check(await app.post(), 201);
 });

@@ -84,7 +84,7 @@ test("a warning has the route's pattern and no secret, and counts the dropped on
     if (number === 12) now += 1000;
     await post({ path: "/secret/orders/secret", key: `secret-${number}` });
   }
-  const line = "idemd: route /orders/:id, key KEY: The handler failed, so the record stays pending.";
+  const line = "idemd: route /:tenant/orders/:id, key KEY: The handler failed, so the record stays pending.";
   const lines = warnings().replaceAll(/idem:http:v1:\{\w{64}\}/g, "KEY").split("\n").filter((text) => text.startsWith("idemd"));
   assert.deepEqual(lines, [...Array(10).fill(line), `${line} (2 earlier warnings were dropped)`]);
 });

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { resolve } from "node:path";
+import { existsSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { API, ModuleKind, ScriptTarget, formatDiagnostics } from "typescript/sync";
@@ -12,8 +12,8 @@ import { Server, readTree, require, until } from "./support.js";
 const server = await new Server().start();
 const node = async (...args) => (await promisify(execFile)(process.execPath, args, { timeout: 120_000 })).stdout.trim();
 const examples = [...readTree("clients/node/README.md").matchAll(/```[jt]s\n(.*?)```/gs)].map(([, code]) => code);
-assert.equal(examples.length, 11, "each example needs a test");
-const [firstCall, worker, sms, policies, express, routeResolver, nestjs, bullmq, severalEffects, routeTest, stores] = examples;
+assert.equal(examples.length, 12, "each example needs a test");
+const [firstCall, worker, sms, policies, sweep, express, routeResolver, nestjs, bullmq, severalEffects, routeTest, stores] = examples;
 
 const MODULES = ["idemd", "idemd/express", "idemd/nestjs", "idemd/testing"];
 const DECORATORS = { experimentalDecorators: true, emitDecoratorMetadata: true, target: ScriptTarget.ES2025 };
@@ -24,9 +24,9 @@ writeFileSync("shop.mjs", `
   export const bank = {
     Declined: class extends Error {},
     outages: 0,
-    async charge({ card, reference }) {
+    async charge({ token, reference }) {
       if (bank.outages-- > 0) throw Object.assign(new Error("The bank is busy."), { status: 409 });
-      if (card === "stolen") throw new bank.Declined();
+      if (token === "stolen") throw new bank.Declined();
       fs.appendFileSync("charges", reference + "\\n");
       return "ch_1";
     },
@@ -36,7 +36,7 @@ writeFileSync("shop.mjs", `
 `);
 const PRELUDE = `
   import fs from "node:fs";
-  const cart = { card: "visa", cents: 500 };
+  const cart = { cardToken: "visa", cents: 500, createdAt: Date.now() };
   const countCharges = () => fs.readFileSync("charges", "utf8").split("\\n").length;
   const suspended = new Set();
   const suspend = (user) => suspended.add(user);
@@ -53,10 +53,10 @@ const runRoute = (code, end = "") => run(`
   import assert from "node:assert/strict";
   import { MemoryStore } from "idemd";
   const store = new MemoryStore();
-  ${code.replace('"redis://127.0.0.1:7379"', "store")}
+  ${code.replace('"redis://127.0.0.1:7379"', "store").replace(/waitMs: 10_?000/, "waitMs: 10")}
   ${routeTest}
   suspended.clear();
-  cart.card = "stolen";
+  cart.cardToken = "stolen";
   assert.deepEqual([(await send("declined")).status, (await send("declined")).status], [402, 402]);
   bank.outages = 1;
   await send("failed");
@@ -88,12 +88,14 @@ chargesOnce("the resolver of the Express example finds the charge of a timeout",
     ${express.replace('"redis://127.0.0.1:7379", {', () => `store, { ${routeResolver}`)}
     const { charge } = bank;
     bank.charge = (payment) => charge(payment).then(() => Promise.reject(new Error("The bank has timed out.")));
-    const send = () => request(app).post("/payments").set("Idempotency-Key", "k").send(cart);
+    const time = Date.now().toString(16).padStart(12, "0");
+    const key = time.slice(0, 8) + "-" + time.slice(8) + "-7000-8000-000000000000";
+    const send = (sent = key) => request(app).post("/payments").set("Idempotency-Key", sent).send(cart);
     const failed = await send();
     store.advance(120_000);
     const resolved = await send();
-    console.log(failed.status, resolved.status, resolved.text);`);
-  assert.equal(output, '500 201 {"receipt":"ch_1"}');
+    console.log(failed.status, resolved.status, resolved.text, (await send(key.replace("-7000-", "-4000-"))).status);`);
+  assert.equal(output, '500 201 {"receipt":"ch_1"} 400');
 });
 
 chargesOnce("the NestJS example passes its test, and has the header in OpenAPI", async () => {
@@ -109,23 +111,74 @@ chargesOnce("the NestJS example passes its test, and has the header in OpenAPI",
   assert.deepEqual(JSON.parse(output), [{ name: "Idempotency-Key", in: "header", required: true, schema: { type: "string" } }]);
 });
 
-chargesOnce("a BullMQ job survives a failure of the bank", async (t) => {
-  const socket = resolve("redis.sock");
+chargesOnce("the sweep completes a charged order, and enqueues the other one", async () => {
+  const output = await run(`
+    import { MemoryStore } from "idemd";
+    const store = new MemoryStore();
+    ${worker.replace('"redis://127.0.0.1:7379"', "store")}
+    queue.enqueue = (id) => console.log("enqueued", id);
+    const { charge: chargeAtBank } = bank;
+    bank.charge = async (payment) => {
+      if (payment.reference === "charged") await chargeAtBank(payment);
+      throw new Error("The bank has timed out.");
+    };
+    for (const id of ["charged", "unpaid"]) await pay({ id, ...cart }).catch(() => {});
+    store.advance(60_000);
+    ${sweep}
+    bank.findCharge = undefined;
+    console.log(await pay({ id: "charged", ...cart }));`);
+  assert.equal(output, "enqueued unpaid\nch_1");
+});
+
+/** Starts a Redis for BullMQ. Returns a function that runs the README's worker after `setup`, with short times, and then `script`. */
+async function startBullmq(t) {
+  const socket = join(mkdtempSync(resolve("redis-")), "socket");
   const redis = spawn("redis-server", ["--port", "0", "--unixsocket", socket, "--save", ""], { stdio: "ignore" });
   t.after(() => redis.kill("SIGKILL"));
   await once(redis, "spawn");
   await until(() => existsSync(socket));
-  const output = await run(`
+  return ({ setup = "", opening = '"redis://127.0.0.1:7379", { holdMs: 1000,', script }) => run(`
     const connection = { path: ${JSON.stringify(socket)} };
-    bank.outages = 1;
-    ${worker.replace('prefix: "shop:charge:",', "$& holdMs: 2000,")}
-    ${bullmq.replace("delay: 30_000", "delay: 10")}
-    const end = new Promise((resolve) => worker.on("completed", resolve).on("failed", (job) => job.finishedOn && resolve(job)));
-    await orders.add("order", { id: "1000", ...cart });
-    const job = await end;
-    console.log([await job.getState(), job.returnvalue, job.attemptsMade].join(" "));
+    ${setup}
+    ${worker.replace('"redis://127.0.0.1:7379", {', opening)}
+    ${bullmq.replaceAll("30_000", "10").replace("}, { connection", "$&, lockDuration: 500, stalledInterval: 100")}
+    const nextEnd = async () => {
+      const job = await new Promise((resolve) => worker.on("completed", resolve).on("failed", (job) => job.finishedOn && resolve(job)));
+      console.log([await job.getState(), job.returnvalue, job.attemptsMade].join(" "));
+    };
+    ${script}
     await Promise.all([worker.close(), orders.close()]);`);
-  assert.equal(output, "completed ch_1 2");
+}
+
+chargesOnce("in BullMQ, only a failure of the bank uses an attempt, and a conflict fails at once", async (t) => {
+  const runWorker = await startBullmq(t);
+  const setup = `
+    import { MemoryStore } from "idemd";
+    const store = new MemoryStore();
+    const send = store.send.bind(store);
+    const failures = { BEGIN: 3, COMPLETE: 3 };
+    store.send = async (command) => {
+      if (failures[command[2]]-- > 0) throw new Error("The server is down.");
+      const reply = await send(command);
+      if (String(reply) === "pending") store.advance(500);
+      return reply;
+    };
+    bank.outages = 1;`;
+  const script = `
+    await Promise.all([nextEnd(), orders.add("order", { id: "1000", ...cart })]);
+    worker.removeAllListeners("completed").removeAllListeners("failed");
+    await Promise.all([nextEnd(), orders.add("order", { id: "1000", ...cart, cents: 1 })]);`;
+  const output = await runWorker({ setup, opening: "store, { holdMs: 500, retryForMs: 0, confirmForMs: 1,", script });
+  assert.equal(output, "completed ch_1 2\nfailed  1");
+});
+
+chargesOnce("a BullMQ job survives two crashes of its worker", async (t) => {
+  const runWorker = await startBullmq(t);
+  const setup = "bank.charge = () => process.kill(process.pid, 9);";
+  for (const adding of ['await orders.add("order", { id: "1003", ...cart });', ""]) {
+    await assert.rejects(runWorker({ setup, script: `${adding} await nextEnd();` }), { signal: "SIGKILL" });
+  }
+  assert.match(await runWorker({ script: "await nextEnd();" }), /^completed ch_1 /);
 });
 
 chargesOnce("the next worker replays the charge, and ships", async () => {
@@ -160,12 +213,12 @@ test("require and import give the same exports", async () => {
 
 /** Declares the clients that the workers import. */
 const SHOP_TYPES = `
-  export interface Order { id: string; card: string; cents: number }
-  export interface Sms { id: string; to: string; text: string }
+  export interface Order { id: string; cardToken: string; cents: number; createdAt: Date }
+  export interface Sms { id: string; to: string; text: string; createdAt: number }
   interface Receipt { id: string; at: Date }
   export const bank: {
     Declined: new () => Error;
-    charge(request: { card: string; cents: number; reference: string; timeoutMs: number }): Promise<Receipt>;
+    charge(request: { token: string; cents: number; reference: string; timeoutMs: number }): Promise<Receipt>;
     findCharge(query: { reference: string }): Promise<Receipt | undefined>;
   };
   export const provider: {
@@ -173,15 +226,17 @@ const SHOP_TYPES = `
     send(request: { to: string; text: string; timeoutMs: number }): Promise<string>;
     find(query: { to: string; text: string; since: Date }): Promise<string | undefined>;
   };
-  export const queue: Record<"ack" | "retryLater" | "deadLetter", (message: Order | Sms, detail: unknown) => Promise<void>>;
+  export const queue: Record<"ack" | "retryLater" | "deadLetter", (message: Order | Sms, detail: unknown) => Promise<void>> & {
+    enqueue(id: string): Promise<void>;
+  };
 `;
 
 /** Saves the workers, and the SMS worker with each other resolver, as TypeScript. Only the parameters of their functions get a type. */
 function writeTypedWorkers() {
   writeFileSync("shop.d.mts", SHOP_TYPES);
-  const variants = policies.split("\n\n").map((policy) => sms.replace(/^ {4}async resolveAbandoned.*?^ {4}\},/ms, () => policy));
+  const variants = policies.split("\n\n").map((policy) => sms.replace(/^ {4}createdAt: .*?^ {4}\},/ms, () => policy));
   assert.equal(new Set([sms, ...variants]).size, 3);
-  return [worker, sms, ...variants].map((code, index) => {
+  return [worker + sweep, sms, ...variants].map((code, index) => {
     const typed = code.replace(/(function \w+\(order)\)/g, '$1: import("./shop.mjs").Order)').replace(/(function \w+\(sms)\)/g, '$1: import("./shop.mjs").Sms)');
     writeFileSync(`worker-${index}.ts`, typed);
     return `worker-${index}.ts`;

@@ -239,3 +239,12 @@ test("another platform or missing options are an error", () => {
   const http = { getRequest: () => ({ originalUrl: "/" }), getResponse: () => ({ raw: {} }) };
   assert.throws(() => interceptor.intercept({ getType: () => "http", switchToHttp: () => http }), /with Fastify, use idem-gateway/);
 });
+
+test("a failed request has its route's whole pattern as its name, and its note", async (t) => {
+  const resolveAbandoned = ({ name, note }) => ({ action: "complete", respond: (res) => res.json([name, note]) });
+  const app = await start(t, () => Promise.reject(new Error("timeout")), { note: (req) => req.body.order, resolveAbandoned });
+  const request = { path: "/API/v1/pay?customer=ada", body: '{"order":17}' };
+  await app.post(request);
+  app.store.advance(120_000);
+  assert.equal(summary(await app.post(request)), '201 ["shop POST /api/v1/pay","17"]');
+});

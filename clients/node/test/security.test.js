@@ -62,7 +62,7 @@ test("a certificate for another name is refused", async () => {
 });
 
 scenario("an error names the next step", async ({ store }) => {
-  const run = (target) => new Executor(target, { prefix: "other:" }).runOnce("k", mustNotRun);
+  const run = (target) => new Executor(target, { prefix: "other:", retryForMs: 0 }).runOnce("k", mustNotRun);
   await assert.rejects(run(store), /NOPERM.*key pattern that matches the prefix/);
   await assert.rejects(run(`redis://${server.host}:${server.port + 1000}`), /use rediss:/);
   const replica = await new Server().start();
@@ -118,7 +118,7 @@ test("a timeout closes a socket that is still in its TLS handshake", async (t) =
   await nextEvent(listener.listen(0, server.host), "listening");
   t.after(() => (listener.close(), stalled?.destroy()));
   const store = new RedisStore(`rediss://${server.host}:${listener.address().port}`, { tls, timeoutMs: 500 });
-  await assert.rejects(new Executor(store, { prefix: "payments:" }).runOnce("k", mustNotRun), { kind: "store" });
+  await assert.rejects(new Executor(store, { prefix: "payments:", retryForMs: 0 }).runOnce("k", mustNotRun), { kind: "store" });
   await until(() => stalled?.destroyed);
 });
 

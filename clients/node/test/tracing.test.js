@@ -14,7 +14,7 @@ trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSp
 
 test("each call has a span with its outcome, and with nothing else", async () => {
   const store = new MemoryStore();
-  const once = new Executor(store, { prefix: "secret:" });
+  const once = new Executor(store, { prefix: "secret:", retryForMs: 0 });
   const work = async () => {
     await once.runOnce("secret-1", () => "secret");
     await once.runOnce("secret-2", () => Promise.reject(new NoEffect("secret"))).catch(() => {});
@@ -43,14 +43,43 @@ test("a superseded call has that outcome in its span and in onOutcome", async ()
   assert.deepEqual([outcomes, exporter.getFinishedSpans().map((span) => span.attributes.outcome)], [expected, expected]);
 });
 
-test("each request has a span with its outcome, and with nothing else", async (t) => {
+test("the note has the trace id if it fits, and the span has the name and a resolver's outcome", async () => {
+  const store = new MemoryStore();
+  const once = new Executor(store, { prefix: "p:" });
+  for (const [note, hasTrace] of [["", true], ["n".repeat(213), true], ["n".repeat(214), false]]) {
+    exporter.reset();
+    store.clear();
+    await assert.rejects(once.runOnce("k", () => Promise.reject(new RangeError()), { name: "mail", note }), RangeError);
+    store.advance(60_000);
+    const resolveAbandoned = (abandoned) => ({ action: "complete", value: [abandoned.note, abandoned.traceId] });
+    const result = await once.executeOnce("k", () => 1, { name: "mail", resolveAbandoned });
+    const [failed, resolved] = exporter.getFinishedSpans();
+    assert.deepEqual(result, { outcome: "replayed", value: [note, hasTrace ? failed.spanContext().traceId : ""] });
+    assert.deepEqual(resolved.attributes, { name: "mail", outcome: "resolved" });
+  }
+});
+
+test("a route's resolver gets the trace id of the failed request", async (t) => {
   exporter.reset();
-  const idempotent = idempotency(new MemoryStore(), { namespace: "secret", principal: () => "secret", scope: () => "secret" });
+  const store = new MemoryStore();
+  const resolveAbandoned = ({ traceId }) => ({ action: "complete", respond: (res) => res.send(traceId) });
+  const idempotent = idempotency(store, { namespace: "shop", principal: () => "ada", scope: "s", resolveAbandoned });
+  const post = await serve(t, express().set("env", "test").use(idempotent(() => Promise.reject(new Error()))));
+  await post();
+  store.advance(120_000);
+  const { text } = await post();
+  const [failed, resolved] = exporter.getFinishedSpans();
+  assert.deepEqual([text, resolved.attributes.outcome], [failed.spanContext().traceId, "resolved"]);
+});
+
+test("each request has a span with its name and its outcome, and with nothing else", async (t) => {
+  exporter.reset();
+  const idempotent = idempotency(new MemoryStore(), { namespace: "shop", principal: () => "secret", scope: () => "secret" });
   const handler = (req, res) => (req.get("fail") ? Promise.reject(new Error("secret")) : res.json("secret"));
   const post = await serve(t, express().set("env", "test").use(idempotent(handler)));
   for (const request of [{}, {}, { key: null }, { key: "other", headers: { fail: "yes" } }]) await post(request);
   assert.deepEqual(
     exporter.getFinishedSpans().map((span) => [span.name, span.attributes, span.events]),
-    ["executed", "replayed", "refused", "failed"].map((outcome) => ["idempotent_request", { outcome }, []]),
+    ["executed", "replayed", "refused", "failed"].map((outcome) => ["idempotent_request", { name: "shop POST", outcome }, []]),
   );
 });

@@ -54,6 +54,15 @@ once.runOnce("k", () => 1).catch((error: unknown) => error instanceof AbandonedE
 once.runOnce("k", () => 1n).catch((error: unknown) => error instanceof UnstorableError && error.value);
 once.runOnce("k", () => 1).catch((error: unknown) => isRetryable(error) || (error instanceof SupersededError && [error.key, error.value]));
 
+once.runOnce("k", () => 1, { name: "charge", note: "order 17", resolveAbandoned: ({ name, note, traceId }) => ({ action: "complete", value: (name + note + traceId).length }) });
+for await (const report of once.sweep("charge", ({ key }) => ({ action: "complete", value: { id: key.trim(), at: new Date() } }), { repeatForMs: 1 })) {
+  if (report.outcome === "completed") report.value satisfies { id: string; at: string };
+  // @ts-expect-error: Only a completed operation has a value.
+  else report.value;
+}
+// @ts-expect-error: A sweep needs a name.
+once.sweep(() => ({ action: "unknown" }));
+
 const paid = await once.runOperation("k", async ({ fence, derive, signal }) => {
   fence satisfies bigint;
   return { id: derive("bank"), at: new Date(+signal.aborted) };
@@ -76,13 +85,14 @@ const idempotent = idempotency<Request, Response>(url, {
   keyFile: "keys.json",
   allowPlaintext: true,
   keyHeader: "X-Key",
+  note: (req) => req.get("order"),
   keepUnresolved: true,
   createdAt: (req, key) => Number(req.get("created-at") ?? key),
   replayHeaders: ["Location"],
   retryForMs: 1,
   waitMs: 1,
   maxRetentionMs: 7_776_000_000,
-  resolveAbandoned: async ({ key, derive, scope }) => ({ action: "complete", respond: (res) => res.json([key, derive("bank"), scope]) }),
+  resolveAbandoned: async ({ key, derive, scope, note }) => ({ action: "complete", respond: (res) => res.json([key, derive("bank"), scope, note]) }),
 });
 const app = express().use(express.json({ verify: keepBody }));
 app.post("/:id", idempotent(express.json(), [express.urlencoded()], async (req, res) => res.json([req.params.id, req.idempotency.derive("charge")])));

@@ -60,8 +60,9 @@ class Call {
     }
   };
 
-  resolve = async ({ key, derive, owner, forgotten, createdAt }) => {
-    this.print("resolving", { key, derived: derive("bank"), owner: String(owner), forgotten, created_at_ms: createdAt?.getTime() });
+  resolve = async ({ key, derive, owner, forgotten, createdAt, name, note, traceId }) => {
+    const label = { name, note, trace_id: traceId };
+    this.print("resolving", { key, derived: derive("bank"), owner: String(owner), forgotten, created_at_ms: createdAt?.getTime(), ...label });
     const { do: action, value = null } = await this.#next();
     if (action === "refuse") throw this.#executor.refusal;
     return { action: { return: "complete", run_again: "runAgain", unknown: "unknown" }[action], value };
@@ -76,10 +77,12 @@ const REQUESTS = {
     const named = Object.entries(options).map(([name, value]) => [name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), value]);
     const settings = Object.fromEntries(named);
     if (repeat_unlimited) settings.repeatForMs = Infinity;
-    executors.set(id, { once: new Executor(openStore(store), settings), refusal: new Refused("the provider refused the request") });
+    const counts = new Map();
+    settings.onOutcome = (outcome) => counts.set(outcome, (counts.get(outcome) ?? 0) + 1);
+    executors.set(id, { once: new Executor(openStore(store), settings), counts, refusal: new Refused("the provider refused the request") });
     print(id, "opened");
   },
-  async run({ id, executor, key, fingerprint, retention_ms, created_at_ms, operation, value_only, resolver, no_effect_for }) {
+  async run({ id, executor, key, fingerprint, retention_ms, created_at_ms, operation, value_only, resolver, no_effect_for, name, note }) {
     const { once } = executors.get(executor);
     const call = new Call(id, executors.get(executor));
     calls.set(id, call);
@@ -89,12 +92,27 @@ const REQUESTS = {
       createdAt: created_at_ms ?? undefined,
       resolveAbandoned: resolver ? call.resolve : undefined,
       noEffectFor: NO_EFFECT_FOR[no_effect_for],
+      name: name ?? undefined,
+      note: note ?? undefined,
     };
     const method = (value_only ? "run" : "execute") + (operation ? "Operation" : "Once");
     const result = await once[method](key, call.work, options).finally(() => calls.delete(id));
     if (value_only) print(id, "value", { value: result });
     else print(id, result.outcome, { value: result.value, stored: result.stored, owner: result.owner?.toString(), forgotten: result.forgotten });
   },
+  async sweep({ id, executor, name }) {
+    const call = new Call(id, executors.get(executor));
+    calls.set(id, call);
+    try {
+      for await (const { error, ...report } of executors.get(executor).once.sweep(name, call.resolve)) {
+        print(id, "swept", { ...report, message: error && messages(error).join(": ") });
+      }
+    } finally {
+      calls.delete(id);
+    }
+    print(id, "done");
+  },
+  count: ({ id, executor, outcome }) => print(id, "count", { value: executors.get(executor).counts.get(outcome) ?? 0 }),
   idle: ({ id, executor }) => executors.get(executor).once.idle().then(() => print(id, "idle")),
   digest: ({ id, value }) => print(id, "digest", { value: digest(value) }),
 };

@@ -3,6 +3,7 @@
 "use strict";
 
 const { setImmediate: nextTurn } = require("node:timers/promises");
+const { shareValue } = require("../copies.js");
 const { InvalidError } = require("../errors.js");
 const { ensureHighWaterMark, surviveDisconnect } = require("./capture.js");
 const { Problem } = require("./problem.js");
@@ -12,7 +13,7 @@ const DRAIN_BYTES_MAX = 16 * 1024 * 1024;
 const DRAIN_MS_MAX = 2000;
 const PADDING = Buffer.alloc(1);
 
-const bodies = new WeakMap();
+const bodies = shareValue("bodies", () => new WeakMap());
 
 function keepBody(req, _res, body) {
   if (!(body instanceof Uint8Array)) throw new InvalidError("idemd: keepBody is an option of a parser, as in express.json({ verify: keepBody })");

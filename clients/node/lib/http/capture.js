@@ -7,7 +7,7 @@
 // often refer to the real response. In the handler's asynchronous context, the real response therefore forwards to the buffer.
 // NestJS responds outside that context, so its interceptor also diverts the other contexts once the handler has ended.
 //
-// This is the only module that relies on undocumented behaviour of Node's http and of Express. Neither has an API that lets a
+// This module relies on undocumented behaviour of Node's http and of Express. Neither has an API that lets a
 // handler finish after a disconnect, which would lose its result. `check oldest` and `check newest` test the supported versions.
 "use strict";
 
@@ -15,6 +15,7 @@ const { AsyncLocalStorage } = require("node:async_hooks");
 const { ServerResponse } = require("node:http");
 const { getDefaultHighWaterMark } = require("node:stream");
 const { warnFailure } = require("../callback.js");
+const { shareValue } = require("../copies.js");
 const { decompress } = require("./codings.js");
 const { hasNoBody } = require("./envelope.js");
 const { isError } = require("./handlers.js");
@@ -27,9 +28,9 @@ const FORWARDED = [
 const NO_RESPONSE = "idemd: the handler ended without a response; it must respond or fail, and cannot pass the request on with next()";
 const NODE_RESPONSE = new ServerResponse({});
 /** The response that the current context writes to: a buffer, or the real one. */
-const activeBuffer = new AsyncLocalStorage();
+const activeBuffer = shareValue("activeBuffer", () => new AsyncLocalStorage());
 /** For a real response, the buffer of the contexts that have none. */
-const diversions = new WeakMap();
+const diversions = shareValue("diversions", () => new WeakMap());
 
 /**
  * Returns the properties that Express and the application have assigned to `res`, without those that replace Node's. A filter may not be enumerable.

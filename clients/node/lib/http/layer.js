@@ -9,9 +9,10 @@ const { Confirmer, RESOLUTIONS_MAX } = require("../confirmer.js");
 const { derive } = require("../digest.js");
 const { Encryption } = require("../encryption.js");
 const { NoEffect } = require("../errors.js");
+const { derivedName, makeLabel } = require("../label.js");
 const { countExits, isFromInnerCall } = require("../nesting.js");
 const { TIMED_OUT, within } = require("../timeout.js");
-const { traced } = require("../tracing.js");
+const { nameSpan, traceIdOf, traced } = require("../tracing.js");
 const validate = require("../validate.js");
 const { discardUnread } = require("./body.js");
 const { capture } = require("./capture.js");
@@ -22,6 +23,7 @@ const { WAIT_MS } = require("./limits.js");
 const { Log } = require("./log.js");
 const { Problem, statusOnly } = require("./problem.js");
 const { accept, headerValues } = require("./request.js");
+const { routePattern } = require("./route.js");
 const { send } = require("./send.js");
 const { checkSettings } = require("./settings.js");
 const thrown = require("./thrown.js");
@@ -77,10 +79,14 @@ class Layer {
   }
 
   async #serve(req, res, run) {
-    // An inner router changes `req.route`. `req.baseUrl` is part of the actual path, which can name a customer.
-    const route = String(req.route?.path ?? "*");
-    const warn = (warning) => warning && this.#log.warn(req.idempotency.storageKey, route, warning);
-    const response = await traced("idempotent_request", () => this.#respond(req, res, run, warn));
+    // An inner router changes `req.route`.
+    const route = routePattern(req);
+    const name = derivedName(`${this.#settings.namespace} ${req.method}${route === undefined ? "" : ` ${route}`}`);
+    const warn = (warning) => warning && this.#log.warn(req.idempotency.storageKey, route ?? "*", warning);
+    const response = await traced("idempotent_request", (span) => {
+      nameSpan(span, name);
+      return this.#respond(req, res, run, warn, (note) => makeLabel(name, note, traceIdOf(span)));
+    });
     warn(response.warning);
     this.#settings.onOutcome(response.outcome, response.error ?? response.renderedError ?? response.cause);
     if (!response.isRunning) discardUnread(req);
@@ -88,10 +94,11 @@ class Layer {
     return response.status;
   }
 
-  async #respond(req, res, run, warn) {
+  async #respond(req, res, run, warn, labelWith) {
     let request;
     try {
       request = await accept(req, res, this.#settings);
+      request.label = labelWith(request.note);
       // The outer middleware would store a 409 or 503 of this one.
       if (req.idempotency?.storageKey) throw new Problem("nested");
       if (this.#inFlight >= this.#settings.maxInFlight) throw new Problem("tooManyInFlight");
@@ -118,21 +125,30 @@ class Layer {
   }
 
   async #attempt(request, req, res, run, warn) {
-    const { holdMs, retentionMs, keepUnresolved, repeatForMs } = this.#settings;
-    const { storageKey, fingerprint, ageMs } = request;
-    const given = { isHttp: true, key: Buffer.from(storageKey), fingerprint, retentionMs, holdMs, isKept: keepUnresolved, ageMs, repeatForMs };
+    const { holdMs, retentionMs, keepUnresolved, repeatForMs, resolveAbandoned } = this.#settings;
+    const { storageKey, fingerprint, ageMs, label } = request;
+    const keeping = { isKept: keepUnresolved !== false, isSliding: keepUnresolved === undefined };
+    const given = { isHttp: true, key: Buffer.from(storageKey), fingerprint, retentionMs, holdMs, ...keeping, ageMs, repeatForMs, label };
     let [reply, operation] = await this.#encryption.begin(given, (record) => this.#confirmer.begin(record)).catch(rethrowUnread);
     const cancel = new AbortController();
     req.idempotency.signal = cancel.signal;
     // With the stored form of the fingerprint, idemctl can derive the same id from the record.
     req.idempotency.derive = (name) => derive(name, storageKey, operation.fingerprint);
-    for (let resolutions = 0; reply.state === "abandoned" && resolutions < RESOLUTIONS_MAX; resolutions++) {
-      const { action, result } = await this.#decide(operation, request, reply, req, res, cancel);
-      if (action === "unknown") break;
-      const isStored = await this.#confirmer.resolve(operation, reply.owner, result).catch(rethrowUnread);
-      reply = isStored ? { state: "completed", result } : await this.#confirmer.begin(operation).catch(rethrowUnread);
+    for (let resolutions = 0; resolveAbandoned && reply.state === "abandoned" && resolutions < RESOLUTIONS_MAX; resolutions++) {
+      const current = await this.#confirmer.inspectAbandoned(operation, reply.owner).catch(rethrowUnread);
+      // Otherwise another request has resolved the operation since BEGIN.
+      if (current) {
+        const { action, result } = await this.#decide(operation, request, { ...reply, label: current.label }, req, res, cancel);
+        if (action === "unknown") break;
+        if (action === "runAgain") {
+          await this.#confirmer.abortAbandoned(operation, reply.owner, () => this.#settings.onOutcome("run_again"));
+        } else if (await this.#confirmer.completeAbandoned(operation, reply.owner, result).catch(rethrowUnread)) {
+          return this.#replay(operation, result, "resolved");
+        }
+      }
+      reply = await this.#confirmer.begin(operation).catch(rethrowUnread);
     }
-    if (reply.state === "completed") return this.#replay(operation, reply.result);
+    if (reply.state === "completed") return this.#replay(operation, reply.result, "replayed");
     if (reply.state !== "acquired") throw new Problem(reply.forgotten ? "forgotten" : reply.state);
     return this.#confirmer.startInTime(reply.attempt, () => this.#run(reply.attempt, run, cancel, warn), rethrowUnread);
   }
@@ -157,15 +173,15 @@ class Layer {
     this.#confirmer.track(this.#counted(waiting));
   }
 
-  async #replay(operation, result) {
+  async #replay(operation, result, outcome) {
     const stored = envelope.decode(await this.#encryption.decrypt(operation, result).catch(rethrowUnread));
-    return { outcome: "replayed", ...(thrown.ERROR_HEADER in stored.headers ? thrown.fromResponse(stored) : stored) };
+    return { outcome, ...(thrown.ERROR_HEADER in stored.headers ? thrown.fromResponse(stored) : stored) };
   }
 
-  async #decide(operation, { key, caller: { principal, scope } }, { owner, since, forgotten }, req, res, cancel) {
+  async #decide(operation, { key, caller: { principal, scope } }, { owner, since, forgotten, label }, req, res, cancel) {
     const { resolveAbandoned, maxResponseBytes } = this.#settings;
     const decide = async () => {
-      const resolution = await resolveAbandoned({ key, derive: req.idempotency.derive, principal, scope, req, owner, since, forgotten });
+      const resolution = await resolveAbandoned({ key, derive: req.idempotency.derive, principal, scope, req, owner, since, forgotten, ...label });
       const action = validate.action(resolution);
       if (action !== "complete") return { action };
       const response = await capture((_, buffered) => resolution.respond(buffered), req, res, maxResponseBytes);

@@ -1,4 +1,4 @@
-// Validates a request in the order method, login, key, creation time, body.
+// Validates a request in the order method, login, key, creation time, body, note.
 "use strict";
 
 const { ServerResponse } = require("node:http");
@@ -17,7 +17,7 @@ const METHOD_OVERRIDES = ["x-http-method-override", "x-http-method", "x-method-o
 /** Other frameworks lack the full path for the fingerprint, or respond in ways that the buffer does not see. */
 const isExpress = (req, res) => res instanceof ServerResponse && typeof req.originalUrl === "string";
 
-/** Returns a request's caller, key, storage key, fingerprint and raw body, and its `ageMs()` if it has a creation time. */
+/** Returns a request's caller, key, storage key, fingerprint, raw body and note, and its `ageMs()` if it has a creation time. */
 async function accept(req, res, settings) {
   if (!METHODS.includes(req.method)) throw new Problem("method");
   const caller = await identify(req, res, settings);
@@ -25,8 +25,9 @@ async function accept(req, res, settings) {
   const ageMs = settings.createdAt && (await askAge(req, key, settings));
   const fields = requestFields(req);
   const body = await readBody(req, res, settings.maxRequestBytes);
+  const note = settings.note && (await callInTime("note", WAIT_MS, () => settings.note(req, res)));
   const storageKey = keys.storageKey({ ...caller, key, keyPrefix: settings.keyPrefix });
-  return { caller, key, storageKey, fingerprint: keys.fingerprint({ ...caller, ...fields, body }), body, ageMs };
+  return { caller, key, storageKey, fingerprint: keys.fingerprint({ ...caller, ...fields, body }), body, ageMs, note: keys.idText(note) ?? "" };
 }
 
 async function identify(req, res, settings) {

@@ -20,7 +20,7 @@ function setHead(res, { outcome, status, message, headers, body, error, isFromHa
   for (const [name, value] of Object.entries(headers)) {
     if (!omitted.includes(name) && !name.startsWith(RESERVED_PREFIX)) res.setHeader(name, value);
   }
-  if (replayHeader && outcome === "replayed") res.setHeader(replayHeader, "true");
+  if (replayHeader && (outcome === "replayed" || outcome === "resolved")) res.setHeader(replayHeader, "true");
   if (status !== undefined) res.statusCode = status;
   if (message && message !== STATUS_CODES[status]) res.statusMessage = message;
   // Otherwise Node computes the length, which stays correct when a filter changes the body.

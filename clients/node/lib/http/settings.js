@@ -23,11 +23,12 @@ const DEFAULTS = {
   holdMs: undefined,
   retentionMs: validate.DAY_MS,
   maxRetentionMs: validate.WEEK_MS,
-  keepUnresolved: true,
+  keepUnresolved: undefined,
   repeatable: false,
   repeatForMs: undefined,
   createdAt: undefined,
-  resolveAbandoned: () => ({ action: "unknown" }),
+  note: undefined,
+  resolveAbandoned: undefined,
   storeStatus: () => true,
   noEffectFor: [],
   maxRequestBytes: 64 * 1024,
@@ -51,7 +52,8 @@ function checkSettings(options) {
   const settings = validate.withDefaults(options, DEFAULTS);
   const { challenge, keyPrefix, replayHeader } = settings;
   validate.bytes("namespace", settings.namespace, FIELD_BYTES_MAX, "pass a stable name for the service");
-  for (const name of ["principal", "resolveAbandoned", "storeStatus"]) validate.type(name, settings[name], "function");
+  for (const name of ["principal", "storeStatus"]) validate.type(name, settings[name], "function");
+  for (const name of ["note", "resolveAbandoned"]) if (settings[name] !== undefined) validate.type(name, settings[name], "function");
   for (const name of ["maxRequestBytes", "maxResponseBytes"]) validate.integer(name, settings[name], 1, BODY_BYTES_MAX);
   validate.integer("maxInFlight", settings.maxInFlight, 1, 2 ** 32 - 1);
   validate.integer("retryAfterSeconds", settings.retryAfterSeconds, 0, 2 ** 32 - 1);
@@ -59,10 +61,10 @@ function checkSettings(options) {
   if (!["standard", "ietf"].includes(settings.profile)) throw new InvalidError('profile must be "standard" or "ietf"');
   validate.type("keyRequired", settings.keyRequired, "boolean");
   settings.repeatForMs = validate.repeatFor(settings);
-  validate.type("keepUnresolved", settings.keepUnresolved, "boolean");
+  if (settings.keepUnresolved !== undefined) validate.type("keepUnresolved", settings.keepUnresolved, "boolean");
   if (settings.createdAt !== undefined) {
     validate.type("createdAt", settings.createdAt, "function");
-    if (!settings.keepUnresolved) throw new InvalidError("createdAt needs keepUnresolved");
+    if (settings.keepUnresolved === false) throw new InvalidError("createdAt needs keepUnresolved");
   }
   if (typeof keyPrefix !== "string" || !/^[!-~]{1,128}$/.test(keyPrefix) || /[{}]/.test(keyPrefix)) {
     throw new InvalidError("keyPrefix must be 1 to 128 printable ASCII characters without space, { or }");

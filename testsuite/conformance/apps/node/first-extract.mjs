@@ -25,6 +25,7 @@ function write(example, code) {
 const sms = printed("sms.mjs", "^```");
 write("payment", printed("worker.mjs", "^```"));
 write("search", sms);
+// A policy replaces the resolver and the option `createdAt` before it.
 for (const policy of ["lose", "repeat"]) {
-  write(policy, replace(sms, /^ {4}async resolveAbandoned.*?^ {4}\},/ms, printed(`${policy}:`, "\n\n|^```")));
+  write(policy, replace(sms, /^ {4}createdAt: .*?^ {4}\},/ms, printed(`${policy}:`, "\n\n|^```")));
 }

@@ -22,7 +22,7 @@ async function search(path, query) {
 export const bank = {
   Declined: class extends Error {},
 
-  async charge({ card, cents, reference, timeoutMs }) {
+  async charge({ token: card, cents, reference, timeoutMs }) {
     const { status, text } = await post("/charges", { reference, card, cents }, card, timeoutMs);
     if (status === 201) return text;
     throw status === 402 ? new bank.Declined() : new Error(`The bank responded with ${status}.`);

@@ -4,8 +4,11 @@ import { createInterface } from "node:readline";
 const { EXAMPLE } = process.env;
 const { handle } = await import(`./${EXAMPLE}.mjs`);
 
+const creationTimes = new Map();
+
 console.log("ready");
 for await (const line of createInterface({ input: process.stdin })) {
   const [id, target, content] = line.split(" ");
-  handle(EXAMPLE === "payment" ? { id, card: target, cents: Number(content) } : { id, to: target, text: content });
+  const createdAt = creationTimes.getOrInsert(id, Date.now());
+  handle(EXAMPLE === "payment" ? { id, cardToken: target, cents: Number(content), createdAt } : { id, to: target, text: content, createdAt });
 }
