@@ -24,6 +24,7 @@ mod restore;
 mod results;
 mod runbook;
 mod salvage;
+mod sliding;
 mod snapshot;
 mod special_files;
 mod stat;

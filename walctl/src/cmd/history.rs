@@ -11,7 +11,7 @@ use idem_protocol::wal::{DeleteReason, RawRecord, Record, snapshot_name};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::snapshot;
 
-use crate::read::extension::is_extension;
+use crate::read::extension::{is_extension, looks_postponed};
 use crate::read::generations;
 use crate::read::line::Line;
 use crate::read::log::{Log, Part};
@@ -24,13 +24,15 @@ use crate::terminal::parse::{self, Bytes};
 
 const HELP: &str = "\
 Columns: lsn, time (UTC), event, database, details. If a client library has begun the attempt, the details name its worker's \
-host and process id. A forgotten record names no worker, because its owner comes from the caller that has asked.
+host and process id. A forgotten record names no worker, because its owner comes from the caller that has asked. A pending \
+record ends with its name and its note, if it has them.
 
 Events:
   acquired, completed, aborted  a successful IDEM BEGIN, COMPLETE or ABORT
   released                      an ABORT that left the operation's creation time for the next attempt
   forgotten                     a BEGIN found no record, but could not rule out an earlier attempt whose record is lost
   extended                      IDEM EXTEND moved the hold or the deadline; without the log before it: acquired
+  postponed                     a retry found a sliding record, and moved its deadline
   merged                        walctl merge stored the record from another copy
   expired                       the log's time passed the deadline (there is no record)
   set, overwritten              a string was stored; overwritten: over an IDEM record
@@ -242,9 +244,17 @@ impl KeyTimeline<'_> {
         Some(match record {
             Record::IdempotencyPut { is_merged: true, .. } => "merged",
             Record::IdempotencyPut { record, deadline, .. }
-                if before.is_some_and(|before| is_extension(before, *record, *deadline, time)) =>
+                if let Some(before) = before
+                    && is_extension(before, *record, *deadline, time) =>
             {
-                "extended"
+                // EXTEND can move only the hold of a sliding record.
+                match record.state.slides() && before.deadline() != *deadline {
+                    true => "postponed",
+                    false => "extended",
+                }
+            }
+            Record::IdempotencyPut { record, deadline, .. } if looks_postponed(*record, *deadline, time) => {
+                "postponed"
             }
             Record::IdempotencyPut { record, .. } => match record.state {
                 state if state.is_forgotten() => "forgotten",

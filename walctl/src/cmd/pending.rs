@@ -11,6 +11,7 @@ use idem_protocol::{Deadline, Lsn, UnixMs};
 use serde::Serialize;
 
 use crate::read::generations;
+use crate::read::label::{LabelFields, in_quotes};
 use crate::read::line::{deadline_text, hold_text};
 use crate::read::log::Log;
 use crate::read::source::Source;
@@ -20,8 +21,8 @@ use crate::terminal::output::{Output, note};
 use crate::terminal::parse::{self, Bytes};
 
 const HELP: &str = "\
-Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner, end of the hold, and a client library's worker. Keys and tokens are \
-quoted where needed, so that you can paste them at the redis-cli prompt.
+Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner, end of the hold, a client library's worker, name and note. Keys and tokens are \
+quoted where needed, so that you can paste them at the redis-cli prompt. Each retry postpones a deadline that is marked as sliding.
 
 A record that was begun with KEEP stores the time of its BEGIN. For another record whose BEGIN has left the retained log, that time is unknown (null in JSON). These operations come first, and \
 --older-than never hides them. An operation with a retained EXTEND shows the time of the first one instead. \
@@ -58,6 +59,10 @@ struct Operation<'a> {
     deadline_ms: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     forgotten: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    sliding: bool,
+    #[serde(flatten)]
+    label: LabelFields<'a>,
     /// Orders operations that began in the same millisecond.
     #[serde(skip)]
     begin_lsn: Option<Lsn>,
@@ -70,6 +75,7 @@ impl fmt::Display for Operation<'_> {
             .map_or("unknown".to_owned(), |ms| Time::from(UnixMs::new(ms)).to_string());
         let deadline = match self.deadline_ms.map_or(Deadline::NONE, Deadline::at) {
             Deadline::KEPT => "does not expire".to_owned(),
+            deadline if self.sliding => deadline_text(deadline) + "  sliding",
             deadline => deadline_text(deadline),
         };
         write!(
@@ -86,7 +92,8 @@ impl fmt::Display for Operation<'_> {
         )?;
         self.hold_until_ms
             .map_or(Ok(()), |until_ms| write!(f, "  {}", hold_text(until_ms)))?;
-        Worker::of(self.owner.0).map_or(Ok(()), |worker| write!(f, "  worker {worker}"))
+        Worker::of(self.owner.0).map_or(Ok(()), |worker| write!(f, "  worker {worker}"))?;
+        self.label.fmt(f)
     }
 }
 
@@ -94,7 +101,7 @@ impl fmt::Display for Operation<'_> {
 fn quoted(bytes: Escaped<'_>) -> String {
     let text = bytes.to_string();
     if text.is_empty() || text.contains([' ', '"', '\'', '\\']) {
-        return format!("\"{}\"", text.replace('"', "\\\""));
+        return in_quotes(bytes);
     }
     text
 }
@@ -135,6 +142,8 @@ fn pending_operations<'a>(state: &'a State, prefix: &[u8]) -> Vec<Operation<'a>>
             fingerprint: Escaped(record.fingerprint),
             since_ms: record.state.origin().map(|origin| origin.begun_ms),
             forgotten: record.state.is_forgotten(),
+            sliding: record.state.slides(),
+            label: record.label.into(),
             hold_until_ms: record.state.hold_until_ms(),
             deadline_ms: entry.deadline().is_some().then(|| entry.deadline().get()),
             begin_lsn: None,

@@ -34,3 +34,9 @@ pub(crate) fn is_extension(
         && extend(live, record.fingerprint, record.owner, extension, now_ms)
             == Extend::Store { state, deadline_ms }
 }
+
+/// Whether a retry at `time` has written `record` with `deadline`, for a reader that lacks the entry before it.
+pub(crate) fn looks_postponed(record: IdemRecord<'_>, deadline: Deadline, time: UnixMs) -> bool {
+    let sliding = record.state.kept().filter(|_| record.state.slides());
+    sliding.is_some_and(|kept| kept.origin.begun_ms < time.get() && deadline == keep::deadline(kept, time))
+}

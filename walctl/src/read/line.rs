@@ -6,7 +6,7 @@ use idem_cli::text::{Escaped, Time};
 use idem_engine::keyspace::ValueRef;
 use idem_protocol::horizon::Horizon;
 use idem_protocol::idem::owner::Worker;
-use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::idem::{IdemRecord, IdemState, Label};
 use idem_protocol::shard::Ownership;
 use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, RawRecord, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
@@ -14,6 +14,7 @@ use idem_wal::storage::Dir;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Value, json};
 
+use crate::read::label::LabelFields;
 use crate::read::log::Part;
 
 /// A record with its context. Fields that are `None` are omitted.
@@ -113,6 +114,10 @@ impl<'a> Line<'a> {
         }
     }
 
+    fn label(&self) -> LabelFields<'a> {
+        LabelFields::from(self.idem().map_or(Label::NONE, |idem| idem.label))
+    }
+
     fn is_merged(&self) -> bool {
         matches!(self.part.record, Record::IdempotencyPut { is_merged: true, .. })
     }
@@ -199,6 +204,8 @@ impl<'a> Line<'a> {
         let columns = [
             idem.map(|idem| format!("{:9}", idem.state.word())),
             self.deadline().map(deadline_text),
+            idem.filter(|idem| idem.state.slides())
+                .map(|_| "sliding".to_owned()),
             self.worker().map(|worker| format!("worker {worker}")),
             idem.map(|idem| format!("owner {}", Escaped(idem.owner))),
             idem.map(|idem| format!("fingerprint {}", Escaped(idem.fingerprint))),
@@ -278,6 +285,7 @@ impl Display for Line<'_> {
         }
         columns.extend(self.details());
         f.write_str(columns.join("  ").trim_end())?;
+        self.label().fmt(f)?;
         match (self.result(), self.part.record) {
             _ if !self.values => Ok(()),
             (Some(value), _) | (None, Record::StringPut { value, .. }) if !value.is_empty() => {
@@ -328,7 +336,10 @@ impl Serialize for Line<'_> {
             map.serialize_entry("retention_ms", &kept.ttl_ms)?;
             map.serialize_entry("replaces_released", &kept.replaces_released)?;
             map.serialize_entry("forgotten", &kept.is_forgotten)?;
+            put(map, "sliding", kept.is_sliding.then_some(true))?;
         }
+        put(map, "operation_name", self.label().operation_name)?;
+        put(map, "note", self.label().note)?;
         if let Some(horizon) = self.horizon() {
             map.serialize_entry("horizon_ms", &horizon.map(|horizon| horizon.time.get()))?;
             map.serialize_entry("horizon_cause", &horizon.map(|horizon| horizon.cause.word()))?;

@@ -5,6 +5,7 @@
 
 pub(crate) mod extension;
 pub(crate) mod generations;
+pub(crate) mod label;
 pub(crate) mod line;
 pub(crate) mod log;
 pub(crate) mod marker;

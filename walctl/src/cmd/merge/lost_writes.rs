@@ -7,6 +7,7 @@
 //! | a write in the lost log | counts |
 //! |---|---|
 //! | BEGIN, COMPLETE | only as the ABORT of an attempt that they replace, because the merge offers the key's last record |
+//! | a retry that has postponed a sliding deadline | never, because the offer brings the later deadline back |
 //! | ABORT, EXTEND, or a DEL, an EXPIRE or a PERSIST of an operation | while the servers have that attempt [without it](super::lost_changes) |
 //! | a new result for a completed operation | while the servers have another result of that attempt |
 //! | a flush of operations | never, because a restore leaves it out on purpose, and repeating it would remove later operations |

@@ -50,9 +50,10 @@ impl Offer {
 
     /// Whether the offer should give its deadline to a record of its attempt that an EXPIRE may have shortened.
     ///
-    /// A shift can move all deadlines of the source, and the servers would then write each record again.
+    /// A shift can move all deadlines of the source, and the servers would then write each record again. A sliding deadline
+    /// is restored anyway, because the servers may have lost the retry that has postponed it.
     pub(super) fn restores_deadline(&self, shift: Shift) -> bool {
-        self.is_undeleted || self.shifted(shift).deadline == self.deadline
+        self.is_undeleted || self.record().state.slides() || self.shifted(shift).deadline == self.deadline
     }
 
     /// The database and the key.

@@ -235,7 +235,8 @@ impl Removals {
             return;
         };
         // The result of a kept record gets a new deadline.
-        let is_inherited = |deadline| deadline < removed.deadline && removed.deadline != Deadline::KEPT;
+        let is_kept = IdemRecord::decode(&removed.packed).is_ok_and(|record| record.state.kept().is_some());
+        let is_inherited = |deadline| deadline < removed.deadline && !is_kept;
         if part.item().is_some_and(|(_, deadline, _)| is_inherited(deadline)) {
             let heir = Heir {
                 time: removed.time,
