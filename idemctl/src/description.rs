@@ -216,6 +216,8 @@ impl Description {
             ("owner", key_word(&record.owner)),
             ("fingerprint", escaped(&record.fingerprint)),
         ]);
+        let label = ["name", "note"].into_iter().zip(operation.label.words());
+        rows.extend(label.filter_map(|(part, word)| Some((part, word?))));
         if operation.is_http() {
             let meaning = "an HTTP request: the key contains a hash, and the result is a response";
             rows.push(("kind", meaning.to_owned()));
@@ -323,6 +325,7 @@ fn deadline_in_words(operation: &Operation) -> String {
     }
     let consequence = match operation.state() {
         _ if operation.is_forgotten() => "a later retry is then abandoned again",
+        _ if operation.is_sliding() => "each retry postpones it, and a retry after it runs the request again",
         State::Completed => "only a retry without a creation time can then run it again",
         _ => "the operation can then run again",
     };

@@ -37,6 +37,7 @@ mod health;
 mod horizon;
 mod identity;
 mod key_file;
+mod label;
 mod operation;
 mod output;
 mod port_forward;

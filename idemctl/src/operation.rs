@@ -7,9 +7,11 @@ use idem_client::internal::{OwnerKind, OwnerMarks, derive, derive_for_request};
 use idem_client::redis::{self, Cmd, FromRedisValue, RedisResult, Value};
 use idem_http_format::hash::GATEWAY_NAME;
 use idem_protocol::Deadline;
+use idem_protocol::idem::keep::FORGOTTEN_SUFFIX;
 use idem_protocol::idem::owner::Worker;
 use serde::Serialize;
 
+use crate::label::Label;
 use crate::output::{duration, escaped};
 
 #[derive(Clone, Debug)]
@@ -17,6 +19,7 @@ pub(crate) struct Operation {
     pub(crate) db: u8,
     pub(crate) key: Vec<u8>,
     pub(crate) record: Inspection,
+    pub(crate) label: Label,
     pub(crate) source: Rc<Source>,
 }
 
@@ -39,10 +42,12 @@ impl<'a> Attempt<'a> {
     }
 }
 
-/// An operation's place in a list. Those that run again at their deadline come first, nearest first, and then the others, oldest first.
+/// An operation's place in a list. Those without KEEP come first, nearest deadline first, and then the others, oldest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank<Key> {
-    /// `u64::MAX` if the operation does not run again by itself.
+    /// Failed requests come last. A service always has many, which would hide the operations that need a person.
+    pub(crate) is_sliding: bool,
+    /// `u64::MAX` for an operation with KEEP.
     pub(crate) runs_again_at_ms: u64,
     /// 0 if it is unknown.
     pub(crate) created_ms: u64,
@@ -53,6 +58,7 @@ pub(crate) struct Rank<Key> {
 impl Rank<&[u8]> {
     pub(crate) fn into_owned(self) -> Rank<Vec<u8>> {
         Rank {
+            is_sliding: self.is_sliding,
             runs_again_at_ms: self.runs_again_at_ms,
             created_ms: self.created_ms,
             key: self.key.to_vec(),
@@ -93,6 +99,10 @@ pub(crate) struct Fields {
     created_ms: Option<u64>,
     kept: bool,
     forgotten: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    sliding: bool,
+    #[serde(flatten)]
+    label: Label,
 }
 
 /// A key with its database. JSON omits database 0.
@@ -147,6 +157,7 @@ impl Operation {
         Ok(Operation {
             db,
             key,
+            label: Label::parse(&reply)?,
             record: Inspection::from_redis_value(reply)?,
             source: Rc::clone(source),
         })
@@ -171,13 +182,23 @@ impl Operation {
         self.record.deadline_ms == Deadline::KEPT.get()
     }
 
-    /// Whether the record stands for an attempt that the server may have forgotten. Any client can choose an owner that ends
-    /// with `-forgotten`, but only this kind of record has both a creation time and a deadline.
+    /// Whether the record stands for an attempt that the server may have forgotten.
     pub(crate) fn is_forgotten(&self) -> bool {
+        self.expires_despite_keep() && self.record.owner.ends_with(FORGOTTEN_SUFFIX)
+    }
+
+    /// Whether the record expires once its retries have ended, as that of a failed HTTP request does.
+    pub(crate) fn is_sliding(&self) -> bool {
+        self.expires_despite_keep() && !self.is_forgotten()
+    }
+
+    /// Only forgotten and sliding records have both a creation time and a deadline.
+    fn expires_despite_keep(&self) -> bool {
         self.record.created_ms.is_some() && !self.is_kept()
     }
 
-    /// The deadline, if a retry can run the operation from then on. KEEP rules that out while the operation is pending.
+    /// The deadline of an operation without KEEP, which can run again from then on, however often it was retried. Only such a
+    /// deadline can be postponed with EXTEND.
     pub(crate) fn runs_again_at_ms(&self) -> Option<u64> {
         self.record
             .created_ms
@@ -187,6 +208,7 @@ impl Operation {
 
     pub(crate) fn rank(&self) -> Rank<&[u8]> {
         Rank {
+            is_sliding: self.is_sliding(),
             runs_again_at_ms: self.runs_again_at_ms().unwrap_or(u64::MAX),
             created_ms: self.record.created_ms.unwrap_or(0),
             key: &self.key,
@@ -278,6 +300,8 @@ impl Operation {
             created_ms: self.record.created_ms,
             kept: self.is_kept(),
             forgotten: self.is_forgotten(),
+            sliding: self.is_sliding(),
+            label: self.label.clone(),
         }
     }
 }

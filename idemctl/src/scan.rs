@@ -3,7 +3,7 @@
 //! An operator takes an empty list to mean that no operation waits, and an overlooked one can run again at its deadline. A
 //! scan must therefore be complete, or say that it is not. Three events can hide an operation:
 //!
-//! * **A failover.** A cursor is valid only for the process that returned it, so a new connection begins the shard's scan again.
+//! * **A failover.** Another process lists the records in another order, so a new connection begins the shard's scan again.
 //! * **A move.** A slot can move from a shard that the scan has not reached to one that it has passed. idemctl thus reads the
 //!   layout before and after the scan. It scans again, for up to `--timeout`, unless each slot had an owner both times and none has moved.
 //! * **A shard that is down.** The deadlines of the other shards keep running, so idemctl waits only briefly, and scans those.
@@ -36,6 +36,8 @@ pub(crate) struct Query<'a> {
     pub(crate) db: Option<u8>,
     pub(crate) prefix: &'a [u8],
     pub(crate) only_abandoned: bool,
+    /// Only operations with this name, which is empty for those without one. idemctl compares it, to count the others.
+    pub(crate) name: Option<&'a [u8]>,
     /// Only operations with a known age in this range.
     pub(crate) ages_ms: Option<RangeInclusive<u64>>,
     /// Keeps this many operations, to bound the memory.
@@ -51,10 +53,12 @@ pub(crate) trait Collector: Clone {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Found {
-    /// The most urgent operations: those that run again at their deadline, nearest first, and then the others, oldest first.
+    /// The most urgent operations, in the order of their [`Rank`](crate::operation::Rank).
     pub(crate) operations: Vec<Operation>,
     /// All matches, including those beyond the limit.
     pub(crate) total: u64,
+    /// The operations that [`Query::name`] has excluded.
+    pub(crate) other_names: u64,
     /// The operations that [`Query::ages_ms`] has excluded because their age is unknown.
     pub(crate) without_age: u64,
     /// The operations that it has excluded because of their age.
@@ -75,6 +79,15 @@ impl Found {
         })
     }
 
+    /// Removes the operations that are not wanted, and returns their number.
+    pub(crate) fn retain(&mut self, is_wanted: impl FnMut(&Operation) -> bool) -> u64 {
+        let count = self.operations.len();
+        self.operations.retain(is_wanted);
+        let removed = (count - self.operations.len()) as u64;
+        self.total -= removed;
+        removed
+    }
+
     fn retain_most_urgent(&mut self, limit: usize) {
         self.operations.sort_unstable_by(|a, b| a.rank().cmp(&b.rank()));
         self.operations.truncate(limit);
@@ -84,6 +97,7 @@ impl Found {
 impl Collector for Found {
     fn add(&mut self, operation: Operation, query: &Query<'_>) {
         match (&query.ages_ms, operation.age_ms()) {
+            _ if query.name.is_some_and(|name| name != operation.label.name) => self.other_names += 1,
             (Some(_), None) => self.without_age += 1,
             (Some(ages_ms), Some(age_ms)) if !ages_ms.contains(&age_ms) => self.outside_ages += 1,
             _ => {
@@ -99,6 +113,7 @@ impl Collector for Found {
     fn merge(&mut self, shard: Found, query: &Query<'_>) {
         self.operations.extend(shard.operations);
         self.total += shard.total;
+        self.other_names += shard.other_names;
         self.without_age += shard.without_age;
         self.outside_ages += shard.outside_ages;
         self.retain_most_urgent(query.limit);
@@ -181,7 +196,7 @@ async fn scan_once<C: Collector>(session: &mut Session, query: &Query<'_>, mut f
                 .arg(cursor)
                 .arg(("COUNT", STEP_ENTRIES, "MATCH", &pattern(query.prefix)[..]));
             command.arg(query.only_abandoned.then_some("ABANDONED"));
-            let (next, entries): (u32, Vec<Value>) = session.query(db, &command).await?;
+            let (next, entries): (u64, Vec<Value>) = session.query(db, &command).await?;
             for entry in entries {
                 let key: Vec<u8> = field(&entry, "key")?;
                 if key.starts_with(query.prefix) {

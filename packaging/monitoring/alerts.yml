@@ -12,15 +12,16 @@ groups:
     interval: 15s
     rules:
       # With key-prefixes, the label `prefix` lets Alertmanager route this rule and IdemPrefixLimit to a team.
-      # Operations whose records may be lost are left to IdemOperationsInDoubt. A retry often resolves an abandoned operation, so
-      # the rule waits. It sees only a count, and thus also fires if different operations are abandoned at every scrape for that long.
+      # Operations whose records may be lost are left to IdemOperationsInDoubt, and sliding records to IdemFailedRequests.
+      # A retry often resolves an abandoned operation, so the rule waits. It sees only a count, and thus also fires if different
+      # operations are abandoned at every scrape for that long.
       - alert: IdemAbandonedOperations
-        expr: max by (job, prefix) ((idem_prefix_abandoned_records - ignoring (state) idem_prefix_operations{state="forgotten"}) or on (job, instance) (idem_abandoned_records - idem_forgotten_records) or on (job, instance) idem_abandoned_records) > 0
+        expr: max by (job, prefix) ((idem_prefix_abandoned_records - idem_prefix_abandoned_sliding_records - ignoring (state) idem_prefix_operations{state="forgotten"}) or on (job, instance) (idem_abandoned_records - idem_abandoned_sliding_records - idem_forgotten_records) or on (job, instance) idem_abandoned_records) > 0
         for: 15m
         labels: { severity: warning, cause: waiting }
         annotations:
           summary: "{{ $labels.job }} has {{ $value }} operations{{ with $labels.prefix }} with the prefix {{ . }}{{ end }} whose hold has ended without a result."
-          condition: At least one operation is abandoned.
+          condition: At least one operation is abandoned, other than a failed HTTP request that will expire.
           <<: &IdemAbandonedOperations
             description: |
               A worker began an operation, and stored no result within its hold. It may have failed before or after the charge. Until that
@@ -163,8 +164,7 @@ groups:
               idemctl pending 10.0.0.1:6379 --abandoned
               ```
             procedure: |
-              [A prefix has reached its limit](docs/guides/teams.md#a-prefix-has-reached-its-limit) shows both. For the prefix of an HTTP
-              service, see [Failed requests](docs/guides/http.md#failed-requests).
+              [A prefix has reached its limit](docs/guides/teams.md#a-prefix-has-reached-its-limit) shows both.
             docs: docs/guides/alerts.md#idemprefixlimit
 
       - alert: IdemPrefixLimit
@@ -174,6 +174,37 @@ groups:
           summary: "{{ $labels.job }} refuses new operations with the prefix {{ $labels.prefix }}, because too many are pending."
           condition: The server has refused an operation at the limit in the last 5 minutes.
           <<: *IdemPrefixLimit
+
+      - alert: IdemFailedRequests
+        expr: max by (job) (idem_sliding_bytes / idem_sliding_limit_bytes) >= 2 / 3
+        labels: { severity: warning, cause: near }
+        annotations:
+          summary: "The failed HTTP requests of {{ $labels.job }} use {{ $value | humanizePercentage }} of their memory limit."
+          condition: Running and failed requests use two thirds of their limit.
+          <<: &IdemFailedRequests
+            description: |
+              The server keeps a [failed HTTP request](docs/guides/http.md#failed-requests) until its retries have ended. Such records may
+              take half of `maxmemory`, or 512 MiB without one, and they are near or at that limit. Usually one route fails most of its
+              requests.
+            risk: |
+              At the limit, new requests of the route with the most records get 503, and do not run. Other routes and the workers continue.
+            action: |
+              Find the route's name in the problem `failed-requests`, and repair that route. To gain time, raise `maxmemory`.
+
+              ```sh
+              idemctl status 10.0.0.1:6379
+              ```
+            procedure: |
+              [Failed requests pile up](docs/guides/runbook.md#failed-requests-pile-up) shows how to free the memory.
+            docs: docs/guides/alerts.md#idemfailedrequests
+
+      - alert: IdemFailedRequests
+        expr: sum by (job) (increase(idem_sliding_refusals_total[5m])) > 0
+        labels: { severity: critical, cause: reached }
+        annotations:
+          summary: "{{ $labels.job }} refuses the new HTTP requests of a route, because too many of its requests have failed."
+          condition: The server has refused a request at the limit in the last 5 minutes.
+          <<: *IdemFailedRequests
 
   - name: idemd-nodes
     interval: 15s

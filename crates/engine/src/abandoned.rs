@@ -27,6 +27,8 @@ pub struct Abandoned {
     pub count: u64,
     /// The forgotten ones among them.
     pub forgotten: u64,
+    /// The failed requests among them, which expire once their retries have ended. None of them is forgotten.
+    pub sliding: u64,
     /// The earliest deadline among those without KEEP, which can run again from then on. It is in Unix milliseconds, and
     /// may belong to a record that was resolved since.
     pub nearest_deadline_ms: Option<u64>,
@@ -37,6 +39,7 @@ impl Abandoned {
         let state = pending.record.state;
         self.count += 1;
         self.forgotten += u64::from(state.is_forgotten());
+        self.sliding += u64::from(state.slides());
         if state.kept().is_none() {
             let nearest_ms = self.nearest_deadline_ms.unwrap_or(u64::MAX);
             self.nearest_deadline_ms = Some(nearest_ms.min(pending.deadline.get()));
@@ -46,6 +49,7 @@ impl Abandoned {
     fn remove(&mut self, resolved: Resolved) {
         self.count = self.count.saturating_sub(1);
         self.forgotten = self.forgotten.saturating_sub(resolved.is_forgotten.into());
+        self.sliding = self.sliding.saturating_sub(resolved.slides.into());
         if self.count == 0 {
             self.nearest_deadline_ms = None;
         }
@@ -57,6 +61,7 @@ impl Abandoned {
 pub(crate) struct Resolved {
     hold_until_ms: u64,
     is_forgotten: bool,
+    slides: bool,
 }
 
 impl Resolved {
@@ -66,6 +71,7 @@ impl Resolved {
         Some(Resolved {
             hold_until_ms: state.hold_until_ms().filter(|until_ms| *until_ms <= now.get())?,
             is_forgotten: state.is_forgotten(),
+            slides: state.slides(),
         })
     }
 }

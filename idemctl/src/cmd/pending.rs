@@ -10,8 +10,10 @@ use crate::primary::Primary;
 use crate::scan::{Query, scan};
 
 const HELP: &str = "\
-Operations that can expire come first, because they can run again at their deadline. The others follow, oldest first. An \
-operation that was begun with the option KEEP does not expire until it is resolved.
+Operations without the option KEEP come first, because they can run again at their deadline. The others follow, oldest first, \
+and do not expire until they are resolved. HTTP requests come last if they expire once their retries have ended.
+
+The columns NAME and NOTE appear if an operation has a name or a note.
 
 The remark \"record may be lost\" means that the server has no record of an earlier attempt, but cannot rule one out, because \
 the operation is older than the horizon or than nine tenths of its retention.
@@ -50,6 +52,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         db: args.db,
         prefix: args.prefix.as_ref().map_or(&[], |prefix| &prefix.0),
         only_abandoned: args.abandoned,
+        name: None,
         ages_ms: None,
         limit: args.limit,
     };
@@ -62,28 +65,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
                 .map(|operation| to_json(&operation.fields())),
         )?;
     } else if !found.operations.is_empty() {
-        let rows = found.operations.iter().map(|operation| {
-            [
-                key_word(&operation.key) + &db_flag(operation.db),
-                state_in_words(operation),
-                operation.hold(),
-                operation
-                    .age_ms()
-                    .map_or("-".to_owned(), |ms| format!("{} ago", duration(ms))),
-                match operation.is_kept() {
-                    true => "never".to_owned(),
-                    false => duration(operation.ttl_ms()),
-                },
-                // An owner in this list would invite the operator to fetch it after the provider's answer.
-                operation
-                    .worker()
-                    .map_or("-".to_owned(), |worker| worker.to_string()),
-            ]
-        });
-        out.lines(table(
-            ["KEY", "STATE", "HOLD", "CREATED", "EXPIRES IN", "WORKER"],
-            rows,
-        ))?;
+        print_table(&found.operations, out)?;
     }
     let total = counted(
         found.total,
@@ -100,6 +82,57 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     }
     found.check_gap()?;
     Ok(Exit::fine_if(found.is_complete()))
+}
+
+fn print_table(operations: &[Operation], out: Output) -> Result<()> {
+    let has_labels = operations.iter().any(|operation| !operation.label.is_empty());
+    // A table does not show empty columns at its end.
+    let ([name, note], absent) = match has_labels {
+        true => (["NAME", "NOTE"], "-"),
+        false => (["", ""], ""),
+    };
+    let rows = operations.iter().map(|operation| {
+        let [name, note] = operation
+            .label
+            .words()
+            .map(|word| word.unwrap_or(absent.to_owned()));
+        [
+            key_word(&operation.key) + &db_flag(operation.db),
+            state_in_words(operation),
+            operation.hold(),
+            operation
+                .age_ms()
+                .map_or("-".to_owned(), |ms| format!("{} ago", duration(ms))),
+            expiry_in_words(operation),
+            // An owner in this list would invite the operator to fetch it after the provider's answer.
+            operation
+                .worker()
+                .map_or("-".to_owned(), |worker| worker.to_string()),
+            name,
+            note,
+        ]
+    });
+    let header = [
+        "KEY",
+        "STATE",
+        "HOLD",
+        "CREATED",
+        "EXPIRES IN",
+        "WORKER",
+        name,
+        note,
+    ];
+    out.lines(table(header, rows))
+}
+
+fn expiry_in_words(operation: &Operation) -> String {
+    if operation.is_kept() {
+        "never".to_owned()
+    } else if operation.is_sliding() {
+        format!("{} without a retry", duration(operation.ttl_ms()))
+    } else {
+        duration(operation.ttl_ms())
+    }
 }
 
 /// The state for the list, such as `abandoned request`.

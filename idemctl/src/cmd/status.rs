@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use super::status_progress::Progress;
 use crate::deployment::{Deployment, POLL_INTERVAL, Target};
 use crate::exit::{Exit, Result};
-use crate::health::{Kind, NodeRow, PrefixRow, Problem, ShardRow, Status, running_and_abandoned};
+use crate::health::{Kind, NodeRow, PrefixRow, Problem, Severity, ShardRow, Status, running_and_abandoned};
 use crate::output::{Output, counted, size, table, word};
 
 const HELP: &str = "\
@@ -19,6 +19,9 @@ lag by a minute.
 The exit code is 2 if a problem is critical or a warning. Critical means that new operations are refused, or that an operation can \
 run twice, as in the ten minutes after a flush or a DEL. A warning is a dead node, a stopped backup or an abandoned operation, for \
 example, or a figure that a node does not report. A notice does not change the exit code.
+
+Failed HTTP requests that will expire are only a notice. They are a warning from two thirds of their memory limit, and critical \
+at that limit.
 
 In a cluster, one address is enough, because every node knows the others. For a pair, list both servers, because the \
 steps after a failure depend on both logs.
@@ -34,7 +37,7 @@ pub(crate) struct Args {
     /// Wait until everything is healthy. Meanwhile, print on stderr each problem that lasts ten seconds or needs an operator.
     #[arg(long)]
     wait: bool,
-    /// Ignore abandoned operations, for example during a rolling upgrade.
+    /// Ignore abandoned operations, and failed requests below their limit, for example during a rolling upgrade.
     #[arg(long)]
     nodes_only: bool,
     /// Ignore differences in users and options, and the figures that another version does not report, during a rolling restart.
@@ -63,6 +66,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         let (mut status, _) = Status::gather(&survey, &deployment).await;
         status.ignore(|problem| match problem.kind {
             Kind::Abandoned => args.nodes_only,
+            Kind::FailedRequests => args.nodes_only && problem.severity < Severity::Critical,
             Kind::Options | Kind::Users | Kind::Unknown => args.allow_differences,
             _ => false,
         });

@@ -49,6 +49,7 @@ pub(super) async fn page(primary: &mut Primary, prefix: &[u8], worker: &str, aft
         db: None,
         prefix,
         only_abandoned: true,
+        name: None,
         ages_ms: None,
         limit: PAGE_OPERATIONS,
     };
@@ -122,6 +123,9 @@ fn row(operation: &Operation) -> Value {
         "created_ms": operation.record.created_ms,
         "kept": operation.is_kept(),
         "forgotten": operation.is_forgotten(),
+        "sliding": operation.is_sliding(),
+        "name": escaped(&operation.label.name),
+        "note": escaped(&operation.label.note),
     })
 }
 
@@ -137,12 +141,16 @@ fn prefix_of(key: &[u8]) -> &[u8] {
 
 fn cursor_text(rank: &Rank<Vec<u8>>) -> String {
     let key = escaped(&rank.key);
-    format!("{} {} {} {key}", rank.runs_again_at_ms, rank.created_ms, rank.db)
+    format!(
+        "{} {} {} {} {key}",
+        rank.is_sliding, rank.runs_again_at_ms, rank.created_ms, rank.db
+    )
 }
 
 fn parse_cursor(text: &str) -> Option<Rank<Vec<u8>>> {
-    let mut parts = text.splitn(4, ' ');
+    let mut parts = text.splitn(5, ' ');
     Some(Rank {
+        is_sliding: parts.next()?.parse().ok()?,
         runs_again_at_ms: parts.next()?.parse().ok()?,
         created_ms: parts.next()?.parse().ok()?,
         db: parts.next()?.parse().ok()?,

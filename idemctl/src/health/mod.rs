@@ -3,6 +3,7 @@
 mod backup;
 mod differences;
 mod empty;
+mod failed_requests;
 mod forming;
 mod full;
 mod lost;
@@ -109,11 +110,18 @@ pub(crate) struct Operations {
     pub(crate) abandoned: u64,
     /// A part of `abandoned`.
     pub(crate) forgotten: u64,
+    /// The failed requests that expire once their retries have ended. They are another part of `abandoned`.
+    #[serde(skip_serializing_if = "is_zero")]
+    sliding: u64,
     /// Covers only the abandoned operations without KEEP.
     pub(crate) nearest_deadline_ms: Option<u64>,
     /// The records that an abort has left behind.
     #[serde(skip)]
     released: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 impl Operations {
@@ -123,6 +131,7 @@ impl Operations {
             pending: primary.idem_pending_records?,
             abandoned: primary.idem_abandoned_records?,
             forgotten: primary.idem_forgotten_records?,
+            sliding: primary.idem_abandoned_sliding_records.unwrap_or(0),
             nearest_deadline_ms: Some(primary.idem_abandoned_nearest_deadline_ms?).filter(|ms| *ms > 0),
             released: primary.idem_released_records?,
         })

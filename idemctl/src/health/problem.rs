@@ -35,6 +35,7 @@ pub(crate) enum Kind {
     Empty,
     Expired,
     ExtraReplica,
+    FailedRequests,
     FewVoters,
     Foreign,
     Forming,
@@ -132,6 +133,7 @@ impl Problem {
                 | Conflict
                 | Empty
                 | ExtraReplica
+                | FailedRequests
                 | FewVoters
                 | Foreign
                 | NoSlots

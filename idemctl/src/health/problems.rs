@@ -49,6 +49,7 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
     let mut problems = match &survey.primaries()[..] {
         [(_, primary)] => {
             let mut problems = of_operations(primary, !losses.is_empty(), arguments);
+            problems.extend(super::failed_requests::find(primary, arguments));
             problems.extend(super::prefixes::of_limits(primary, arguments));
             problems.extend(
                 primary
@@ -159,7 +160,11 @@ fn of_operations(primary: &Info, may_lack_records: bool, arguments: &str) -> Vec
 }
 
 fn of_abandoned(primary: &Info, may_lack_records: bool, arguments: &str) -> Option<Problem> {
-    let abandoned = primary.idem_abandoned_records.filter(|count| *count > 0)?;
+    let failed_requests = primary.idem_abandoned_sliding_records.unwrap_or(0);
+    let abandoned = primary
+        .idem_abandoned_records?
+        .checked_sub(failed_requests)
+        .filter(|count| *count > 0)?;
     let mut cause = format!(
         "The hold of {} has ended without a result.",
         counted(abandoned, "operation")

@@ -163,6 +163,7 @@ impl Status {
             sum.pending += more.pending;
             sum.abandoned += more.abandoned;
             sum.forgotten += more.forgotten;
+            sum.sliding += more.sliding;
             sum.released += more.released;
             sum.nearest_deadline_ms = sum
                 .nearest_deadline_ms

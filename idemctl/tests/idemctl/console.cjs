@@ -112,16 +112,25 @@ async function main(browser) {
   keys.push("payments:order-48230");
   await redis.call("IDEM", keys.at(-1), "BEGIN", "f", "o", DAY_MS / 3, "HOLD", 1);
   await sees("#abandoned tbody tr:nth-child(1)", /order-48230.*7h 5\dm$/);
-  await redis.call("IDEM", HOSTILE, "BEGIN", "f", HOSTILE, DAY_MS, "HOLD", 1);
+  // A failed request comes last, with its name and its note.
+  keys.push("payments:{9ab435f92b4149354730990954cee08f3d0c059c6141355eeaa0dacb3da7bef1}");
+  const label = ["NAME", "shop POST /payments", "NOTE", "trace=4bf92f3577b34da6a3ce929d0e0e4736 order 48231"];
+  await redis.call("IDEM", keys.at(-1), "BEGIN", "f", "o", DAY_MS, "HOLD", 1, "KEEP", "SLIDING", ...label);
+  await sees("#abandoned tbody tr:last-child", /shop POST \/payments.*order 48231.*7d 0h without a retry$/);
+  await sees("#problems", "1 failed HTTP request in case");
+  await checkLayout(page, "labels");
+  await redis.call("IDEM", HOSTILE, "BEGIN", "f", HOSTILE, DAY_MS, "HOLD", 1, "NAME", HOSTILE, "NOTE", HOSTILE);
+  await sees("#abandoned .label", HOSTILE_TEXT);
   await page.locator("#abandoned button", { hasText: HOSTILE_TEXT }).press("Enter");
   await page.locator("dialog .command", { hasText: "--abort" }).getByRole("button").press("Enter");
   while (!(await page.evaluate(() => navigator.clipboard.readText())).includes("--abort")) await sleep(20);
   await sees("dialog .command", "--postpone 1d");
+  await sees("dialog dl div", /^note'<img src=x/);
   await checkLayout(page, "hostile-key");
   assert.match(await paste(), /^aborted/);
   assert.equal(await redis.exists(HOSTILE), 0);
   await page.keyboard.press("Escape");
-  for (const [index, owner] of [`${owners[0]}-forgotten`, owners[1], owners[2], "o"].entries()) {
+  for (const [index, owner] of [`${owners[0]}-forgotten`, owners[1], owners[2], "o", "o"].entries()) {
     execFileSync(idemctl, ["resolve", primary, keys[index], "--owner", owner, "--abort"]);
   }
   await page.locator("#abandoned-section").waitFor({ state: "hidden" });

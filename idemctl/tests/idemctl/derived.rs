@@ -3,7 +3,9 @@
 use idem_harness::nodes::{Node, options};
 use serde_json::Value;
 
-use crate::support::{check, idemctl, install, marked_owner};
+use crate::support::{
+    abandon_request, check, idemctl, install, json_lines, marked_owner, wait_for_holds, without_horizon,
+};
 
 fn vectors() -> Value {
     serde_json::from_str(include_str!("../../../clients/testdata/vectors.json")).unwrap()
@@ -33,7 +35,7 @@ fn a_program_cannot_abort_a_request_without_its_derived_id() {
         text("fingerprint"),
         &marked_owner("enc-12345678-http-"),
     );
-    let resolve = "resolve ADDR --prefix payments: --ask ./ask --yes";
+    let resolve = "resolve ADDR --prefix payments: --unnamed --ask ./ask --yes";
     check(&idemctl(&node, resolve), 2, "pass --derive");
     check(&idemctl(&node, "pending ADDR"), 0, "abandoned request");
     check(
@@ -43,8 +45,8 @@ fn a_program_cannot_abort_a_request_without_its_derived_id() {
     );
     check(
         &idemctl(&node, &format!("{resolve} --derive {}", text("name"))),
-        0,
-        "1 aborted",
+        2,
+        "1 unknown",
     );
     assert_eq!(
         asked(&node),
@@ -64,7 +66,7 @@ fn the_gateways_id_needs_no_name() {
         &marked_owner("http-gateway-"),
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix idem: --ask ./ask --yes"),
+        &idemctl(&node, "resolve ADDR --prefix idem: --unnamed --ask ./ask --yes"),
         0,
         "1 aborted",
     );
@@ -79,10 +81,72 @@ fn an_executors_id_depends_only_on_its_key() {
     let key = [text("prefix"), text("key")].concat();
     abandon(&node, &key, "f", "o");
     let resolve = format!(
-        "resolve ADDR --prefix {} --ask ./ask --yes --derive {}",
+        "resolve ADDR --prefix {} --unnamed --ask ./ask --yes --derive {}",
         text("prefix"),
         text("name")
     );
-    check(&idemctl(&node, &resolve), 0, "1 aborted");
+    check(&idemctl(&node, &resolve), 2, "1 unknown");
     assert_eq!(asked(&node), format!("{key},,{}\n", text("derived")));
+}
+
+/// Abandons the requests `pay:1` to `pay:3` of one route. The provider has charged only the last one, under `derive("charge")`.
+fn three_requests(node: &Node, owner: &str) {
+    for number in 1..=3 {
+        node.ask(&format!(
+            "IDEM pay:{number} BEGIN f {owner} 600000 HOLD 1 KEEP AGE {}",
+            4000 - 1000 * number
+        ));
+    }
+    wait_for_holds(node);
+    let shown = json_lines(&idemctl(node, "inspect ADDR pay:3 --derive charge --json"));
+    let id = shown[0]["derived_id"].as_str().unwrap();
+    let status = if owner.contains("http-") { " 201" } else { "" };
+    install(
+        &node.dir.path().join("ask"),
+        &format!(
+            "echo $IDEM_KEY >>asked\n\
+             case $IDEM_KEY,$IDEM_OPERATION in\n\
+             *,{id}) echo done{status}; echo 1 ;;\n\
+             pay:gateway,*) echo done 201; echo 1 ;;\n\
+             *) echo not-done ;;\n\
+             esac"
+        ),
+    );
+}
+
+#[test]
+fn a_derived_name_aborts_only_after_the_provider_has_recognized_it() {
+    let resolve = "resolve ADDR --prefix pay: --unnamed --ask ./ask --yes --derive";
+    for marks in ["http-", ""] {
+        let node = without_horizon(Node::primary(options()));
+        three_requests(&node, &marked_owner(marks));
+        // The gateway's id is right whatever the name, so its `done` is no proof.
+        abandon_request(&node, "pay:gateway");
+        let mistyped = idemctl(&node, &format!("{resolve} charges"));
+        check(&mistyped, 2, "1 completed, 3 unknown");
+        check(&mistyped, 2, "a wrong name in --derive");
+        assert_eq!(node.number("idem_aborted"), 0);
+
+        std::fs::remove_file(node.dir.path().join("asked")).unwrap();
+        check(
+            &idemctl(&node, &format!("{resolve} charge")),
+            0,
+            "2 aborted, 1 completed",
+        );
+        assert_eq!(asked(&node).matches("pay:3").count(), 1);
+    }
+}
+
+/// The first request takes effect while its abort waits for the proof.
+#[test]
+fn a_withheld_answer_is_not_applied_without_a_new_question() {
+    let node = without_horizon(Node::primary(options()));
+    three_requests(&node, "o");
+    let script = r#"for answer in not-done done done done; do
+        read -r line; key=${line#*'"key":"'}
+        echo "{\"key\": \"${key%%\"*}\", \"answer\": \"$answer\", \"result\": \"1\"}"
+    done"#;
+    install(&node.dir.path().join("stream"), script);
+    let resolve = "resolve ADDR --prefix pay: --unnamed --ask ./stream --stream --derive charge --yes";
+    check(&idemctl(&node, resolve), 0, "found, 3 completed");
 }

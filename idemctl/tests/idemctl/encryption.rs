@@ -56,7 +56,7 @@ async fn a_worker_replays_the_results_that_resolve_and_replace_have_encrypted() 
     };
     for arguments in [
         "pay:1 --owner OWNER --completed result",
-        "--prefix pay: --ask ./ask --yes",
+        "--prefix pay: --unnamed --ask ./ask --yes",
     ] {
         check(&resolve(arguments), 2, "pass --encryption-key-file");
     }
@@ -68,7 +68,7 @@ async fn a_worker_replays_the_results_that_resolve_and_replace_have_encrypted() 
             2,
             "another client has completed",
         ),
-        ("--prefix pay: --ask ./ask --yes", 0, "1 completed"),
+        ("--prefix pay: --unnamed --ask ./ask --yes", 0, "1 completed"),
         (
             "plain --owner dead --completed result",
             2,

@@ -121,7 +121,7 @@ fn idemctl_refuses_another_deployment() {
         &files.join("ask"),
         "touch asked; until [ -e swapped ]; do sleep 0.05; done; echo not-done",
     );
-    let resolve = format!("resolve {} --prefix '' --ask ./ask --yes", own.address);
+    let resolve = format!("resolve {} --prefix '' --unnamed --ask ./ask --yes", own.address);
     std::thread::scope(|scope| {
         let running = scope.spawn(|| idemctl(&other, &resolve));
         idem_harness::wait::wait_until("idemctl asks", || files.join("asked").exists());

@@ -53,7 +53,7 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
         run(shell(site.dir.path())
             .env("REDISCLI_AUTH", "CHANGE-operator")
             .env("ADDR", target)
-            .arg(line.replace("--ask", "--rate 1000 --ask")))
+            .arg(line.replace("--name charge", "--unnamed --rate 1000")))
     };
     let [other, _] = cluster.others(old);
     // On a busy machine, a node can miss one survey.
@@ -133,6 +133,7 @@ fn the_runbooks_program_and_commands_clean_up_after_a_providers_outage() {
     let operate = |line: &str| {
         let line = line
             .replace("--abandoned-before 2027-01-04T04:40:00Z", &time)
+            .replace("--name charge", "--unnamed")
             .replace(" --yes", "")
             .replace("idemctl resolve", "idemctl resolve --yes");
         run(shell(dir).env("ADDR", node.address.to_string()).arg(line))

@@ -58,7 +58,7 @@ fn prefix_and_age_select_only_abandoned_operations_after_a_preview() {
     for (flags, code, text) in [
         ("--abort", 1, "add --yes to abort 5 operations"),
         ("--completed result", 1, "add --yes to complete 5 operations"),
-        ("--ask ./ask", 1, "add --yes to resolve 5 operations"),
+        ("--unnamed --ask ./ask", 1, "add --yes to resolve 5 operations"),
         ("--completed other --yes", 1, "not JSON"),
         (
             "--abort --yes --older-than 3h --newer-than 2h",
@@ -159,7 +159,12 @@ fn a_batch_follows_the_slots_that_move_after_the_preview() {
     );
     install(&dir.join("ask"), &script);
     std::thread::scope(|scope| {
-        let resolving = scope.spawn(|| idemctl(node, "resolve ADDR --prefix p: --ask ./ask --stream --yes"));
+        let resolving = scope.spawn(|| {
+            idemctl(
+                node,
+                "resolve ADDR --prefix p: --unnamed --ask ./ask --stream --yes",
+            )
+        });
         wait_until("the program runs", || dir.join("asked").exists());
         shards.move_slots(0, 1, "0-1");
         fs::write(dir.join("moved"), "").unwrap();
@@ -205,7 +210,7 @@ fn one_program_answers_for_all_keys() {
     let created_ms = json_lines(&idemctl(&node, "inspect ADDR late --json"))[0]["created_ms"].clone();
     let output = idemctl(
         &node,
-        "resolve ADDR --prefix '' --ask ./ask --stream --yes --json",
+        "resolve ADDR --prefix '' --unnamed --ask ./ask --stream --yes --json",
     );
     check(&output, 2, "pass --binary-keys");
     let lines = json_lines(&output);
@@ -226,7 +231,7 @@ fn one_program_answers_for_all_keys() {
     let questions = read("questions");
     assert_eq!(
         serde_json::from_str::<Value>(questions.lines().next().unwrap()).unwrap(),
-        json!({ "key": "late", "db": 0, "hashed": false, "operation": null, "created_ms": created_ms, "forgotten": true })
+        json!({ "key": "late", "db": 0, "hashed": false, "operation": null, "created_ms": created_ms, "forgotten": true, "name": "", "note": "" })
     );
     assert!(questions.contains(&id));
 }
@@ -255,7 +260,10 @@ fn a_dead_or_confused_program_leaves_the_remaining_operations_pending() {
             r#"{READ_KEY}; [ $key != second ] || {{ {fault}; }}; echo "{{\"key\":\"$key\",\"answer\":\"not-done\"}}"; done"#
         );
         install(&node.dir.path().join("ask"), &script);
-        let output = idemctl(&node, "resolve ADDR --prefix '' --ask ./ask --stream --yes");
+        let output = idemctl(
+            &node,
+            "resolve ADDR --prefix '' --unnamed --ask ./ask --stream --yes",
+        );
         check(&output, 2, text);
         check(&output, 2, "The remaining operations stay pending");
         assert_eq!(output.stdout, "aborted    first\n");
@@ -272,7 +280,10 @@ fn the_questions_keep_to_their_rate() {
     install(&node.dir.path().join("ask"), "echo not-done");
     let script = format!(r#"{READ_KEY}; echo "{{\"key\":\"$key\",\"answer\":\"not-done\"}}"; done"#);
     install(&node.dir.path().join("stream"), &script);
-    for (flags, least_ms) in [("--ask ./ask", 800), ("--ask ./stream --stream --rate 5", 1600)] {
+    for (flags, least_ms) in [
+        ("--unnamed --ask ./ask", 800),
+        ("--unnamed --ask ./stream --stream --rate 5", 1600),
+    ] {
         let began = std::time::Instant::now();
         let output = idemctl(&node, &format!("resolve ADDR --prefix p: {flags} --dry-run"));
         check(&output, 0, "9 would-abort");

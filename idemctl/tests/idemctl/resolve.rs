@@ -125,27 +125,33 @@ fn hostile_keys_and_results_pass_through_unchanged_and_print_harmlessly() {
         );
     }
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./fail --yes --binary-keys"),
+        &idemctl(
+            &node,
+            "resolve ADDR --prefix - --unnamed --ask ./fail --yes --binary-keys",
+        ),
         2,
         "8 unknown",
     );
     check(
         &idemctl(
             &node,
-            "resolve ADDR --prefix - --ask ./babble --yes --binary-keys",
+            "resolve ADDR --prefix - --unnamed --ask ./babble --yes --binary-keys",
         ),
         2,
         "8 unknown",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo --yes --binary-keys"),
+        &idemctl(
+            &node,
+            "resolve ADDR --prefix - --unnamed --ask ./echo --yes --binary-keys",
+        ),
         2,
         "not JSON",
     );
     check(
         &idemctl(
             &node,
-            "resolve ADDR --prefix - --ask ./echo --binary-keys --raw --dry-run",
+            "resolve ADDR --prefix - --unnamed --ask ./echo --binary-keys --raw --dry-run",
         ),
         0,
         "8 would-complete",
@@ -153,7 +159,7 @@ fn hostile_keys_and_results_pass_through_unchanged_and_print_harmlessly() {
     check(
         &idemctl(
             &node,
-            "resolve ADDR --prefix - --ask ./echo --yes --binary-keys --raw",
+            "resolve ADDR --prefix - --unnamed --ask ./echo --yes --binary-keys --raw",
         ),
         0,
         "8 completed",
@@ -202,7 +208,7 @@ fn only_a_clear_answer_resolves_an_operation() {
         &format!("case $(cat) in\n{cases}*) echo not-done ;;\nesac"),
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix op: --ask ./absent --yes"),
+        &idemctl(&node, "resolve ADDR --prefix op: --unnamed --ask ./absent --yes"),
         1,
         "cannot start ./absent",
     );
@@ -211,7 +217,7 @@ fn only_a_clear_answer_resolves_an_operation() {
         check(
             &idemctl(
                 &node,
-                &format!("resolve ADDR --prefix {prefix} --ask ./ask --yes"),
+                &format!("resolve ADDR --prefix {prefix} --unnamed --ask ./ask --yes"),
             ),
             64,
             "end with an ASCII separator",
@@ -222,7 +228,10 @@ fn only_a_clear_answer_resolves_an_operation() {
         0,
         "excludes 11 abandoned operations",
     );
-    let output = idemctl(&node, "resolve ADDR --prefix op: --ask ./ask --yes --json");
+    let output = idemctl(
+        &node,
+        "resolve ADDR --prefix op: --unnamed --ask ./ask --yes --json",
+    );
     check(&output, 2, "10 abandoned operations");
     let lines = json_lines(&output);
     for (key, _, outcome) in answers {
@@ -253,7 +262,10 @@ fn a_shell_reads_each_key_exactly_or_is_not_asked() {
         &node.dir.path().join("ask"),
         r#"read line; [ "a:$line" = "$IDEM_KEY" ] && echo same || echo not-done"#,
     );
-    let output = idemctl(&node, "resolve ADDR --prefix a: --ask ./ask --rate 1000 --yes");
+    let output = idemctl(
+        &node,
+        "resolve ADDR --prefix a: --unnamed --ask ./ask --rate 1000 --yes",
+    );
     check(&output, 2, "answered `same`");
     assert_eq!(node.info("idem_pending_records"), keys.len().to_string());
 
@@ -264,7 +276,7 @@ fn a_shell_reads_each_key_exactly_or_is_not_asked() {
     );
     let output = idemctl(
         &node,
-        "resolve ADDR --prefix a: --ask ./ask --rate 1000 --yes --binary-keys",
+        "resolve ADDR --prefix a: --unnamed --ask ./ask --rate 1000 --yes --binary-keys",
     );
     let without_nul = keys.iter().filter(|key| !key.contains('\0')).count();
     check(&output, 2, &format!(" {without_nul} aborted"));
@@ -289,12 +301,12 @@ fn a_program_gets_the_whole_key_whatever_the_prefix_and_never_a_lookalike() {
     for prefix in ["''", "a:", "a:b:"] {
         let output = idemctl(
             &node,
-            &format!("resolve ADDR --prefix {prefix} --ask ./ask --raw --dry-run"),
+            &format!("resolve ADDR --prefix {prefix} --unnamed --ask ./ask --raw --dry-run"),
         );
         check(&output, 2, "3 unknown, 1 would-complete");
     }
     check(
-        &idemctl(&node, "resolve ADDR --prefix a: --ask ./ask --yes"),
+        &idemctl(&node, "resolve ADDR --prefix a: --unnamed --ask ./ask --yes"),
         2,
         "1 completed",
     );
@@ -351,7 +363,8 @@ fn an_answer_about_one_attempt_never_touches_another() {
         let script = format!("touch asked; until [ -e changed ]; do sleep 0.02; done; echo '{answer}'");
         install(&node.dir.path().join("ask"), &script);
         std::thread::scope(|scope| {
-            let resolving = scope.spawn(|| idemctl(&node, "resolve ADDR --prefix k: --ask ./ask --yes"));
+            let resolving =
+                scope.spawn(|| idemctl(&node, "resolve ADDR --prefix k: --unnamed --ask ./ask --yes"));
             idem_harness::wait::wait_until("the program runs", || node.dir.path().join("asked").exists());
             node.ask(change);
             fs::write(node.dir.path().join("changed"), "").unwrap();

@@ -17,7 +17,7 @@ fn an_empty_body_needs_a_flag_or_a_status_without_a_body() {
         for source in [
             format!("idem:http:v1:a --owner {owner} --http-status {status} --completed empty"),
             format!("idem:http:v1:a --owner {owner} --http-status {status} --completed - < empty"),
-            "--prefix '' --ask ./ask".to_owned(),
+            "--prefix '' --unnamed --ask ./ask".to_owned(),
         ] {
             let output = idemctl(&node, &format!("resolve ADDR {source} {flag} --dry-run"));
             assert_eq!(output.code == Some(0), is_accepted, "{source}: {output:?}");
@@ -67,7 +67,10 @@ fn an_http_key_gets_only_a_response_that_the_layer_can_replay() {
         "echo done 402 text/plain\\; charset=utf-8; printf %s $IDEM_OPERATION",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix idem:http: --ask ./ask --yes"),
+        &idemctl(
+            &node,
+            "resolve ADDR --prefix idem:http: --unnamed --ask ./ask --yes",
+        ),
         0,
         "1 completed",
     );

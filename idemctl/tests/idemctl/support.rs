@@ -166,7 +166,7 @@ pub(crate) fn without_horizon(node: Node) -> Node {
     node
 }
 
-fn wait_for_holds(node: &Node) {
+pub(crate) fn wait_for_holds(node: &Node) {
     let now = node.number("server_time_usec");
     wait_until("the holds have ended", || {
         node.number("server_time_usec") > now + 1000

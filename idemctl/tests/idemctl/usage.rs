@@ -59,6 +59,12 @@ fn bad_arguments_exit_with_64_and_name_the_problem() {
             "in the future",
         ),
         ("resolve ADDR k --abort --postpone 1d", "cannot be used with"),
+        ("resolve ADDR --prefix p: --ask true --name ''", "pass --unnamed"),
+        (
+            "resolve ADDR --prefix p: --ask true --name a --unnamed",
+            "cannot be used with",
+        ),
+        ("resolve ADDR k --postpone 1d --name a", "cannot be used with"),
         ("resolve ADDR k --ask true", "cannot be used with"),
         ("resolve ADDR --prefix p --abort --stream", "cannot be used with"),
         ("resolve ADDR k --abort --older-than 1h", "cannot be used with"),

@@ -5,16 +5,16 @@ WEEK=604800000
 # owner HOST:PID [MARKS]: an owner as a library makes it.
 owner() { echo "idemd1:${2:-}$(openssl rand -hex 16)@$1"; }
 
-# dies KEY OWNER AGE_MS: a worker begins an operation of that age, and dies.
+# dies KEY OWNER AGE_MS [OPTION...]: a worker begins an operation of that age, and dies.
 dies() {
-    redis-cli IDEM "$1" BEGIN sha256:9f86d081 "$2" $WEEK HOLD 1 KEEP AGE "$3"
+    redis-cli IDEM "$1" BEGIN sha256:9f86d081 "$2" $WEEK HOLD 1 KEEP AGE "$3" "${@:4}"
     wait_until prints "$1" idemctl pending 127.0.0.1:6379 --abandoned
 }
 
 four_workers_die() {
     serve_new 6379 /var/lib/idemd
     redis-cli HORIZON CLEAR
-    for n in 1 2 3 4; do dies "payments:charge:100$n" "$(owner "web-$n:4711")" 1200000; done
+    for n in 1 2 3 4; do dies "payments:charge:100$n" "$(owner "web-$n:4711")" 1200000 NAME charge NOTE "cart 7$n"; done
     wait_until prints "4 abandoned" idemctl status 127.0.0.1:6379
     mkdir bin
     PATH=$PWD/bin:$PATH
@@ -25,7 +25,10 @@ END
     chmod +x bin/my-provider-lookup
 }
 
-a_handler_dies() { dies 'payments:{9ab435f92b4149354730990954cee08f3d0c059c6141355eeaa0dacb3da7bef1}' "$(owner web-3:4711 http-)" 1200000; }
+a_handler_dies() {
+    dies 'payments:{9ab435f92b4149354730990954cee08f3d0c059c6141355eeaa0dacb3da7bef1}' "$(owner web-3:4711 http-)" 1200000 \
+        SLIDING NAME 'shop POST /payments'
+}
 
 a_successor_charges() {
     local successor
@@ -41,6 +44,17 @@ the_provider_fails() {
     has_passed() { [ "$EPOCHSECONDS" -gt $noted ]; }
     wait_until has_passed
     stands_for 2027-01-04T04:40:00Z "$(date -u -d @$noted +%FT%TZ)"
+}
+
+a_route_fails() {
+    redis-cli CONFIG SET maxmemory 2mb
+    printf 'IDEM payments:{%064d} BEGIN sha256:9f86d081 7c4a8d09 86400000 HOLD 600000 KEEP SLIDING NAME "shop POST /payments"\n' {1..4500} |
+        redis-cli --pipe
+}
+
+the_route_is_cleared() {
+    printf 'IDEM payments:{%064d} ABORT sha256:9f86d081 7c4a8d09\n' {1..4500} | redis-cli --pipe
+    redis-cli CONFIG SET maxmemory 0
 }
 
 # The outage began half an hour ago, and the last record is a minute older.

@@ -171,6 +171,16 @@ fields! {
         shard_slots: u64,
         shard_disk_room_bytes: u64,
     }
+    // A server without the option SLIDING reports none of these.
+    if |info| info.idem_sliding_records.is_some() => {
+        idem_sliding_records: u64,
+        idem_abandoned_sliding_records: u64,
+        idem_sliding_bytes: u64,
+        idem_sliding_limit_bytes: u64,
+        /// The server has escaped the name too, so it is escaped twice.
+        idem_sliding_largest_name: String,
+        idem_sliding_largest_bytes: u64,
+    }
     // A server omits each of these if it has no such thing.
     if |_| false => {
         cluster_name: String,

@@ -24,7 +24,7 @@ pub(super) enum Action {
 pub(super) type Decision = std::result::Result<Action, String>;
 
 impl Action {
-    /// `--postpone` has nothing to do for an operation that was begun with KEEP.
+    /// `--postpone` cannot change an operation that was begun with KEEP.
     pub(super) fn changes(&self, operation: &Operation) -> bool {
         !matches!(self, Action::Postpone { .. }) || operation.runs_again_at_ms().is_some()
     }
@@ -121,6 +121,26 @@ fn remaining_doubt(operation: &Operation) -> Option<&'static str> {
     }
 }
 
+/// The outcome of `--postpone` with `wanted_ms` for an operation that was begun with KEEP.
+fn not_postponed(operation: &Operation, wanted_ms: u64) -> Outcome {
+    let not_needed = |detail: &str| Outcome::resolved("not-needed", Some(detail));
+    if operation.is_forgotten() {
+        return not_needed("once this record expires, the next retry is abandoned again");
+    }
+    if operation.is_kept() {
+        return not_needed("it was begun with KEEP, so it stays until it is resolved");
+    }
+    let left_ms = operation.ttl_ms();
+    let detail = format!(
+        "it expires in {}, and only a retry postpones that",
+        duration(left_ms)
+    );
+    match left_ms >= wanted_ms {
+        true => not_needed(&detail),
+        false => Outcome::unresolved("unchanged", detail),
+    }
+}
+
 pub(super) enum Prepared {
     /// The command is safe to repeat after a lost reply.
     Send(Cmd),
@@ -134,12 +154,10 @@ pub(super) async fn prepare(
     encryption: Option<&Encryption>,
     is_dry_run: bool,
 ) -> Prepared {
-    if !action.changes(operation) {
-        let detail = match operation.is_forgotten() {
-            true => "once this record expires, the next retry is abandoned again",
-            false => "it was begun with KEEP, so it stays until it is resolved",
-        };
-        return Prepared::Finished(Outcome::resolved("not-needed", Some(detail)));
+    if let Action::Postpone { ms } = action
+        && !action.changes(operation)
+    {
+        return Prepared::Finished(not_postponed(operation, *ms));
     }
     let (command, planned) = match action {
         Action::Complete(result) => match result::encrypt(operation.attempt(), result, encryption).await {

@@ -16,7 +16,7 @@ use crate::operation::derive_name;
 const USAGE: &str = "\
 idemctl resolve <ADDR> <KEY> --owner <OWNER> <--completed <FILE>|--abort> [OPTIONS]
        idemctl resolve <ADDR> --prefix <PREFIX> --abandoned-before <TIME> <--completed <FILE>|--abort> [OPTIONS]
-       idemctl resolve <ADDR> --prefix <PREFIX> --ask <PROGRAM> [OPTIONS]
+       idemctl resolve <ADDR> --prefix <PREFIX> [--name <NAME>|--unnamed] --ask <PROGRAM> [OPTIONS]
        idemctl resolve <ADDR> <KEY|--prefix <PREFIX>> --postpone <DURATION> [OPTIONS]";
 
 const HELP: &str = "\
@@ -29,17 +29,24 @@ which prints the command with --owner, and ask afterwards. For --prefix, note th
 
 With --prefix, idemctl shows a preview and asks before it completes or aborts anything. It prints one line per operation.
 
+--ask handles one kind of operation at a time. Unless all selected operations have the same name, choose one with --name, or \
+pass --unnamed for those without a name.
+
 PROGRAM runs once per abandoned operation, eight at a time, and at most --rate times a second. IDEM_KEY has the whole key, and IDEM_DB its \
 database. stdin has the key without --prefix. For an HTTP request, IDEM_HASHED is 1, because its key contains a hash and tells a \
-provider nothing. IDEM_OPERATION has the id of --derive, or the gateway's header Idempotency-Operation. PROGRAM exits with 0 \
+provider nothing. IDEM_OPERATION has the id of --derive, or the gateway's header Idempotency-Operation. IDEM_NAME has the \
+operation's name, and IDEM_NOTE the application's text from its note. PROGRAM exits with 0 \
 within 30 seconds, and its first line decides:
   done                       complete; the bytes after this line are the result
   done STATUS [CONTENT-TYPE] the same for an HTTP request; the bytes are the body
   not-done                   abort
   anything else              leave the operation pending
 
-With --stream, PROGRAM runs once. It reads one line of JSON per operation, with key, db, hashed, operation, created_ms and \
-forgotten. Within 30 seconds, it prints and flushes one line that repeats the key:
+A provider knows no id of a wrong --derive. With that flag, `not-done` therefore aborts only once PROGRAM has answered `done` for \
+another operation of the same run.
+
+With --stream, PROGRAM runs once. It reads one line of JSON per operation, with key, db, hashed, operation, created_ms, \
+forgotten, name and note. Within 30 seconds, it prints and flushes one line that repeats the key:
   {\"key\": KEY, \"answer\": \"done\", \"result\": TEXT}    an HTTP request also has status, and may have content_type
   {\"key\": KEY, \"answer\": \"not-done\"}
   {\"key\": KEY, \"answer\": \"unknown\"}
@@ -47,7 +54,7 @@ forgotten. Within 30 seconds, it prints and flushes one line that repeats the ke
 Examples:
   idemctl resolve 10.0.0.1:6379 order:42 --owner 7c4a8d09 --completed receipt.json
   idemctl resolve 10.0.0.1:6379 order:43 --owner 46fa0c38 --abort
-  idemctl resolve 10.0.0.1:6379 --prefix order: --ask ./ask-provider --dry-run
+  idemctl resolve 10.0.0.1:6379 --prefix order: --name charge --ask ./ask-provider --dry-run
   idemctl resolve 10.0.0.1:6379 --prefix order: --abandoned-before 2026-01-31T14:00:00Z --abort";
 
 #[derive(Debug, clap::Args)]
@@ -71,7 +78,7 @@ pub(crate) struct Args {
     /// Free the key, so that a retry runs the operation.
     #[arg(long)]
     pub(super) abort: bool,
-    /// Postpone the deadline of an operation that can expire (one without KEEP) to at least this long from now, such as 12h or 3d; at most the
+    /// Postpone the deadline of an operation without KEEP to at least this long from now, such as 12h or 3d; at most the
     /// server's idem-max-ttl-ms.
     #[arg(long, value_name = "DURATION", value_parser = postpone_ms)]
     pub(super) postpone: Option<u64>,
@@ -81,6 +88,12 @@ pub(crate) struct Args {
     /// Act on all abandoned operations with this prefix. It is not a pattern.
     #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
     pub(super) prefix: Option<Bytes>,
+    /// Only operations with this name, as `idemctl pending` shows it.
+    #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true, conflicts_with = "operation")]
+    name: Option<Bytes>,
+    /// Only operations without a name.
+    #[arg(long, conflicts_with_all = ["operation", "name"])]
+    unnamed: bool,
     /// Only operations whose hold ended before this time, in RFC 3339 with an offset or in Unix milliseconds. It must be
     /// before you asked the provider.
     #[arg(long, value_name = "TIME", value_parser = cutoff::parse, conflicts_with = "operation")]
@@ -109,8 +122,8 @@ pub(crate) struct Args {
     /// Accept an empty result, or one that is not JSON.
     #[arg(long)]
     pub(super) raw: bool,
-    /// Also ask about keys that a shell would change, and about long keys. The program must read stdin exactly.
-    /// With --stream: also about keys that idemctl escapes.
+    /// Also ask about keys that a shell would change, about long keys, and about notes that idemctl escapes. The program must
+    /// read stdin exactly. With --stream: also about keys that idemctl escapes.
     #[arg(long, conflicts_with_all = ["completed", "abort", "postpone"])]
     pub(super) binary_keys: bool,
     #[command(flatten)]
@@ -161,6 +174,18 @@ impl Args {
     pub(super) fn response(&self) -> Option<(u16, Option<&str>)> {
         self.http_status
             .map(|status| (status, self.content_type.as_deref()))
+    }
+
+    /// The name to select, which is empty for `--unnamed`. `None` without either flag.
+    pub(super) fn name(&self) -> Result<Option<&[u8]>> {
+        match &self.name {
+            // A script's unset variable must not select other operations.
+            Some(name) if name.0.is_empty() => Err(Error::wrong_flag(
+                "--name must not be empty; pass --unnamed for the operations without a name",
+            )),
+            Some(name) => Ok(Some(&name.0)),
+            None => Ok(self.unnamed.then_some(&[])),
+        }
     }
 
     /// `None` without `--older-than` and `--newer-than`.

@@ -46,6 +46,10 @@ impl Program<'_> {
                 "the key has a NUL, a newline, a backslash, outer whitespace or over {VARIABLE_BYTES_MAX} bytes; pass --binary-keys if the program reads stdin exactly"
             )));
         }
+        let note = match note_of(operation, self.reads_binary_keys) {
+            Ok(note) => note,
+            Err(reason) => return Ok(Err(reason)),
+        };
         // Clients choose the keys, so a key never reaches a shell or a command line.
         let child = Command::new(self.path)
             .env_remove(PASSWORD_VARIABLE)
@@ -54,6 +58,8 @@ impl Program<'_> {
             .env("IDEM_DB", operation.db.to_string())
             .env("IDEM_HASHED", if operation.is_http() { "1" } else { "" })
             .env("IDEM_OPERATION", id.unwrap_or_default())
+            .env("IDEM_NAME", escaped(&operation.label.name))
+            .env("IDEM_NOTE", note)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -97,6 +103,18 @@ impl Program<'_> {
         };
         result::encode_checked(operation.attempt(), bytes.to_vec(), response, self.accepts_raw)
             .map(Action::Complete)
+    }
+}
+
+/// The application's text for the program, or the reason not to ask. A provider would not know an order whose number was escaped.
+pub(super) fn note_of(operation: &Operation, decodes_escapes: bool) -> std::result::Result<String, String> {
+    let text = operation.label.application_text();
+    let note = escaped(text);
+    match decodes_escapes || note.as_bytes() == text {
+        true => Ok(note),
+        false => Err(
+            r"the note has a backslash or an unprintable byte; pass --binary-keys if the program ignores it, or decodes \\ and \xNN".to_owned(),
+        ),
     }
 }
 

@@ -42,13 +42,10 @@ pub(super) async fn exclude_later(primary: &Primary, found: &mut Found, time_ms:
             cutoffs_ms.insert(address.clone(), clock.cutoff_ms(address, time_ms)?);
         }
     }
-    let count = found.operations.len();
-    found.operations.retain(|operation| {
+    let excluded = found.retain(|operation| {
         let cutoff_ms = cutoffs_ms[&operation.source.address];
         operation.record.hold_until_ms.is_some_and(|ms| ms < cutoff_ms)
     });
-    let excluded = (count - found.operations.len()) as u64;
-    found.total -= excluded;
     if excluded > 0 {
         note(format!(
             "--abandoned-before excludes {} whose hold ended later; inspect each, and ask the provider again",

@@ -11,6 +11,8 @@ use super::args::Args;
 use super::batch::Applier;
 use super::cutoff::exclude_later;
 use super::decider::Decider;
+use super::evidence::{ADVICE, Evidence, UNPROVEN};
+use super::names::Names;
 use super::preview::preview;
 use crate::confirm::confirm;
 use crate::deployment::Deployment;
@@ -46,6 +48,7 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
         db: args.db,
         prefix,
         only_abandoned: true,
+        name: args.name()?,
         ages_ms: args.ages_ms()?,
         limit: OPERATIONS_MAX,
     };
@@ -56,6 +59,12 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
     explain_exclusions(&mut primary, &query, &found).await?;
     if let Some(time_ms) = args.abandoned_before {
         exclude_later(&primary, &mut found, time_ms).await?;
+    }
+    if args.postpone.is_some() {
+        exclude_sliding(&mut found);
+    }
+    if args.ask.is_some() && query.name.is_none() {
+        Names::of(&found.operations).require_one()?;
     }
 
     let selected = &found.operations;
@@ -101,6 +110,13 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
 
 /// Names the abandoned operations that the operator may have expected in the selection.
 async fn explain_exclusions(primary: &mut Primary, query: &Query<'_>, found: &Found) -> Result<()> {
+    if found.other_names > 0 {
+        let count = counted(found.other_names, "abandoned operation");
+        note(match query.name {
+            Some([]) => format!("--unnamed excludes {count} with a name"),
+            _ => format!("--name excludes {count} without that name"),
+        });
+    }
     if found.without_age > 0 {
         note(format!(
             "--older-than and --newer-than exclude {} without KEEP, whose age is unknown",
@@ -113,13 +129,14 @@ async fn explain_exclusions(primary: &mut Primary, query: &Query<'_>, found: &Fo
             counted(found.outside_ages, "abandoned operation")
         ));
     }
-    if found.total > 0 || query.prefix.is_empty() || query.ages_ms.is_some() {
+    if found.total + found.other_names > 0 || query.prefix.is_empty() || query.ages_ms.is_some() {
         return Ok(());
     }
     let any_prefix = Query {
         db: query.db,
         prefix: b"",
         only_abandoned: true,
+        name: None,
         ages_ms: None,
         limit: 1,
     };
@@ -134,6 +151,17 @@ async fn explain_exclusions(primary: &mut Primary, query: &Query<'_>, found: &Fo
     Ok(())
 }
 
+/// The server lets only a retry postpone a sliding deadline.
+fn exclude_sliding(found: &mut Found) {
+    let excluded = found.retain(|operation| !operation.is_sliding());
+    if excluded > 0 {
+        note(format!(
+            "--postpone excludes {}, whose deadline only a retry postpones",
+            counted(excluded, "failed request")
+        ));
+    }
+}
+
 fn question(args: &Args, count: usize) -> String {
     let operations = counted(count as u64, "operation");
     match (&args.ask, &args.completed) {
@@ -141,17 +169,6 @@ fn question(args: &Args, count: usize) -> String {
         (_, Some(_)) => format!("complete {operations} with the same result"),
         (None, None) => format!("abort {operations}"),
     }
-}
-
-/// Gets the decision, and rejects one that cannot be right.
-async fn decide(args: &Args, operation: &Operation, decider: &Decider<'_>) -> Result<Decision> {
-    let id = operation.derived_id(args.derive.as_deref());
-    Ok(match decider.decide(operation, id.as_deref()).await? {
-        Ok(Action::Abort) if args.ask.is_some() && operation.is_http() && id.is_none() => Err(
-            "the key of an HTTP request contains a hash, so `not-done` proves nothing; pass --derive with the name that the handler uses, and ask about IDEM_OPERATION".into(),
-        ),
-        decision => decision,
-    })
 }
 
 async fn decide_and_apply(
@@ -162,9 +179,42 @@ async fn decide_and_apply(
     tally: &mut Tally,
     out: Output,
 ) -> Result<()> {
-    let mut decisions = futures_util::stream::iter(operations)
-        .map(async |operation| (operation, decide(args, operation, decider).await))
-        .buffer_unordered(decider.concurrency());
+    let evidence = Evidence::new(args.derive.as_deref());
+    let decide = async |operation| -> Result<Option<Decision>> {
+        let id = evidence.id_of(operation);
+        let decision = decider.decide(operation, id.as_deref()).await?;
+        Ok(match args.ask {
+            Some(_) => evidence.judge(operation, decision),
+            None => Some(decision),
+        })
+    };
+    let mut remaining = Vec::from_iter(operations);
+    loop {
+        let decisions = futures_util::stream::iter(remaining)
+            .map(async |operation| Some((operation, decide(operation).await.transpose()?)))
+            .buffer_unordered(decider.concurrency())
+            .filter_map(std::future::ready);
+        apply_in_batches(decisions, &mut applier, tally, out).await?;
+        // The withheld answers can be hours old by now, so after the proof the program is asked again.
+        remaining = evidence.take_withheld();
+        if remaining.is_empty() {
+            return Ok(());
+        }
+        if !evidence.is_proven() {
+            let unproven = |operation| (operation, Outcome::unresolved("unknown", UNPROVEN));
+            tally.print(Vec::from_iter(remaining.into_iter().map(unproven)), out)?;
+            note(ADVICE);
+            return Ok(());
+        }
+    }
+}
+
+async fn apply_in_batches<'a>(
+    mut decisions: impl Stream<Item = (&'a Operation, Result<Decision>)> + Unpin,
+    applier: &mut Applier<'_>,
+    tally: &mut Tally,
+    out: Output,
+) -> Result<()> {
     loop {
         let mut batch = Batch::default();
         let has_more = batch.fill(&mut decisions).await;

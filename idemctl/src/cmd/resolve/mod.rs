@@ -20,8 +20,10 @@
 //! | the program would get | idemctl |
 //! |---|---|
 //! | `23` for `order:123`, with the prefix `order:1` | needs a prefix that ends with a separator, or `--stream` |
-//! | a key that a shell or an escape changes | skips it without `--binary-keys` |
+//! | another kind of operation than it was written for | handles one of the [`names`] at a time |
+//! | a key or a note that a shell or an escape changes | skips it without `--binary-keys` |
 //! | the hashed key of an HTTP request | rejects `not-done`, unless the program also got a derived id |
+//! | an id that was derived with the wrong name | rejects `not-done` without [`evidence`] that the provider knows such ids |
 //!
 //! Each doubt leaves the operation pending, for the operator to decide. `--postpone` cannot cause a second run, so it needs
 //! no preview.
@@ -32,7 +34,9 @@ mod ask;
 mod batch;
 mod cutoff;
 mod decider;
+mod evidence;
 mod many;
+mod names;
 mod preview;
 mod stream;
 

@@ -1,5 +1,6 @@
 //! Describes the operations that `resolve --prefix` has selected, before the operator confirms the change.
 
+use super::names::Names;
 use crate::operation::{Operation, db_flag};
 use crate::output::{counted, duration, key_word, time};
 
@@ -17,6 +18,7 @@ pub(super) fn preview(operations: &[Operation], may_abort: bool) -> Vec<String> 
         "selected {}",
         counted(operations.len() as u64, "abandoned operation")
     )];
+    lines.extend(Names::of(operations).preview());
     let creations = operations
         .iter()
         .filter_map(|operation| operation.record.created_ms.zip(operation.age_ms()));

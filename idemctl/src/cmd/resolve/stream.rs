@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::action::{Action, Decision};
+use super::ask::note_of;
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::output::{escaped, key_word, note, to_json};
@@ -52,6 +53,8 @@ struct Question<'a> {
     operation: Option<&'a str>,
     created_ms: Option<u64>,
     forgotten: bool,
+    name: &'a str,
+    note: &'a str,
 }
 
 #[derive(Deserialize)]
@@ -105,6 +108,10 @@ impl StreamProgram {
                 r"the key has a backslash or an unprintable byte; pass --binary-keys if the program decodes \\ and \xNN".to_owned(),
             ));
         }
+        let note = match note_of(operation, self.settings.reads_binary_keys) {
+            Ok(note) => note,
+            Err(reason) => return Ok(Err(reason)),
+        };
         let question = Question {
             key: &key,
             db: operation.db,
@@ -112,6 +119,8 @@ impl StreamProgram {
             operation: id,
             created_ms: operation.record.created_ms,
             forgotten: operation.is_forgotten(),
+            name: &escaped(&operation.label.name),
+            note: &note,
         };
         let answer = self.exchange(&question).await.map_err(|problem| {
             let key = key_word(&operation.key);
@@ -211,6 +220,8 @@ mod tests {
             operation: None,
             created_ms: None,
             forgotten: false,
+            name: "",
+            note: "",
         };
         let problem = program.exchange(&question).await.err().unwrap();
         assert!(problem.contains("must flush"), "{problem}");

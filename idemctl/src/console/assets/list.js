@@ -16,7 +16,9 @@ const isFiltered = () => Boolean(view.prefix || view.worker);
 /** Takes the server's figures and its clock from each poll. */
 export function refreshList(operations, nowMs) {
   list.nowMs = nowMs ?? null;
-  const figures = `${operations?.abandoned} ${operations?.forgotten} ${operations?.nearest_deadline_ms}`;
+  // A busy service has another count of failed requests at every poll, which is no reason for a scan.
+  const sliding = operations?.sliding ?? 0;
+  const figures = `${operations?.abandoned - sliding} ${sliding > 0} ${operations?.forgotten} ${operations?.nearest_deadline_ms}`;
   const pauseMs = figures === list.figures ? Math.max(LIST_MS_MIN, 20 * list.tookMs) : 3 * list.tookMs;
   if (!operations?.abandoned && !isFiltered()) {
     list.request?.abort();
@@ -98,21 +100,23 @@ function drawRows(operations) {
   draw(body, operations, () => operations.map(row));
   if (focused !== null) [...body.querySelectorAll("button")].find((key) => key.textContent === focused)?.focus({ preventScroll: true });
   if (list.nowMs === null) return;
-  operations.forEach(({ created_ms, hold_until_ms, deadline_ms, kept, forgotten }, index) => {
+  operations.forEach(({ created_ms, hold_until_ms, deadline_ms, kept, forgotten, sliding }, index) => {
     const [, , created, since, left] = body.rows[index].cells;
     setText(created, created_ms === null ? "–" : `${duration(Math.max(list.nowMs - created_ms, 0))} ago`);
     setText(since, duration(Math.max(list.nowMs - hold_until_ms, 0)));
-    setText(left, kept ? "does not expire" : duration(Math.max(deadline_ms - list.nowMs, 0)));
-    // A forgotten operation does not run again when its record expires.
-    left.dataset.tone = !forgotten && deadline_ms - list.nowMs < TIME_LEFT_MS_MIN ? "critical" : "";
+    setText(left, kept ? "does not expire" : duration(Math.max(deadline_ms - list.nowMs, 0)) + (sliding ? " without a retry" : ""));
+    // A forgotten operation does not run again when its record expires, and a failed request is meant to expire.
+    left.dataset.tone = !forgotten && !sliding && deadline_ms - list.nowMs < TIME_LEFT_MS_MIN ? "critical" : "";
   });
 }
 
-function row({ key, is_truncated, db, worker, forgotten }) {
+function row({ key, is_truncated, db, worker, forgotten, name, note }) {
   const open = () => findOperation(key, db).then((found) => found && showOperation(found));
   return element("tr", {},
     element("td", {}, is_truncated ? `${key}…` : button(open, key || "(empty)"), element("span", { class: "quiet" }, db ? ` db ${db}` : ""),
       forgotten ? " " : "", element("span", { class: "forgotten" }, forgotten ? "record may be lost" : ""),
+      element("div", { class: "label mono" }, name),
+      element("div", { class: "label mono quiet" }, note),
       element("div", { class: "narrow mono quiet" }, worker ?? "")),
     element("td", { class: "wide mono quiet" }, worker ?? "–"),
     element("td", { class: "wide number" }),

@@ -16,11 +16,22 @@ pub(super) fn cases() -> Vec<(String, Status)> {
             1_800_000_000_000 + left_ms
         ))
     };
+    let failed_requests = |count: u64, mib: u64| {
+        on_primary(&format!(
+            "idem_abandoned_records:50 idem_sliding_records:52 idem_abandoned_sliding_records:{count} idem_sliding_bytes:{} \
+             idem_sliding_limit_bytes:314572800 idem_sliding_largest_name:shop~POST~/payments idem_sliding_largest_bytes:157286400",
+            mib << 20
+        ))
+    };
     let cases = [
         ("healthy", on_c("")),
         ("witness", status(CLUSTER, &[WITHOUT_C, "", "witness"])),
         ("abandoned", abandoned(86_000_000)),
         ("abandoned-soon", abandoned(125_000)),
+        ("failed-requests", failed_requests(50, 199)),
+        ("failed-requests-and-abandoned", failed_requests(48, 199)),
+        ("failed-requests-near-limit", failed_requests(50, 200)),
+        ("failed-requests-at-limit", failed_requests(50, 300)),
         ("abandoned-kept", on_primary("idem_abandoned_records:50")),
         (
             "forgotten",

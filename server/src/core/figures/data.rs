@@ -222,7 +222,7 @@ pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
     }
     page.value(counters.memory_refusals()).counter(
         "idem_memory_refusals_total",
-        "OOM replies, without those at the limit of a key prefix.",
+        "OOM replies, without those at the limit of a key prefix or of the sliding records.",
     );
     super::prefixes::write(page, node);
 }

@@ -63,7 +63,7 @@ fn info_line(figures: PrefixFigures<'_>) -> String {
 }
 
 /// The name in INFO and the value of each figure except the outcomes, and its metric if it has one of its own.
-fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Option<Metric>); 10] {
+fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Option<Metric>); 11] {
     [
         (
             "pending_records",
@@ -86,6 +86,14 @@ fn amounts(figures: PrefixFigures<'_>) -> [(&'static str, u64, Option<Metric>); 
             Some(Metric::gauge(
                 "idem_prefix_abandoned_records",
                 "Pending records whose hold has ended.",
+            )),
+        ),
+        (
+            "abandoned_sliding_records",
+            figures.abandoned.sliding,
+            Some(Metric::gauge(
+                "idem_prefix_abandoned_sliding_records",
+                "Abandoned records of failed HTTP requests, which wait for a retry or for their expiry.",
             )),
         ),
         ("forgotten_records", figures.abandoned.forgotten, None),

@@ -12,8 +12,15 @@ pub(super) fn write(page: &mut Page, node: &Node) {
         "idem_sliding_records",
         "Running and failed HTTP requests, which expire once their retries have ended.",
     );
-    page.field("idem_sliding_bytes", usage.bytes)
-        .gauge("idem_sliding_bytes", "The memory of those records.");
+    page.field("idem_abandoned_sliding_records", node.abandoned().sliding)
+        .gauge(
+            "idem_abandoned_sliding_records",
+            "Abandoned operations that are failed HTTP requests, and wait for a retry or for their expiry.",
+        );
+    page.field("idem_sliding_bytes", usage.bytes).gauge(
+        "idem_sliding_bytes",
+        "The memory of running and failed HTTP requests.",
+    );
     page.field(
         "idem_sliding_limit_bytes",
         node.memory_limit().sliding_bytes_max(),

@@ -188,7 +188,27 @@ fn the_alerts_about_stuck_operations_fire() {
     let dir = TestDir::new("alert-rules", 1);
     fs::write(dir.path().join("alerts.yml"), ALERTS).unwrap();
     let (expired, uptime) = ("idem_expired_pending_records_total", "idem_uptime_seconds");
-    let cases: [(&[(&str, &str)], &str); 8] = [
+    let cases: [(&[(&str, &str)], &str); 11] = [
+        (
+            &[
+                ("idem_sliding_bytes", "199x119 200x79 199x40"),
+                ("idem_sliding_limit_bytes", "300x240"),
+            ],
+            "IdemFailedRequests near",
+        ),
+        (
+            &[("idem_sliding_refusals_total", "0x119 3x120")],
+            "IdemFailedRequests reached",
+        ),
+        // Failed requests wait all the time, and only the workers' operations count.
+        (
+            &[
+                ("idem_abandoned_records", "900x119 901x79 900x40"),
+                ("idem_abandoned_sliding_records", "900x240"),
+                ("idem_forgotten_records", "0x240"),
+            ],
+            "IdemAbandonedOperations waiting",
+        ),
         (
             &[("idem_forgotten_records", "0x119 50x79 0x40")],
             "IdemOperationsInDoubt",
@@ -196,6 +216,7 @@ fn the_alerts_about_stuck_operations_fire() {
         (
             &[
                 ("idem_abandoned_records", "9x119 50x79 9x40"),
+                ("idem_abandoned_sliding_records", "0x240"),
                 ("idem_forgotten_records", "9x240"),
             ],
             "IdemAbandonedOperations waiting",
@@ -255,13 +276,15 @@ fn the_alerts_about_stuck_operations_fire() {
 #[ignore = "needs promtool"]
 fn a_prefix_at_its_limit_alerts_only_its_own_team() {
     require::program("promtool");
-    let node = Node::primary(options().option("key-prefixes", "mail:=1,payments:=1"));
+    let node = Node::primary(options().option("key-prefixes", "mail:=1,payments:=1,tips:"));
     let before = parse(&Probe::of(&node).text());
     node.ask("IDEM mail:1 BEGIN f o 600000 HOLD 1 KEEP; IDEM mail:2 BEGIN f o 600000");
     // A forgotten operation is neither pending nor abandoned for the alerts of its team.
     node.ask("IDEM payments:late BEGIN f o 600000 HOLD 1 KEEP AGE 600000");
+    // Nor does a failed request count as abandoned.
+    node.ask("IDEM tips:failed BEGIN f o 600000 HOLD 1 KEEP SLIDING");
     node.settle();
-    assert_eq!(node.number("idem_abandoned_records"), 2);
+    assert_eq!(node.number("idem_abandoned_records"), 3);
     let after = parse(&Probe::of(&node).text());
 
     assert_eq!(node.ask("CONFIG SET maxmemory 1"), "OK");
