@@ -12,8 +12,8 @@ services:
       dockerfile: packaging/Dockerfile
     # The image's own entrypoint has --dir, which --dev refuses.
     entrypoint: [/usr/bin/idemd]
-    # Docker cannot forward a port to the container's loopback address. The limit is that of examples/container.toml.
-    command: [--dev, --port, "7379", --bind, 0.0.0.0, --protected-mode, "no", --key-prefixes, "idem:http:v1:=100000"]
+    # Docker cannot forward a port to the container's loopback address.
+    command: [--dev, --port, "7379", --bind, 0.0.0.0, --protected-mode, "no"]
     environment:
       # The image has no other writable directory.
       TMPDIR: /data

@@ -13,10 +13,7 @@ nodesPerShard: 3
 clusterDomain: cluster.local
 
 # Further options of idemd: see docs/reference/options.md.
-options:
-  # Failed HTTP requests stay in memory until they are resolved, so this limit keeps them from stopping the workers. It allows 35 MB
-  # per shard. Your own value replaces the whole list, so repeat this entry. See "Failed requests" in docs/guides/http.md.
-  key-prefixes: "idem:http:v1:=100000"
+options: {}
 # The server derives maxmemory and its buffers from the memory limit.
 resources:
   requests: {cpu: 1, memory: 4Gi}
@@ -63,7 +60,7 @@ networkPolicy:
 # Each user's ACL rules: see docs/guides/security.md. The chart generates the passwords. A change restarts the nodes one by one.
 users:
   app: >-
-    ~* +idem +ping +echo +select +time +info +role +sentinel +client|id +client|setname +client|setinfo
+    ~* +idem +idemscan +ping +echo +select +time +info +role +sentinel +client|id +client|setname +client|setinfo
     +cluster|slots +cluster|shards +cluster|nodes +cluster|info +command
     +subscribe +psubscribe &+* &[-+]sdown &[-+]odown &switch-master &+slave &+sentinel &+slave-reconf-done &__Booksleeve_MasterChanged
   gateway: ~idem:http:* +idem +ping +info +select +sentinel +client|setinfo +cluster|slots
