@@ -219,9 +219,9 @@ impl User {
         self.is_enabled && self.may_run(CommandId::Idemrepl, None)
     }
 
-    /// Whether the user has `+idemscan`.
-    pub(crate) fn may_scan(&self) -> bool {
-        self.may_run(CommandId::Idemscan, None)
+    /// Whether the user has `+idemscan` and `+nodes`, which idemctl needs to resolve many keys.
+    pub(crate) fn may_resolve_in_bulk(&self) -> bool {
+        self.may_run(CommandId::Idemscan, None) && self.may_run(CommandId::Nodes, None)
     }
 
     fn may_run(&self, id: CommandId, subcommand: Option<&str>) -> bool {

@@ -97,9 +97,9 @@ pub(super) fn log_write(write: AuditedWrite<'_>, context: &mut Context<'_>) {
         }
         _ => "an operation was written",
     };
-    // idemctl needs IDEMSCAN to resolve many keys. An application lacks it, so the name alone cannot lift the limit.
+    // An application lacks NODES, so the connection's name alone cannot lift the limit.
     let client = context.client;
-    let is_bulk_tool = is_tool(client) && client.login.user().is_some_and(|user| user.may_scan());
+    let is_bulk_tool = is_tool(client) && client.login.user().is_some_and(|user| user.may_resolve_in_bulk());
     let action = Action {
         name: write.request.route.full_name(),
         effect,
