@@ -40,7 +40,7 @@ fn the_manual_lists_the_commands() {
 
 /// A release freezes these commands, so none may be removed from this list.
 const STABLE_COMMANDS: [(&str, &str); 6] = [
-    ("operations", "IDEM ONCE LIMIT"),
+    ("operations", "IDEM IDEMSCAN ONCE LIMIT"),
     (
         "keys and their deadlines",
         "GET SET HSET TYPE DEL TTL PTTL EXPIRETIME PEXPIRETIME EXPIRE PEXPIRE EXPIREAT PEXPIREAT PERSIST",
