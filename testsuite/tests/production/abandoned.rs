@@ -106,3 +106,19 @@ fn a_scan_shows_only_the_keys_that_the_user_may_read() {
     );
     assert!(node.ask("AUTH app secret; IDEMSCAN 0").contains("-NOPERM"));
 }
+
+#[test]
+fn a_failed_request_expires_with_a_line_and_a_count_of_its_own() {
+    let node = Node::primary(options());
+    node.ask("IDEM request BEGIN f o 600000 HOLD 1 KEEP SLIDING NAME a=b,c");
+    assert_eq!(node.info("idem_sliding_largest_name"), r"a\x3db\x2cc");
+    // The engine's tests let the seven days pass.
+    node.ask("PEXPIRE request 1");
+    node.wait_for_log("INFO a failed request has expired after its last retry db=0 key='request'");
+    let fields = [
+        "idem_expired_sliding_records",
+        "idem_expired_pending_records",
+        "idem_sliding_bytes",
+    ];
+    assert_eq!(fields.map(|field| node.number(field)), [1, 0, 0]);
+}

@@ -117,6 +117,25 @@ fn a_retry_postpones_while_the_memory_is_full() {
     );
 }
 
+/// The record has the stored owner and label, which the transaction's arguments do not bound.
+#[test]
+fn a_retry_in_a_transaction_postpones_too() {
+    let (text, deadline) = ("t".repeat(128), DAY + WEEK + HOUR);
+    check_in(
+        &mut World::new(),
+        &format!(
+            r#"
+            IDEM k BEGIN f {text} 500 HOLD 10 KEEP SLIDING NAME {text} NOTE {text} => ["acquired"]
+            @{DAY}
+            MULTI => OK
+            IDEM k BEGIN f b 500 => QUEUED
+            EXEC => [["pending"]]
+            PEXPIRETIME k => {deadline}
+            "#
+        ),
+    );
+}
+
 #[test]
 fn broken_routes_stop_no_other_route_and_no_worker() {
     let mut world = World::new();
