@@ -19,9 +19,12 @@ const recommended = {
     connectTimeout: 1000,
     sentinelCommandTimeout: 1000,
     retryStrategy: () => 100,
+    // A resent ONCE, LIMIT or transaction would take effect twice.
+    autoResendUnfulfilledCommands: false,
   },
   "node-redis": {
     scanInterval: 3000,
+    maxCommandRediscovers: 0,
     sentinelClientOptions: { pingInterval: 500, socket: { connectTimeout: 1000, socketTimeout: 1000 } },
   },
 };

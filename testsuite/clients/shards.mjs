@@ -14,8 +14,13 @@ const report = (error) => console.error(String(error));
 let send;
 if (process.argv[2] === "Ioredis") {
   const { Cluster, Command } = require("ioredis");
-  const client = new Cluster(urls, { redisOptions: { ...login, socketTimeout: 3000 } }).on("error", report);
-  send = (args) => client.sendCommand(Object.assign(new Command("IDEM", args, { replyEncoding: "utf8" }), { getKeys: () => [args[0]] }));
+  // Without `retryDelayOnFailover: 0`, the client resends a command whose reply is lost. With it, the caller refreshes the slots.
+  const client = new Cluster(urls, { retryDelayOnFailover: 0, redisOptions: { ...login, socketTimeout: 3000 } }).on("error", report);
+  const command = (args) => Object.assign(new Command("IDEM", args, { replyEncoding: "utf8" }), { getKeys: () => [args[0]] });
+  send = (args) => client.sendCommand(command(args)).catch((error) => {
+    client.refreshSlotsCache();
+    throw error;
+  });
 } else {
   const defaults = { ...login, pingInterval: 500, socket: { socketTimeout: 3000, reconnectStrategy: 100 } };
   const options = { rootNodes: urls.map((url) => ({ url })), defaults, topologyRefreshOnReconnectionAttemptStrategy: 100 };

@@ -7,11 +7,15 @@ import time
 import uuid
 
 import redis
+from redis.backoff import NoBackoff
 from redis.cluster import ClusterNode
+from redis.retry import Retry
 
 nodes = [ClusterNode(*node.split(":")) for node in os.environ["IDEMD_NODES"].split(",")]
 login = {"username": os.getenv("IDEMD_USER"), "password": os.getenv("IDEMD_PASSWORD")}
-client = redis.RedisCluster(startup_nodes=nodes, socket_timeout=3, socket_connect_timeout=3, decode_responses=True, **login)
+# The client's own retries are off, because a resent ONCE or LIMIT would take effect twice.
+options = {"socket_timeout": 3, "socket_connect_timeout": 3, "retry": Retry(NoBackoff(), 0)}
+client = redis.RedisCluster(startup_nodes=nodes, decode_responses=True, **options, **login)
 
 
 def idem(*arguments):
