@@ -17,6 +17,7 @@ import io.idemd.Operation;
 import io.idemd.Outcome;
 import io.idemd.RedisStore;
 import io.idemd.Resolution;
+import io.idemd.SweepReport;
 import io.lettuce.core.SslOptions;
 import java.io.BufferedReader;
 import java.io.ByteArrayOutputStream;
@@ -55,7 +56,7 @@ public final class Agent {
     private static final Map<Object, Agent> REQUESTS = new ConcurrentHashMap<>();
 
     /** All calls of an executor throw one refusal, as a mock does. */
-    private record Opened(IdemExecutor executor, RefusedException refusal) {}
+    private record Opened(IdemExecutor executor, RefusedException refusal, Map<String, Long> counts) {}
 
     private static final class RefusedException extends Exception {
         RefusedException() {
@@ -76,7 +77,7 @@ public final class Agent {
         for (String line; (line = input.readLine()) != null; ) {
             var fields = new Fields((Map<?, ?>) JSON.decode(line.getBytes(UTF_8)));
             Agent agent = REQUESTS.get(fields.get("id"));
-            if (Set.of("open", "run", "idle", "digest").contains(fields.text("do"))) {
+            if (Set.of("open", "run", "sweep", "count", "idle", "digest").contains(fields.text("do"))) {
                 agent = new Agent(fields);
                 REQUESTS.put(fields.get("id"), agent);
                 threads.execute(agent::serve);
@@ -92,6 +93,11 @@ public final class Agent {
             switch (request.text("do")) {
                 case "open" -> open(request.child("options"));
                 case "run" -> run();
+                case "sweep" -> {
+                    opened().executor.sweep(request.text("name"), JSON, this::resolve).forEach(this::printReport);
+                    print("done");
+                }
+                case "count" -> print("count", "value", opened().counts.getOrDefault(request.text("outcome"), 0L));
                 case "idle" -> {
                     opened().executor.awaitIdle(Duration.ofDays(1));
                     print("idle");
@@ -142,7 +148,9 @@ public final class Agent {
             builder.keepUnresolved(options.flag("keep_unresolved"));
         }
         options.optional("key_file").ifPresent(file -> builder.keyRing(KeyRing.fromFile(Path.of(file))));
-        EXECUTORS.put(request.get("id"), new Opened(builder.build(), new RefusedException()));
+        Map<String, Long> counts = new ConcurrentHashMap<>();
+        builder.tracer(() -> (outcome, failed) -> counts.merge(outcome, 1L, Long::sum));
+        EXECUTORS.put(request.get("id"), new Opened(builder.build(), new RefusedException(), counts));
         print("opened");
     }
 
@@ -153,6 +161,8 @@ public final class Agent {
     private void run() throws Exception {
         Call<Object> call = Call.of(request.text("key"), JSON);
         call = request.optional("fingerprint").map(call::fingerprint).orElse(call);
+        call = request.optional("name").map(call::name).orElse(call);
+        call = request.optional("note").map(call::note).orElse(call);
         call = request.time("retention_ms").map(call::retention).orElse(call);
         call = request.time("created_at_ms").map(Instant.EPOCH::plus).map(call::createdAt).orElse(call);
         call = request.flag("resolver") ? call.resolver(this::resolve) : call;
@@ -191,6 +201,7 @@ public final class Agent {
     private Resolution<Object> resolve(AbandonedAttempt abandoned) throws InterruptedException, RefusedException {
         List<Object> fields = new ArrayList<>(List.of("owner", abandoned.owner(), "forgotten", abandoned.forgotten(),
                 "key", abandoned.key(), "derived", abandoned.derive("bank")));
+        Collections.addAll(fields, "name", abandoned.name(), "note", abandoned.note(), "trace_id", abandoned.traceId());
         abandoned.createdAt().ifPresent(time -> Collections.addAll(fields, "created_at_ms", time.toEpochMilli()));
         print("resolving", fields.toArray());
         Fields decision = instructions.take();
@@ -236,11 +247,27 @@ public final class Agent {
         });
     }
 
-    private void printError(Throwable error) {
-        String message = Stream.iterate(error, Objects::nonNull, Throwable::getCause)
+    private void printReport(SweepReport<Object> report) {
+        List<Object> fields = new ArrayList<>(List.of("key", report.key(), "note", report.note(), "outcome"));
+        switch (report) {
+            case SweepReport.Completed<Object> completed ->
+                Collections.addAll(fields, "completed", "value", completed.value());
+            case SweepReport.RunAgain<Object> _ -> fields.add("run_again");
+            case SweepReport.Unknown<Object> _ -> fields.add("unknown");
+            case SweepReport.Failed<Object> failed ->
+                Collections.addAll(fields, "failed", "message", withCauses(failed.error()));
+        }
+        print("swept", fields.toArray());
+    }
+
+    private static String withCauses(Throwable error) {
+        return Stream.iterate(error, Objects::nonNull, Throwable::getCause)
                 .map(Throwable::toString)
                 .collect(Collectors.joining(": "));
-        List<Object> fields = new ArrayList<>(List.of("message", message));
+    }
+
+    private void printError(Throwable error) {
+        List<Object> fields = new ArrayList<>(List.of("message", withCauses(error)));
         Collections.addAll(fields, "retryable", IdemException.isRetryable(error), "kind");
         if (error instanceof IdemException own) {
             fields.add(own.kind().name().toLowerCase(Locale.ROOT));

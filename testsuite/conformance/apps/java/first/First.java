@@ -27,13 +27,14 @@ class First {
                 .forEach(line -> new Thread(() -> handler.accept(line.split(" "))).start());
     }
 
+    /** A delivery has no creation time, so each one counts as a new job. */
     private static Consumer<String[]> handler() {
         if (EXAMPLE.equals("payment")) {
             var worker = new Worker(new Bank(), new Queue());
-            return words -> worker.handle(new Order(words[0], words[1], Long.parseLong(words[2])));
+            return words -> worker.handle(new Order(words[0], words[1], Long.parseLong(words[2]), Instant.now()));
         }
         var worker = new SmsWorker(new Provider(), new Queue());
-        return words -> worker.handle(new Sms(words[0], words[1], words[2]));
+        return words -> worker.handle(new Sms(words[0], words[1], words[2], Instant.now()));
     }
 
     static IdemExecutor.Builder builder(Store store, String prefix) {
@@ -55,9 +56,9 @@ interface Job {
     String id();
 }
 
-record Order(String id, String card, long cents) implements Job {}
+record Order(String id, String cardToken, long cents, Instant createdAt) implements Job {}
 
-record Sms(String id, String to, String text) implements Job {}
+record Sms(String id, String to, String text, Instant createdAt) implements Job {}
 
 class CardDeclinedException extends Exception {}
 
@@ -70,6 +71,10 @@ class Queue {
 
     void deadLetter(Job job, Exception reason) {
         System.out.println("dead-letter " + job.id());
+    }
+
+    void postpone(Job job) {
+        System.out.println("retry " + job.id());
     }
 
     void retryLater(Job job, Exception reason) {

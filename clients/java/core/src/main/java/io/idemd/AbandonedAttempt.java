@@ -9,12 +9,14 @@ public final class AbandonedAttempt {
     private final Claim claim;
     private final Outcome.Abandoned<?> record;
     private final Instant createdAt;
+    private final Label label;
 
-    AbandonedAttempt(String key, Claim claim, Outcome.Abandoned<?> record, Instant createdAt) {
+    AbandonedAttempt(String key, Claim claim, Outcome.Abandoned<?> record, Inspection inspection) {
         this.key = key;
         this.claim = claim;
         this.record = record;
-        this.createdAt = createdAt;
+        this.createdAt = inspection.createdAt();
+        this.label = inspection.label();
     }
 
     /** {@return the key of the call, without the prefix} */
@@ -30,6 +32,21 @@ public final class AbandonedAttempt {
      */
     public String derive(String name) {
         return claim.derive(name);
+    }
+
+    /** {@return the attempt's {@link Call#name}, or the empty string} */
+    public String name() {
+        return label.name();
+    }
+
+    /** {@return the attempt's {@link Call#note}, or the empty string} Any client with access to the key can write it. */
+    public String note() {
+        return label.text();
+    }
+
+    /** {@return the id of the attempt's trace as 32 hexadecimal digits, or the empty string} */
+    public String traceId() {
+        return label.traceId();
     }
 
     /** {@return the owner of the attempt} A library's owner ends with the worker's host and process id. */

@@ -23,6 +23,8 @@ final class Acquirer {
     enum State {
         ACQUIRED,
         COMPLETED,
+        /** Completed by this call's own resolver. */
+        RESOLVED,
         PENDING,
         ABANDONED,
         CONFLICT
@@ -36,27 +38,15 @@ final class Acquirer {
     }
 
     private final Store store;
-    private final Scheduler scheduler;
+    private final Retries retries;
     private final Confirmer confirmer;
-    private final long retryForMs;
     private final long waitMs;
 
-    Acquirer(Store store, Scheduler scheduler, Confirmer confirmer, long retryForMs, long waitMs) {
+    Acquirer(Store store, Retries retries, Confirmer confirmer, long waitMs) {
         this.store = store;
-        this.scheduler = scheduler;
+        this.retries = retries;
         this.confirmer = confirmer;
-        this.retryForMs = retryForMs;
         this.waitMs = waitMs;
-    }
-
-    /** Throws if the caller no longer wants a grant. This check runs before each BEGIN. */
-    void checkWanted() {
-        if (Thread.currentThread().isInterrupted()) {
-            throw new IdemException(Kind.STORE, "the thread was interrupted", new InterruptedException(), null);
-        }
-        if (scheduler.isClosed()) {
-            throw new IdemException(Kind.STORE, "the executor is closed");
-        }
     }
 
     Reply begin(Claim claim) {
@@ -94,7 +84,7 @@ final class Acquirer {
         if (confirmer.isFull()) {
             throw new IdemException(Kind.STORE, "too many operations wait for the server");
         }
-        long retryEnd = Time.nowMs() + retryForMs;
+        long retryEnd = Time.nowMs() + retries.forMs;
         List<Confirmer.Job> earlier = confirmer.jobsOf(claim.key());
         Reply reply = beginWithNewToken(claim, retryEnd);
         if (reply.state == State.ACQUIRED || reply.state == State.COMPLETED) {
@@ -158,23 +148,17 @@ final class Acquirer {
             }
             return true;
         };
-        while (true) {
-            checkWanted();
+        return retries.send("BEGIN", store.slotOf(command.get(0)), retryEnd, () -> {
             try {
                 return parse(attempt, store.send(command, readClocks).join());
             } catch (CompletionException | StoreFailure e) {
-                StoreFailure failure = StoreFailure.of(e);
-                attempt.isUnanswered |= failure.mayHaveRun();
-                long leftMs = retryEnd - Time.nowMs();
-                if (!failure.allowsAnotherBegin() || leftMs <= 0) {
-                    throw new IdemException(Kind.STORE, failure.getMessage());
-                }
-                Time.sleep(Math.min(Time.pauseMs(attempt.begins), leftMs));
+                attempt.isUnanswered |= StoreFailure.of(e).mayHaveRun();
+                throw e;
             } finally {
                 attempt.begins++;
                 attempt.retentionStartMs = Time.nowMs();
             }
-        }
+        });
     }
 
     /** The value of AGE is a placeholder, and the last word. */
@@ -185,7 +169,10 @@ final class Acquirer {
         if (claim.isKept()) {
             command.addAll(Store.words("KEEP"));
         }
-        if (retryForMs > 0) {
+        if (claim.keep() == Claim.Keep.SLIDING) {
+            command.addAll(Store.words("SLIDING"));
+        }
+        if (retries.forMs > 0) {
             command.addAll(Store.words("RETRYABLE"));
         }
         if (claim.wantsFence()) {
@@ -193,6 +180,12 @@ final class Acquirer {
         }
         if (claim.isTakeover()) {
             command.addAll(Store.words("REPEAT", claim.times().repeatForMs()));
+        }
+        // An older server refuses even an empty name, and so refuses all calls alike.
+        command.addAll(Store.words("NAME", claim.label().name()));
+        String note = claim.label().note();
+        if (!note.isEmpty()) {
+            command.addAll(Store.words("NOTE", note));
         }
         if (claim.createdAt() != null) {
             command.addAll(Store.words("AGE", ""));

@@ -26,6 +26,8 @@ public final class Call<T> {
     /** A null selects the executor's option. Only {@link #with} changes an instance, before a call gets it. */
     static final class Options<T> {
         String fingerprint = NO_FINGERPRINT;
+        String name = "";
+        String note = "";
         Resolver<T> resolver;
         List<Class<? extends Throwable>> noEffectFor = List.of();
         Duration hold;
@@ -46,6 +48,8 @@ public final class Call<T> {
     private Call<T> with(Consumer<Options<T>> change) {
         var copy = new Options<T>();
         copy.fingerprint = options.fingerprint;
+        copy.name = options.name;
+        copy.note = options.note;
         copy.resolver = options.resolver;
         copy.noEffectFor = options.noEffectFor;
         copy.hold = options.hold;
@@ -78,6 +82,26 @@ public final class Call<T> {
      */
     public Call<T> fingerprint(String fingerprint) {
         return with(copy -> copy.fingerprint = Check.fingerprint(fingerprint));
+    }
+
+    /**
+     * {@return a copy with a name} The record keeps it until it is completed, and {@link IdemExecutor#sweep} selects
+     * by it. Spans and timers get it too, so it must not contain an id.
+     *
+     * @param name the kind of operation, such as {@code "charge"}; at most 256 bytes of UTF-8 together with the note
+     */
+    public Call<T> name(String name) {
+        return with(copy -> copy.name = Check.text("name", name));
+    }
+
+    /**
+     * {@return a copy with a note} The record keeps it until it is completed, so that resolvers and operators can tell
+     * what an abandoned operation was. A note is never encrypted.
+     *
+     * @param note a text such as an order's number; at most 256 bytes of UTF-8 together with the name
+     */
+    public Call<T> note(String note) {
+        return with(copy -> copy.note = Check.text("note", note));
     }
 
     /**

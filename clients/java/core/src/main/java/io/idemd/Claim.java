@@ -14,14 +14,29 @@ record Claim(
         String key,
         String fingerprint,
         Times times,
-        boolean isKept,
+        Keep keep,
         Instant createdAt,
         Encryption.Key encryptionKey,
         Marks marks,
+        Label label,
         boolean wantsFence,
         boolean isTakeover) {
     /** {@code repeatForMs} is 0 unless the work is repeatable. */
     record Times(long retentionMs, long holdMs, long renewForMs, long repeatForMs) {}
+
+    /** The life of a record that gets no result. */
+    enum Keep {
+        /** It expires one retention after BEGIN. */
+        NO,
+        /** It expires when its retries have ended for seven days, or for the retention if that is longer. */
+        SLIDING,
+        /** It stays until it is resolved. */
+        ALWAYS
+    }
+
+    boolean isKept() {
+        return keep != Keep.NO;
+    }
 
     /**
      * Returns the operation's current age, by which the server tells a late retry from a new operation. It rounds down,
@@ -42,10 +57,10 @@ record Claim(
     }
 
     Claim withFingerprint(String other) {
-        return new Claim(key, other, times, isKept, createdAt, encryptionKey, marks, wantsFence, isTakeover);
+        return new Claim(key, other, times, keep, createdAt, encryptionKey, marks, label, wantsFence, isTakeover);
     }
 
     Claim takeover() {
-        return new Claim(key, fingerprint, times, isKept, createdAt, encryptionKey, marks, wantsFence, true);
+        return new Claim(key, fingerprint, times, keep, createdAt, encryptionKey, marks, label, wantsFence, true);
     }
 }

@@ -20,7 +20,8 @@ final class Claims {
     /** The server's limit, which stands for any longer time. */
     private static final Duration REPEAT_FOR_MAX = Duration.ofMillis((1L << 48) - 1);
 
-    private final String prefix;
+    final String prefix;
+
     /** Null selects a default. */
     private final Duration hold;
 
@@ -30,7 +31,7 @@ final class Claims {
     private final long maxRetentionMs;
     private final boolean repeatable;
     private final boolean abortOnError;
-    private final boolean keepUnresolved;
+    private final Boolean keepUnresolved;
 
     Claims(IdemExecutor.Builder options) {
         prefix = Check.filled("prefix", options.prefix);
@@ -52,27 +53,44 @@ final class Claims {
         return prefix + call.key;
     }
 
-    Claim of(Call<?> call, boolean wantsFence, Encryption encryption) {
-        return of(call, wantsFence, false, encryption);
+    Claim of(Call<?> call, boolean wantsFence, String traceId, Encryption encryption) {
+        return of(call, wantsFence, false, traceId, encryption);
     }
 
-    Claim ofRequest(Call<?> call, Encryption encryption) {
-        return of(call, false, true, encryption);
+    Claim ofRequest(Call<?> call, String traceId, Encryption encryption) {
+        return of(call, false, true, traceId, encryption);
     }
 
-    private Claim of(Call<?> call, boolean wantsFence, boolean isHttp, Encryption encryption) {
+    /** Returns the claim with which a sweep completes a worker's record. It is never the argument of a BEGIN. */
+    Claim ofRecord(String fullKey, String storedFingerprint, Encryption encryption) {
+        return new Claim(
+                fullKey,
+                storedFingerprint,
+                times(new Call.Options<>(), false),
+                Claim.Keep.ALWAYS,
+                null,
+                encryption.currentKey(fullKey),
+                new Marks(encryption.ringId, false, false),
+                Label.NONE,
+                false,
+                false);
+    }
+
+    private Claim of(Call<?> call, boolean wantsFence, boolean isHttp, String traceId, Encryption encryption) {
         Call.Options<?> own = call.options;
         String key = fullKey(call);
         Check.that(key.getBytes(UTF_8).length <= KEY_BYTES_MAX, "the prefix and the key must have at most 4096 bytes");
         checkCombination(own);
+        Label label = Label.of(own.name, own.note, traceId);
         return new Claim(
                 key,
                 encryption.fingerprint(own.fingerprint),
                 times(own, isHttp),
-                isKept(own),
+                keep(own, isHttp),
                 own.createdAt,
                 encryption.currentKey(key),
                 new Marks(encryption.ringId, isHttp, isRepeatable(own)),
+                label,
                 wantsFence,
                 false);
     }
@@ -90,7 +108,16 @@ final class Claims {
     }
 
     private boolean isKept(Call.Options<?> own) {
-        return requireNonNullElse(own.keepUnresolved, keepUnresolved);
+        return keep(own, false) != Claim.Keep.NO;
+    }
+
+    /** An HTTP client gives up, so by default its failed request does not stay for ever. */
+    private Claim.Keep keep(Call.Options<?> own, boolean isHttp) {
+        Boolean given = own.keepUnresolved == null ? keepUnresolved : own.keepUnresolved;
+        if (given == null) {
+            return isHttp ? Claim.Keep.SLIDING : Claim.Keep.ALWAYS;
+        }
+        return given ? Claim.Keep.ALWAYS : Claim.Keep.NO;
     }
 
     /** Only the call's own hold must fit the retention. Any other hold is shortened. */
@@ -115,13 +142,17 @@ final class Claims {
 
     /** Returns the argument of REPEAT, or 0 for work that is not repeatable. */
     private long repeatForMs(Call.Options<?> own) {
-        Duration given = own.repeatFor == null ? repeatFor : own.repeatFor;
         if (!isRepeatable(own)) {
-            Check.that(given == null, "repeatFor needs repeatable");
+            Check.that(own.repeatFor == null && repeatFor == null, "repeatFor needs repeatable");
             return 0;
         }
-        Duration limit = requireNonNullElse(given, DEFAULT_REPEAT_FOR);
+        return repeatFor(own.repeatFor).toMillis();
+    }
+
+    /** Returns the age at which repeats end. Null selects the executor's option. */
+    Duration repeatFor(Duration own) {
+        Duration limit = own == null ? requireNonNullElse(repeatFor, DEFAULT_REPEAT_FOR) : own;
         Check.that(limit.compareTo(Duration.ofMillis(1)) >= 0, "repeatFor is " + limit + ", expected at least 1 ms");
-        return Collections.min(List.of(limit, REPEAT_FOR_MAX)).toMillis();
+        return Collections.min(List.of(limit, REPEAT_FOR_MAX));
     }
 }

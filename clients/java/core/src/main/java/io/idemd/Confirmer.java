@@ -9,6 +9,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 
@@ -49,12 +50,19 @@ final class Confirmer {
         }
     }
 
-    /** The future tells whether the first ABORT got a reply. It never fails. */
-    CompletableFuture<Boolean> abort(Attempt attempt) {
+    /** The future ends with the first try of ABORT, and never fails. */
+    CompletableFuture<Void> abort(Attempt attempt) {
         if (attempt.claim.isTakeover()) {
-            return CompletableFuture.completedFuture(true);
+            return CompletableFuture.completedFuture(null);
         }
-        return new Job(attempt, null).start().handle((reply, error) -> error == null);
+        return new Job(attempt, null).start().handle((reply, error) -> null);
+    }
+
+    /** Aborts an abandoned attempt, and waits for the first try. */
+    Job release(Attempt abandoned) {
+        Job job = new Job(abandoned, null);
+        job.start().handle((reply, error) -> null).join();
+        return job;
     }
 
     List<Job> jobsOf(String key) {
@@ -129,6 +137,11 @@ final class Confirmer {
 
         boolean belongsTo(Attempt other) {
             return attempt == other;
+        }
+
+        /** Whether the server has replied 1 by now. */
+        boolean isAccepted() {
+            return end.state() == Future.State.SUCCESS && end.resultNow();
         }
 
         private String action() {

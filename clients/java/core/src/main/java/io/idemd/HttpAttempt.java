@@ -15,6 +15,7 @@ public final class HttpAttempt implements AutoCloseable {
     private final IdemExecutor executor;
     private final Runner runner;
     private final Call<Object> call;
+    private final Runnable onRunAgain;
 
     /** Null unless the attempt is open. */
     private Attempt attempt;
@@ -29,11 +30,22 @@ public final class HttpAttempt implements AutoCloseable {
      *
      * @param executor the executor
      * @param call the call; its codec gets responses, but no value of the work or the resolver
+     * @param onRunAgain runs when the server has accepted the resolver's decision to run the work again
      */
-    public HttpAttempt(IdemExecutor executor, Call<Object> call) {
+    public HttpAttempt(IdemExecutor executor, Call<Object> call, Runnable onRunAgain) {
         this.executor = executor;
         this.runner = executor.runner;
         this.call = call;
+        this.onRunAgain = onRunAgain;
+    }
+
+    /**
+     * {@return a route's name for {@link Call#name}, in at most 128 bytes}
+     *
+     * @param route the namespace, the method and the pattern, with spaces between them
+     */
+    public static String nameOf(String route) {
+        return Label.derivedName(route);
     }
 
     /**
@@ -51,7 +63,8 @@ public final class HttpAttempt implements AutoCloseable {
     }
 
     private Outcome<Object> beginAndRun(Call<Object> resolving, Work<Object, ?> work) {
-        Reply reply = runner.begin(executor.claims.ofRequest(call, runner.encryption), resolving);
+        Claim claim = executor.claims.ofRequest(call, runner.spans.traceId(), runner.encryption);
+        Reply reply = runner.begin(claim, resolving, onRunAgain);
         if (completion != null) {
             open(new Attempt(reply.attempt().claim, reply.data()));
             return new Outcome.Executed<>(completion.value, false);

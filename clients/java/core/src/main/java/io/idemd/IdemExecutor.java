@@ -8,13 +8,16 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
+import java.util.stream.Stream;
+import java.util.stream.StreamSupport;
 
 /**
  * Runs work once per key, and replays its value to later calls. An application shares one executor among its threads.
  *
  * <pre>{@code
  * var call = Call.of(order.id(), Codec.utf8())
- *         .fingerprint(Fingerprints.digest(List.of(order.card(), order.cents())))
+ *         .fingerprint(Fingerprints.digest(List.of(order.cardToken(), order.cents())))
+ *         .createdAt(order.createdAt())
  *         .resolver(abandoned -> askBank(order));
  * String receipt = executor.run(call, () -> chargeOrReturnDecline(order));
  * }</pre>
@@ -127,10 +130,48 @@ public final class IdemExecutor implements AutoCloseable {
         return DerivedIds.ofOperation(name, claims.fullKey(Check.given("call", call)));
     }
 
+    /**
+     * Resolves the abandoned operations of one name under this executor's prefix, which no caller may ever retry. It
+     * is safe beside running workers and other sweeps.
+     *
+     * <p>A sweep only stores the results that its resolver finds. For "run again", it changes nothing and reports the
+     * key, so that the application can enqueue that job. Forgotten operations, and repeatable ones that are younger
+     * than {@code repeatFor}, get that report without a question. After a restart or a failover of the server, an
+     * operation that is still abandoned can be reported twice.
+     *
+     * <p>The stream is lazy, and the resolver runs on the thread that consumes it. The stream throws an {@link
+     * IdemException} of the kind {@code STORE} if the server fails for longer than {@code retryFor}, and {@code
+     * UNCONFIRMED} if a result is not confirmed within {@code confirmFor}. Any other failure is one operation's report.
+     *
+     * @param <T> the type of the value
+     * @param name the {@link Call#name} of the operations; the empty string selects those without a name
+     * @param codec the codec of their calls
+     * @param resolver decides about each operation by its key, its note or a derived id
+     * @return a report for each operation, except those that were resolved in the meantime
+     */
+    public <T> Stream<SweepReport<T>> sweep(String name, Codec<T> codec, Resolver<T> resolver) {
+        return StreamSupport.stream(new Sweep<>(this, name, codec, null, resolver), false);
+    }
+
+    /**
+     * Acts like {@link #sweep(String, Codec, Resolver)}, for calls that have their own {@link Call#repeatFor}.
+     *
+     * @param <T> the type of the value
+     * @param name the {@link Call#name} of the operations
+     * @param codec the codec of their calls
+     * @param repeatFor replaces {@link Builder#repeatFor}, and has the same range
+     * @param resolver decides about each operation
+     * @return the reports
+     */
+    public <T> Stream<SweepReport<T>> sweep(String name, Codec<T> codec, Duration repeatFor, Resolver<T> resolver) {
+        Check.given("repeatFor", repeatFor);
+        return StreamSupport.stream(new Sweep<>(this, name, codec, repeatFor, resolver), false);
+    }
+
     private <T> Outcome<T> outcome(Call<T> call, boolean wantsFence, boolean getsOnlyValue, OperationWork<T, ?> work) {
-        return runner.traced(() -> {
-            Claim claim = claims.of(call, wantsFence, runner.encryption);
-            return runner.execute(claim, call, work, getsOnlyValue);
+        return runner.spans.around(call.options.name, span -> {
+            Claim claim = claims.of(call, wantsFence, runner.spans.traceId(), runner.encryption);
+            return runner.execute(claim, call, work, getsOnlyValue, span);
         });
     }
 
@@ -213,7 +254,7 @@ public final class IdemExecutor implements AutoCloseable {
         Duration retention = Duration.ofDays(1);
         Duration maxRetention = Duration.ofDays(7);
         Duration renewFor;
-        Duration retryFor;
+        Duration retryFor = Duration.ofSeconds(15);
         Duration waitFor = Duration.ZERO;
         Duration confirmFor = Duration.ofSeconds(30);
         boolean abortOnError;
@@ -223,12 +264,12 @@ public final class IdemExecutor implements AutoCloseable {
         boolean allowPlaintext;
         Tracer tracer;
         Guard guard = new Guard() {};
-        boolean keepUnresolved = true;
+        /** Null keeps the records of calls, and lets those of HTTP requests expire after their last retry. */
+        Boolean keepUnresolved;
 
         private Builder(Store store, String prefix) {
             this.store = store;
             this.prefix = prefix;
-            retryFor = Duration.ofSeconds(store.hasFailover() ? 15 : 0);
         }
 
         /**
@@ -279,9 +320,9 @@ public final class IdemExecutor implements AutoCloseable {
         }
 
         /**
-         * Sets how long a call repeats BEGIN while the store is unavailable.
+         * Sets how long a call repeats BEGIN while the store is unavailable, as during a restart or a failover.
          *
-         * @param retryFor 0 to 90 days; by default 15 s for a cluster or shards, and otherwise 0
+         * @param retryFor 0 to 90 days; 15 s by default
          * @return this builder
          */
         public Builder retryFor(Duration retryFor) {

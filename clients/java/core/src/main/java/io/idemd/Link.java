@@ -33,6 +33,7 @@ final class Link {
         CLUSTER,
         DEPLOYMENT,
         IDEM,
+        IDEMSCAN,
         PING,
         SENTINEL;
 
@@ -182,7 +183,9 @@ final class Link {
             reply = "ERR unknown command " + verb + "; check that the server is idemd";
         }
         String advice = switch (StoreFailure.refused(reply).code) {
-            case "NOPERM" -> "; give the user +idem and a key pattern that matches the prefix";
+            case "NOPERM" ->
+                "; give the user " + (verb == Verb.IDEMSCAN ? "+idemscan" : "+idem")
+                        + " and a key pattern that matches the prefix";
             case "NOTLS" -> "; use rediss://";
             case "READONLY" -> settings.hasFailover() ? "" : "; use the primary's address, or set clusterName";
             case "MOVED" -> settings.shards ? "" : "; set shards";

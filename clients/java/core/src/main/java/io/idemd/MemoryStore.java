@@ -2,6 +2,7 @@ package io.idemd;
 
 import static io.idemd.Marks.FORGOTTEN;
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.time.Duration;
 import java.util.ArrayDeque;
@@ -19,7 +20,7 @@ import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BooleanSupplier;
 
 /**
- * A store for the tests of applications. It runs IDEM as the server does, but only {@link #advance} moves its clock.
+ * A store for the tests of applications. It runs calls and sweeps as the server does, but only {@link #advance} moves its clock.
  * It has no horizon, so only an operation's age can make it forgotten.
  */
 public final class MemoryStore extends Store {
@@ -27,8 +28,15 @@ public final class MemoryStore extends Store {
     /** The deadline of a kept record, and the highest age. */
     private static final long LATEST_MS = (1L << 48) - 1;
 
+    /** A sliding record outlasts its last retry by this time, or by its retention if that is longer. */
+    private static final long IDLE_MS_MIN = Duration.ofDays(7).toMillis();
+    /** A retry moves a sliding deadline at most this often. */
+    private static final long SLIDE_MS = Duration.ofHours(1).toMillis();
+
     private static final int TOKEN_BYTES_MAX = 128;
     private static final String ARITY = "wrong number of arguments for IDEM";
+    private static final String OPTIONS = "syntax error; expected HOLD hold_ms, KEEP, SLIDING, AGE age_ms,"
+            + " REPEAT repeat_ms, RETRYABLE, FENCE, NAME name or NOTE note, each once";
 
     private final ReentrantLock lock = new ReentrantLock();
     /** All words are Latin-1 strings, which hold any bytes and compare by value. */
@@ -43,13 +51,15 @@ public final class MemoryStore extends Store {
         String fingerprint;
         String owner;
         String result;
+        String name;
+        String note;
         long deadline;
         long holdUntil;
         /** Null if the record was begun without KEEP, or is completed. */
         Kept kept;
     }
 
-    private record Kept(long ttlMs, long createdMs, boolean followsRelease) {}
+    private record Kept(long ttlMs, long createdMs, boolean followsRelease, boolean slides) {}
 
     /** The arguments of BEGIN. The time of a missing option is 0. */
     private record Begin(
@@ -59,7 +69,13 @@ public final class MemoryStore extends Store {
             long holdMs,
             long ageMs,
             long repeatMs,
-            Set<String> options) {}
+            String name,
+            String note,
+            Set<String> options) {
+        Kept kept(long createdMs, boolean followsRelease) {
+            return new Kept(ttlMs, createdMs, followsRelease, options.contains("SLIDING"));
+        }
+    }
 
     /** Creates an empty store that allows a retention of 7 days, as the server does by default. */
     public MemoryStore() {
@@ -142,9 +158,7 @@ public final class MemoryStore extends Store {
         arguments.forEach(word -> words.add(new String(word, ISO_8859_1)));
         lock.lock();
         try {
-            List<Object> reply = new ArrayList<>(run(words));
-            reply.replaceAll(item -> item instanceof String text ? text.getBytes(ISO_8859_1) : item);
-            return CompletableFuture.completedFuture(reply);
+            return CompletableFuture.completedFuture(reply(run(words)));
         } catch (StoreFailure e) {
             return CompletableFuture.failedFuture(e);
         } finally {
@@ -152,12 +166,43 @@ public final class MemoryStore extends Store {
         }
     }
 
+    /** All records are in memory anyway, so one page has them all. */
+    @Override
+    CompletableFuture<List<Object>> scan(int slot, byte[] cursor, String prefix, String name) {
+        String keyStart = word(prefix);
+        String selected = word(name);
+        List<Object> records = new ArrayList<>();
+        lock.lock();
+        try {
+            entries.forEach((key, entry) -> {
+                if (key.startsWith(keyStart) && entry.name.equals(selected) && now >= entry.holdUntil) {
+                    List<Object> fields = new ArrayList<>(List.of("key", key));
+                    fields.addAll(inspect(entry));
+                    records.add(reply(fields));
+                }
+            });
+        } finally {
+            lock.unlock();
+        }
+        return CompletableFuture.completedFuture(reply(List.of("0", records)));
+    }
+
+    private static String word(String text) {
+        return new String(text.getBytes(UTF_8), ISO_8859_1);
+    }
+
+    private static List<Object> reply(List<?> items) {
+        List<Object> reply = new ArrayList<>(items);
+        reply.replaceAll(item -> item instanceof String text ? text.getBytes(ISO_8859_1) : item);
+        return reply;
+    }
+
     private List<?> run(Queue<String> words) {
         require(words.size() >= 2, ARITY);
         String key = words.remove();
         String action = words.remove().toUpperCase(Locale.ROOT);
         boolean hasArity = switch (action) {
-            case "BEGIN" -> words.size() >= 3 && words.size() <= 12;
+            case "BEGIN" -> words.size() >= 3 && words.size() <= 17;
             case "COMPLETE" -> words.size() == 3;
             case "ABORT" -> words.size() == 2;
             case "EXTEND" -> words.size() == 4;
@@ -189,30 +234,32 @@ public final class MemoryStore extends Store {
         long holdMs = 0;
         long ageMs = 0;
         long repeatMs = 0;
+        String name = "";
+        String note = "";
         Set<String> options = new HashSet<>();
         while (!words.isEmpty()) {
             String option = words.remove().toUpperCase(Locale.ROOT);
-            require(
-                    Set.of("HOLD", "KEEP", "AGE", "REPEAT", "RETRYABLE", "FENCE")
-                                    .contains(option)
-                            && options.add(option),
-                    "syntax error; expected HOLD hold_ms, KEEP, AGE age_ms, REPEAT repeat_ms, RETRYABLE or FENCE, each once");
-            if (option.equals("HOLD")) {
-                holdMs = millis("hold_ms", words.poll(), 1, ttlMs);
-            } else if (option.equals("AGE")) {
-                ageMs = millis("age_ms", words.poll(), 0, LATEST_MS);
-            } else if (option.equals("REPEAT")) {
-                repeatMs = millis("repeat_ms", words.poll(), 1, LATEST_MS);
+            require(options.add(option), OPTIONS);
+            switch (option) {
+                case "HOLD" -> holdMs = millis("hold_ms", words.poll(), 1, ttlMs);
+                case "AGE" -> ageMs = millis("age_ms", words.poll(), 0, LATEST_MS);
+                case "REPEAT" -> repeatMs = millis("repeat_ms", words.poll(), 1, LATEST_MS);
+                case "NAME" -> name = present(words.poll());
+                case "NOTE" -> note = present(words.poll());
+                case "KEEP", "SLIDING", "RETRYABLE", "FENCE" -> {}
+                default -> throw StoreFailure.refused("ERR " + OPTIONS);
             }
         }
+        require(name.length() + note.length() <= Label.BYTES_MAX, "name and note must have at most 256 bytes together");
         require(options.contains("HOLD") || !options.contains("KEEP"), "syntax error; KEEP needs HOLD");
         require(options.contains("KEEP") || !options.contains("AGE"), "syntax error; AGE needs KEEP");
         require(options.contains("KEEP") || !options.contains("REPEAT"), "syntax error; REPEAT needs KEEP");
+        require(options.contains("KEEP") || !options.contains("SLIDING"), "syntax error; SLIDING needs KEEP");
         boolean isOwnForgottenOwner = owner.length() == TOKEN_BYTES_MAX && owner.endsWith(FORGOTTEN);
         require(
                 !options.contains("AGE") || !isOwnForgottenOwner,
                 "with AGE, an owner that ends with -forgotten must have 1 to 127 bytes");
-        return new Begin(fingerprint, owner, ttlMs, holdMs, ageMs, repeatMs, options);
+        return new Begin(fingerprint, owner, ttlMs, holdMs, ageMs, repeatMs, name, note, options);
     }
 
     private List<?> begin(String key, Begin begin) {
@@ -226,6 +273,9 @@ public final class MemoryStore extends Store {
         }
         if (entry.result != null) {
             return List.of("completed", entry.result);
+        }
+        if (entry.kept != null && entry.kept.slides && deadline(entry.kept) - SLIDE_MS > entry.deadline) {
+            entry.deadline = deadline(entry.kept);
         }
         if (now >= entry.holdUntil && begin.options.contains("HOLD")) {
             return repeatOrReport(entry, begin);
@@ -243,8 +293,10 @@ public final class MemoryStore extends Store {
         }
         entry.owner = begin.owner;
         entry.holdUntil = now + begin.holdMs;
-        entry.deadline = LATEST_MS;
-        entry.kept = new Kept(begin.ttlMs, createdMs, true);
+        entry.name = begin.name;
+        entry.note = begin.note;
+        entry.kept = begin.kept(createdMs, true);
+        entry.deadline = deadline(entry.kept);
         return acquired(begin);
     }
 
@@ -253,6 +305,8 @@ public final class MemoryStore extends Store {
         Entry entry = new Entry();
         entry.fingerprint = begin.fingerprint;
         entry.owner = begin.owner;
+        entry.name = begin.name;
+        entry.note = begin.note;
         entry.deadline = now + begin.ttlMs;
         entry.holdUntil = begin.options.contains("HOLD") ? now + begin.holdMs : NO_HOLD;
         entries.put(key, entry);
@@ -264,16 +318,21 @@ public final class MemoryStore extends Store {
         if (predecessor != null) {
             createdMs = Math.min(createdMs, predecessor.kept.createdMs);
         }
-        entry.kept = new Kept(begin.ttlMs, createdMs, predecessor != null);
         boolean mayRunAgain = predecessor != null && predecessor.fingerprint.equals(begin.fingerprint);
         if (begin.ageMs * 10 > begin.ttlMs * 9 && !mayRunAgain) {
             int stemBytes = Math.min(begin.owner.length(), TOKEN_BYTES_MAX - FORGOTTEN.length());
             entry.owner = begin.owner.substring(0, stemBytes) + FORGOTTEN;
             entry.holdUntil = now;
+            entry.kept = new Kept(begin.ttlMs, createdMs, predecessor != null, false);
             return abandoned(entry);
         }
-        entry.deadline = LATEST_MS;
+        entry.kept = begin.kept(createdMs, predecessor != null);
+        entry.deadline = deadline(entry.kept);
         return acquired(begin);
+    }
+
+    private long deadline(Kept kept) {
+        return kept.slides ? now + Math.max(kept.ttlMs, IDLE_MS_MIN) + SLIDE_MS : LATEST_MS;
     }
 
     private List<?> acquired(Begin begin) {
@@ -288,6 +347,8 @@ public final class MemoryStore extends Store {
         require(result.length() <= RESULT_BYTES_MAX, "result must have at most " + RESULT_BYTES_MAX + " bytes");
         if (own != null && own.result == null) {
             own.result = result;
+            own.name = "";
+            own.note = "";
             own.holdUntil = NO_HOLD;
             if (own.kept != null) {
                 own.deadline = now + own.kept.ttlMs;
@@ -339,6 +400,12 @@ public final class MemoryStore extends Store {
         if (entry.kept != null) {
             Collections.addAll(fields, "created_ms", entry.kept.createdMs);
         }
+        if (!entry.name.isEmpty()) {
+            Collections.addAll(fields, "name", entry.name);
+        }
+        if (!entry.note.isEmpty()) {
+            Collections.addAll(fields, "note", entry.note);
+        }
         return fields;
     }
 
@@ -347,10 +414,14 @@ public final class MemoryStore extends Store {
         return word;
     }
 
-    private static long millis(String name, String word, long min, long max) {
+    private static String present(String word) {
         require(word != null, ARITY);
+        return word;
+    }
+
+    private static long millis(String name, String word, long min, long max) {
         require(
-                word.matches("0|[1-9]\\d{0,17}") && Long.parseLong(word) >= min && Long.parseLong(word) <= max,
+                present(word).matches("0|[1-9]\\d{0,17}") && Long.parseLong(word) >= min && Long.parseLong(word) <= max,
                 "value is not an integer or out of range: " + name + " is " + min + " to " + max);
         return Long.parseLong(word);
     }

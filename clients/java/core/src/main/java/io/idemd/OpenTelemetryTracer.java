@@ -19,8 +19,19 @@ public final class OpenTelemetryTracer implements Tracer {
 
     @Override
     public Span start() {
-        var span = tracer.spanBuilder(SPAN_NAME).startSpan();
+        return start("");
+    }
+
+    @Override
+    public Span start(String name) {
+        var span = tracer.spanBuilder(SPAN_NAME).setAttribute("name", name).startSpan();
         return new Current(span, span.makeCurrent());
+    }
+
+    @Override
+    public String traceId() {
+        var context = io.opentelemetry.api.trace.Span.current().getSpanContext();
+        return context.isValid() ? context.getTraceId() : "";
     }
 
     private record Current(io.opentelemetry.api.trace.Span span, Scope scope) implements Span {

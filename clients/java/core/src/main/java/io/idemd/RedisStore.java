@@ -1,7 +1,9 @@
 package io.idemd;
 
 import io.idemd.IdemException.Kind;
+import io.idemd.Link.Verb;
 import io.lettuce.core.SslOptions;
+import io.lettuce.core.cluster.SlotHash;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
@@ -9,6 +11,9 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BooleanSupplier;
+import java.util.function.Function;
+import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 
 /**
  * A store on one idemd server, a cluster or shards. It connects on demand, and shares one connection per node.
@@ -16,6 +21,9 @@ import java.util.function.BooleanSupplier;
  * <p>The store pins the first deployment id that it sees, and sends no IDEM command to another deployment.
  */
 public final class RedisStore extends Store {
+    private static final Pattern GLOB_SPECIAL = Pattern.compile("[\\\\*?\\[\\]]");
+    private static final int SCAN_COUNT = 1000;
+
     private final Settings settings;
     private final ReentrantLock lock = new ReentrantLock();
     private volatile Router router;
@@ -56,16 +64,40 @@ public final class RedisStore extends Store {
 
     @Override
     CompletableFuture<List<Object>> send(List<byte[]> arguments, BooleanSupplier onSend) {
-        try {
-            return router().send(arguments, onSend);
-        } catch (StoreFailure e) {
-            return CompletableFuture.failedFuture(e);
-        }
+        return request(router -> router.send(slotOf(arguments.get(0)), Verb.IDEM, arguments, onSend));
     }
 
     @Override
-    boolean hasFailover() {
-        return settings.hasFailover();
+    CompletableFuture<List<Object>> scan(int slot, byte[] cursor, String prefix, String name) {
+        String pattern = GLOB_SPECIAL.matcher(prefix).replaceAll("\\\\$0") + "*";
+        List<byte[]> arguments = words(cursor, "MATCH", pattern, "NAME", name, "COUNT", SCAN_COUNT, "ABANDONED");
+        return request(router -> router.send(slot, Verb.IDEMSCAN, arguments, () -> true));
+    }
+
+    @Override
+    CompletableFuture<List<Integer>> shards() {
+        return settings.hasFailover() ? request(Router::shards) : super.shards();
+    }
+
+    @Override
+    int slotOf(byte[] key) {
+        return settings.shards ? SlotHash.getSlot(key) : 0;
+    }
+
+    @Override
+    String addressOf(int slot) {
+        Address primary = router == null ? null : router.knownPrimary(slot);
+        return primary == null
+                ? settings.seeds.stream().map(Address::toString).collect(Collectors.joining(", "))
+                : primary.toString();
+    }
+
+    private <T> CompletableFuture<T> request(Function<Router, CompletableFuture<T>> request) {
+        try {
+            return request.apply(router());
+        } catch (StoreFailure e) {
+            return CompletableFuture.failedFuture(e);
+        }
     }
 
     /** An unused store starts no thread. */

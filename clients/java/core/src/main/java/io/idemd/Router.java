@@ -4,12 +4,12 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import io.idemd.Link.Verb;
-import io.lettuce.core.cluster.SlotHash;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.NavigableMap;
@@ -43,6 +43,13 @@ final class Router {
             var range = primaries.floorEntry(slot);
             return range == null ? null : range.getValue();
         }
+
+        /** Returns the first slot of each primary. */
+        List<Integer> shards() {
+            Map<Address, Integer> firstSlots = new LinkedHashMap<>();
+            primaries.forEach((slot, primary) -> firstSlots.putIfAbsent(primary, slot));
+            return List.copyOf(firstSlots.values());
+        }
     }
 
     private final Settings settings;
@@ -52,7 +59,9 @@ final class Router {
     private final Map<Address, Search> searches = new HashMap<>();
 
     private final Set<CompletableFuture<?>> requests = new HashSet<>();
-    private Layout layout = new Layout();
+    /** A search replaces the layout and never changes it, so other threads may read it. */
+    private volatile Layout layout = new Layout();
+
     private String deployment;
     private boolean isClosed;
 
@@ -62,20 +71,23 @@ final class Router {
         transport = new Transport(settings);
     }
 
-    CompletableFuture<List<Object>> send(List<byte[]> arguments, BooleanSupplier onSend) {
-        int slot = settings.shards ? SlotHash.getSlot(arguments.get(0)) : 0;
-        return onLoop(() -> send(slot, arguments, onSend, 0));
+    CompletableFuture<List<Object>> send(int slot, Verb verb, List<byte[]> arguments, BooleanSupplier onSend) {
+        return onLoop(() -> send(slot, verb, arguments, onSend, 0));
+    }
+
+    /** Reads the layout anew, because a scan has no key whose redirect would reveal a new shard or primary. */
+    CompletableFuture<List<Integer>> shards() {
+        return onLoop(() -> route(0, true).thenApply(link -> layout.shards()));
+    }
+
+    /** Returns null before the first search. */
+    Address knownPrimary(int slot) {
+        return layout.primary(slot);
     }
 
     CompletableFuture<Void> ping() {
-        return onLoop(() -> ping(0).thenCompose(reply -> {
-            Set<Address> seen = new HashSet<>();
-            seen.add(layout.primary(0));
-            return CompletableFuture.allOf(layout.primaries.entrySet().stream()
-                    .filter(range -> seen.add(range.getValue()))
-                    .map(range -> ping(range.getKey()))
-                    .toArray(CompletableFuture<?>[]::new));
-        }));
+        return onLoop(() -> ping(0).thenCompose(reply -> CompletableFuture.allOf(
+                layout.shards().stream().skip(1).map(this::ping).toArray(CompletableFuture<?>[]::new))));
     }
 
     private CompletableFuture<List<Object>> ping(int slot) {
@@ -117,26 +129,26 @@ final class Router {
     }
 
     private CompletableFuture<List<Object>> send(
-            int slot, List<byte[]> arguments, BooleanSupplier onSend, int redirects) {
+            int slot, Verb verb, List<byte[]> arguments, BooleanSupplier onSend, int redirects) {
         return route(slot, redirects > 0)
                 .thenCompose(link -> replaceIfRisky(link, arguments))
                 .exceptionally(error -> {
                     throw StoreFailure.of(error).beforeSending();
                 })
                 .thenCompose(link -> onSend.getAsBoolean()
-                        ? link.send(Verb.IDEM, arguments)
+                        ? link.send(verb, arguments)
                         : CompletableFuture.failedFuture(StoreFailure.unsent("the command was withdrawn")))
                 .exceptionallyCompose(error -> {
                     // A node that replies MOVED has not run the command.
                     boolean hasMoved =
                             settings.shards && StoreFailure.of(error).code.equals("MOVED");
                     return hasMoved && redirects < REDIRECTS_MAX
-                            ? send(slot, arguments, onSend, redirects + 1)
+                            ? send(slot, verb, arguments, onSend, redirects + 1)
                             : CompletableFuture.failedFuture(error);
                 });
     }
 
-    /** A lost BEGIN fails its call, so it needs a connection that is known to work. The other commands are repeated. */
+    /** A lost BEGIN delays or fails its call, so it needs a connection that is known to work. The other commands are repeated. */
     private CompletableFuture<Link> replaceIfRisky(Link link, List<byte[]> arguments) {
         if (!Arrays.equals(arguments.get(1), BEGIN) || !link.isSilent()) {
             return link.ready;

@@ -1,18 +1,17 @@
 package io.idemd;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import io.idemd.Acquirer.Reply;
 import io.idemd.Acquirer.State;
 import io.idemd.IdemException.Kind;
 import java.time.Duration;
-import java.time.Instant;
-import java.util.Locale;
 import java.util.Set;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
 import java.util.function.Function;
-import java.util.function.Supplier;
 import java.util.stream.BaseStream;
 import org.reactivestreams.Publisher;
 
@@ -21,15 +20,16 @@ final class Runner {
     /** After "run again", the server can report a forgotten attempt too. More rounds need a loss during the call. */
     private static final int RESOLUTIONS_MAX = 2;
 
+    final Store store;
     final Encryption encryption;
     final Confirmer confirmer;
+    final Retries retries;
+    final Spans spans;
     final long confirmForMs;
 
-    private final Store store;
     private final Scheduler scheduler = new Scheduler();
     private final Acquirer acquirer;
     private final Guard guard;
-    private final Tracer tracer;
     private final boolean abortOnError;
     private final Set<Hold> holds = ConcurrentHashMap.newKeySet();
 
@@ -37,22 +37,21 @@ final class Runner {
         store = options.store;
         encryption = new Encryption(options.keyRing, options.allowPlaintext);
         guard = options.guard;
-        tracer = options.tracer;
         abortOnError = options.abortOnError;
         confirmForMs = Check.millis("confirmFor", options.confirmFor, 1, Check.LONGEST_MS);
         confirmer = new Confirmer(store, scheduler);
-        acquirer = new Acquirer(
-                store,
-                scheduler,
-                confirmer,
-                Check.millis("retryFor", options.retryFor, 0, Check.LONGEST_MS),
-                Check.millis("waitFor", options.waitFor, 0, Check.LONGEST_MS));
+        spans = new Spans(options.tracer, confirmer);
+        retries = new Retries(store, scheduler, Check.millis("retryFor", options.retryFor, 0, Check.LONGEST_MS));
+        acquirer =
+                new Acquirer(store, retries, confirmer, Check.millis("waitFor", options.waitFor, 0, Check.LONGEST_MS));
     }
 
     /** Throws WorkFailure or IdemException. A caller that gets only the value cannot see that it was not stored. */
-    <T> Outcome<T> execute(Claim claim, Call<T> call, OperationWork<T, ?> work, boolean getsOnlyValue) {
-        Reply reply = begin(claim, call);
+    <T> Outcome<T> execute(
+            Claim claim, Call<T> call, OperationWork<T, ?> work, boolean getsOnlyValue, Spans.Open span) {
+        Reply reply = begin(claim, call, () -> spans.count(call.options.name, Spans.RUN_AGAIN));
         if (reply.state() != State.ACQUIRED) {
+            span.isResolved = reply.state() == State.RESOLVED;
             return withoutRun(reply, call.codec);
         }
         Attempt attempt = reply.attempt();
@@ -85,7 +84,7 @@ final class Runner {
     }
 
     /** Returns the key's state after any repeat and any decision of the resolver. */
-    <T> Reply begin(Claim claim, Call<T> call) {
+    <T> Reply begin(Claim claim, Call<T> call, Runnable onRunAgain) {
         guard.beforeBegin();
         Reply reply = acquirer.beginOrTakeOver(claim);
         // During the migration to a key ring, the record can have the plain fingerprint.
@@ -94,7 +93,7 @@ final class Runner {
             reply = acquirer.beginOrTakeOver(claim.withFingerprint(plain));
         }
         if (reply.state() == State.ABANDONED && call.options.resolver != null) {
-            reply = resolve(reply, call);
+            reply = resolve(reply, call, onRunAgain);
         }
         return reply;
     }
@@ -102,7 +101,7 @@ final class Runner {
     <T> Outcome<T> withoutRun(Reply reply, Codec<T> codec) {
         return switch (reply.state()) {
             case ACQUIRED -> throw new IllegalArgumentException("an acquired key needs its work");
-            case COMPLETED -> new Outcome.Replayed<>(decode(reply.attempt().claim, codec, reply.data()));
+            case COMPLETED, RESOLVED -> new Outcome.Replayed<>(decode(reply.attempt().claim, codec, reply.data()));
             case PENDING ->
                 new Outcome.Pending<>(
                         Duration.ofMillis(reply.attempt().claim.times().holdMs()));
@@ -115,28 +114,25 @@ final class Runner {
         return new Outcome.Abandoned<>(Store.text(reply.data()), reply.since());
     }
 
-    private <T> Reply resolve(Reply first, Call<T> call) {
+    private <T> Reply resolve(Reply first, Call<T> call, Runnable onRunAgain) {
         Reply reply = first;
         for (int round = 0; round < RESOLUTIONS_MAX && reply.state() == State.ABANDONED; round++) {
-            acquirer.checkWanted();
             Claim claim = reply.attempt().claim;
-            Instant createdAt = null;
-            // A controller's resolver searches by a derived id, which needs no time.
-            if (!claim.marks().isHttp()) {
-                Inspection record = inspect(claim);
-                if (!record.isPendingUnder(reply.data())) {
-                    // Another caller has resolved the attempt first.
-                    reply = acquirer.begin(claim);
-                    continue;
-                }
-                createdAt = record.createdAt();
+            Inspection record = inspect(claim.key());
+            if (!record.isPendingUnder(reply.data())) {
+                // Another caller has resolved the attempt first.
+                reply = acquirer.begin(claim);
+                continue;
             }
             Resolution<T> resolution =
-                    ask(call.options.resolver, new AbandonedAttempt(call.key, claim, abandoned(reply), createdAt));
+                    ask(call.options.resolver, new AbandonedAttempt(call.key, claim, abandoned(reply), record));
             if (resolution.action == Resolution.Action.UNKNOWN) {
                 break;
             }
-            reply = apply(resolution, reply, call.codec);
+            Attempt old = new Attempt(claim, reply.data());
+            reply = resolution.action == Resolution.Action.RUN_AGAIN
+                    ? releaseAndBegin(old, onRunAgain)
+                    : completeOrBegin(old, call.codec, resolution.value);
             if (reply.state() == State.ABANDONED && !abandoned(reply).forgotten()) {
                 break;
             }
@@ -144,15 +140,12 @@ final class Runner {
         return reply;
     }
 
-    private Inspection inspect(Claim claim) {
-        try {
-            return Inspection.of(store, claim.key());
-        } catch (StoreFailure e) {
-            throw new IdemException(Kind.STORE, "INSPECT failed: " + e.getMessage());
-        }
+    /** Reads a record for a resolver. */
+    Inspection inspect(String fullKey) {
+        return retries.send("INSPECT", store.slotOf(fullKey.getBytes(UTF_8)), () -> Inspection.of(store, fullKey));
     }
 
-    private static <T> Resolution<T> ask(Resolver<T> resolver, AbandonedAttempt abandoned) {
+    static <T> Resolution<T> ask(Resolver<T> resolver, AbandonedAttempt abandoned) {
         Resolution<T> resolution;
         try {
             resolution = resolver.resolve(abandoned);
@@ -162,24 +155,39 @@ final class Runner {
         return Check.given("the resolver's decision", resolution);
     }
 
-    /** Completes or aborts the abandoned record, and returns the key's new state. */
-    private <T> Reply apply(Resolution<T> resolution, Reply reply, Codec<T> codec) {
-        Attempt old = new Attempt(reply.attempt().claim, reply.data());
-        if (resolution.action == Resolution.Action.RUN_AGAIN) {
-            confirmer.abort(old).join();
-        } else {
-            byte[] result = encode(old.claim, codec, resolution.value);
-            try {
-                if (confirmer.complete(old, result, confirmForMs)) {
-                    return new Reply(State.COMPLETED, old, result, null);
-                }
-            } catch (StoreFailure e) {
-                throw e.isFinal()
-                        ? new IdemException(Kind.UNSTORABLE, e.getMessage(), null, resolution.value)
-                        : new IdemException(Kind.STORE, e.getMessage());
+    private Reply releaseAndBegin(Attempt old, Runnable onRunAgain) {
+        Confirmer.Job abort = confirmer.release(old);
+        try {
+            return acquirer.begin(old.claim);
+        } finally {
+            // If the first ABORT has failed, the acquirer has repeated it by now.
+            if (abort.isAccepted()) {
+                onRunAgain.run();
             }
         }
-        return acquirer.begin(old.claim);
+    }
+
+    private <T> Reply completeOrBegin(Attempt old, Codec<T> codec, T value) {
+        byte[] result;
+        try {
+            result = completeResolved(old, codec, value);
+        } catch (StoreFailure e) {
+            throw new IdemException(Kind.STORE, e.getMessage());
+        }
+        return result == null ? acquirer.begin(old.claim) : new Reply(State.RESOLVED, old, result, null);
+    }
+
+    /**
+     * Stores a resolver's value for the abandoned attempt. Returns the result, or null if the record is no longer that
+     * attempt's. It throws StoreFailure if COMPLETE is unconfirmed.
+     */
+    <T> byte[] completeResolved(Attempt old, Codec<T> codec, T value) {
+        byte[] result = encode(old.claim, codec, value);
+        try {
+            return confirmer.complete(old, result, confirmForMs) ? result : null;
+        } catch (StoreFailure e) {
+            throw e.isFinal() ? new IdemException(Kind.UNSTORABLE, e.getMessage(), null, value) : e;
+        }
     }
 
     <T> T run(Attempt attempt, boolean abortsOnError, Function<Hold, T> body) {
@@ -188,7 +196,7 @@ final class Runner {
         boolean aborts = true;
         try {
             boolean isLate = !attempt.mayStart();
-            acquirer.checkWanted();
+            retries.checkWanted();
             if (isLate) {
                 throw new IdemException(Kind.STORE, Acquirer.LATE_GRANT);
             }
@@ -278,38 +286,6 @@ final class Runner {
         var redacted = new IdemException(kind, detail, null, value);
         redacted.setStackTrace(error.getStackTrace());
         return redacted;
-    }
-
-    /** Runs a call in a span, if the executor has a tracer. */
-    <T> Outcome<T> traced(Supplier<Outcome<T>> call) {
-        Tracer.Span span = tracer == null ? null : quietly(tracer::start);
-        if (span == null) {
-            return call.get();
-        }
-        try {
-            Outcome<T> outcome = call.get();
-            endSpan(span, outcome.getClass().getSimpleName(), false);
-            return outcome;
-        } catch (RuntimeException | Error e) {
-            endSpan(span, e instanceof IdemException own ? own.kind().name() : "work", true);
-            throw e;
-        }
-    }
-
-    private void endSpan(Tracer.Span span, String outcome, boolean failed) {
-        quietly(() -> {
-            span.end(outcome.toLowerCase(Locale.ROOT), failed);
-            return null;
-        });
-    }
-
-    private Tracer.Span quietly(Supplier<Tracer.Span> hook) {
-        try {
-            return hook.get();
-        } catch (RuntimeException | LinkageError e) {
-            confirmer.warnOnce("The tracer failed: " + e);
-            return null;
-        }
     }
 
     /** Running work gets its signal now, because no timer will renew or end its hold. */

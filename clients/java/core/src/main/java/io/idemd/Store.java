@@ -41,8 +41,21 @@ public abstract class Store implements AutoCloseable {
         });
     }
 
-    boolean hasFailover() {
-        return false;
+    /** Sends one step of IDEMSCAN for the abandoned records of a name, to the primary of the slot. */
+    abstract CompletableFuture<List<Object>> scan(int slot, byte[] cursor, String prefix, String name);
+
+    /** Looks the primaries up anew, and returns one slot of each. Without shards, all keys have the slot 0. */
+    CompletableFuture<List<Integer>> shards() {
+        return CompletableFuture.completedFuture(List.of(0));
+    }
+
+    int slotOf(byte[] key) {
+        return 0;
+    }
+
+    /** Names the slot's server for the log, as far as it is known. */
+    String addressOf(int slot) {
+        return "in memory";
     }
 
     static List<byte[]> words(Object... values) {

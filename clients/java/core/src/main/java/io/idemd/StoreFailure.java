@@ -62,6 +62,13 @@ final class StoreFailure extends RuntimeException {
         return TRANSIENT.contains(code);
     }
 
+    /** The library sends only valid commands, so such a reply comes from a server that lacks an option. */
+    boolean rejectsSyntax() {
+        return wasSent
+                && (getMessage().startsWith("ERR syntax error")
+                        || getMessage().startsWith("ERR wrong number of arguments"));
+    }
+
     /** Whether a repeat of COMPLETE, ABORT or EXTEND cannot succeed. */
     boolean isFinal() {
         return wasSent && !TRANSIENT.contains(code) && !TRANSIENT_AFTER_BEGIN.contains(code);

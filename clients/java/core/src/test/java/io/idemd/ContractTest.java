@@ -25,7 +25,7 @@ import org.junit.jupiter.api.TestFactory;
 /** Runs the server's cases for IDEM on MemoryStore. protocol/testdata/contract/README.md has the format. */
 class ContractTest {
     private static final String FILES =
-            "abort age begin complete errors extend fence hold inspect keep repeat restart results retryable";
+            "abort age begin complete errors extend fence hold inspect keep label repeat restart results retryable";
     private static final String QUOTED = "\"([^\"]*)\"(?:\\*(\\d+))?";
     private static final Pattern OTHER_COMMAND = Pattern.compile("(?im)^\\w*> (?!IDEM\\b|EXISTS|PTTL|PING)");
 

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.idemd.IdemException.Kind;
 import io.idemd.testing.Idemd;
+import java.io.IOException;
 import java.io.PrintWriter;
 import java.io.StringWriter;
 import java.time.Duration;
@@ -15,10 +16,12 @@ import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.function.Executable;
 
@@ -54,6 +57,12 @@ abstract class Fixture {
             return faults.getOrDefault(text(arguments.get(1)), Supplier::get)
                     .send(() -> memory.send(arguments, onSend));
         }
+
+        @Override
+        CompletableFuture<List<Object>> scan(int slot, byte[] cursor, String prefix, String name) {
+            sent.add("IDEMSCAN");
+            return faults.getOrDefault("IDEMSCAN", Supplier::get).send(() -> memory.scan(slot, cursor, prefix, name));
+        }
     };
     final ExecutorService threads = Executors.newCachedThreadPool();
     private final List<IdemExecutor> executors = new ArrayList<>();
@@ -72,7 +81,10 @@ abstract class Fixture {
     }
 
     static IdemExecutor.Builder options(Store store) {
-        return IdemExecutor.builder(store, "payments:").hold(LONG).confirmFor(LONG);
+        return IdemExecutor.builder(store, "payments:")
+                .hold(LONG)
+                .confirmFor(LONG)
+                .retryFor(Duration.ZERO);
     }
 
     final IdemExecutor open(IdemExecutor.Builder builder) {
@@ -102,6 +114,25 @@ abstract class Fixture {
         memory.clear();
         plant(key);
         return "receipt";
+    }
+
+    /** Lets the call's work fail, and ends its hold. */
+    void abandon(IdemExecutor executor, Call<String> call) {
+        assertThrows(IOException.class, () -> executor.run(call, () -> raise(new IOException("timeout"))));
+        memory.advance(LONG);
+    }
+
+    /** Returns the lines that the library logs during the action. */
+    static List<String> logged(Runnable action) {
+        List<String> lines = new CopyOnWriteArrayList<>();
+        Logger log = Logger.getLogger("io.idemd");
+        log.setFilter(line -> lines.add(line.getMessage()));
+        try {
+            action.run();
+            return lines;
+        } finally {
+            log.setFilter(null);
+        }
     }
 
     static Call<String> call(String key) {

@@ -34,7 +34,7 @@ class HoldTest extends Fixture {
         });
         long ms = LONG.toMillis();
         var times = new Claim.Times(2 * ms, ms, ms, 0);
-        var claim = new Claim("k", "-", times, true, null, null, null, false, false);
+        var claim = new Claim("k", "-", times, Claim.Keep.ALWAYS, null, null, null, Label.NONE, false, false);
         var attempt = new Attempt(claim, new byte[1]);
         attempt.holdStartMs = Time.nowMs() - ms / 2;
         return new Hold(store, scheduler, new Confirmer(store, scheduler), attempt);
@@ -63,11 +63,13 @@ class HoldTest extends Fixture {
     @Test
     void onlyAnExecutorsCallRenewsByDefault() {
         Encryption plain = once.runner.encryption;
-        assertThat(once.claims.of(call("k"), false, plain).times().renewForMs()).isEqualTo(900_000);
+        assertThat(once.claims.of(call("k"), false, "", plain).times().renewForMs())
+                .isEqualTo(900_000);
         Call<String> brief = call("k").retention(LONG.plusSeconds(5));
-        assertThat(once.claims.of(brief, false, plain).times().renewForMs()).isEqualTo(5000);
+        assertThat(once.claims.of(brief, false, "", plain).times().renewForMs()).isEqualTo(5000);
         Claims renewing = open(options().renewFor(Duration.ofHours(1))).claims;
-        assertThat(renewing.ofRequest(call("k"), plain).times().renewForMs()).isZero();
+        assertThat(renewing.ofRequest(call("k"), "", plain).times().renewForMs())
+                .isZero();
     }
 
     @Test

@@ -25,6 +25,39 @@ class HttpAttemptTest extends Fixture {
         }
     };
 
+    private static HttpAttempt attempt(IdemExecutor executor, Call<Object> call) {
+        return new HttpAttempt(executor, call, () -> {});
+    }
+
+    /** Leaves the request pending, and returns whether its handler ran. */
+    private static boolean runs(IdemExecutor executor, Call<Object> call) throws Throwable {
+        try (var attempt = attempt(executor, call)) {
+            return attempt.begin(() -> "") instanceof Outcome.Executed;
+        }
+    }
+
+    @Test
+    void aFailedRequestStaysUntilItsRetriesHaveEndedForAWeek() throws Throwable {
+        assertThat(runs(once, Call.of("k", EMPTY))).isTrue();
+        for (int retries = 0; retries < 3; retries++) {
+            memory.advance(Duration.ofDays(7));
+            assertThat(runs(once, Call.of("k", EMPTY))).isFalse();
+        }
+        memory.advance(Duration.ofDays(7));
+        assertThat(runs(once, Call.of("k", EMPTY).fingerprint("other"))).isFalse();
+        memory.advance(Duration.ofHours(1));
+        assertThat(state("k")).isEqualTo("missing");
+    }
+
+    @Test
+    void aWorkersRecordAndAnExplicitlyKeptRequestNeverExpire() throws Throwable {
+        runs(once, Call.of("route", EMPTY).keepUnresolved(true));
+        runs(open(options().keepUnresolved(true)), Call.of("service", EMPTY));
+        fails(Kind.UNSTORABLE, () -> once.run(call("worker"), () -> null));
+        memory.advance(Duration.ofDays(1000));
+        assertThat(List.of("route", "service", "worker")).map(this::state).containsOnly("pending");
+    }
+
     @Test
     void deriveFollowsTheVectors() throws IOException {
         for (Map<String, String> vector : Vectors.list("/http_derived")) {
@@ -39,7 +72,7 @@ class HttpAttemptTest extends Fixture {
         String keys = "{'fingerprint_secret': '%s', 'current': 'a', 'keys': {'a': '%<s'}}".formatted("ab".repeat(32));
         Path file = Files.writeString(directory.resolve("keys"), keys.replace('\'', '"'));
         var executor = open(options().keyRing(KeyRing.fromFile(file)));
-        try (var attempt = new HttpAttempt(executor, Call.of("k", EMPTY).fingerprint("plain"))) {
+        try (var attempt = attempt(executor, Call.of("k", EMPTY).fingerprint("plain"))) {
             Object derived = attempt.begin(() -> attempt.derive("bank")).orElseThrow();
             List<Object> record = memory.send(Store.words("payments:k", "INSPECT"), () -> true)
                     .join();
@@ -51,14 +84,15 @@ class HttpAttemptTest extends Fixture {
     @Test
     void anErrorOfARequestHasNoKey() {
         faults.put("BEGIN", DOWN);
-        IdemException error = fails(Kind.STORE, () -> new HttpAttempt(once, Call.of("secret", EMPTY)).begin(() -> ""));
+        IdemException error =
+                fails(Kind.STORE, () -> attempt(once, Call.of("secret", EMPTY)).begin(() -> ""));
         assertThat(trace(error)).doesNotContain("secret");
         assertThat(error.key()).isEmpty();
     }
 
     @Test
     void aShutdownWaitsForAnOpenAttempt() throws Throwable {
-        var attempt = new HttpAttempt(once, Call.of("k", EMPTY));
+        var attempt = attempt(once, Call.of("k", EMPTY));
         attempt.begin(() -> "value");
         assertThat(state("k")).isEqualTo("pending");
         assertThat(once.awaitIdle(Duration.ZERO)).isFalse();

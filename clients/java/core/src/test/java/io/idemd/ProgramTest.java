@@ -25,12 +25,18 @@ class ProgramTest {
     private static final String SNIPPETS = """
             import io.idemd.*; import io.lettuce.core.SslOptions;
             import java.io.*; import java.time.*; import java.util.*;
-            record Order(String id, String card, long cents) {}
+            record Order(String id, String cardToken, long cents, Instant createdAt) {}
             class CardDeclinedException extends Exception {}
             class PayoutDeclinedException extends Exception {}
-            record Sms(String id, String to, String text) {}
+            record Sms(String id, String to, String text, Instant createdAt) {}
             class RateLimitedException extends IOException {}
-            interface Queue { void ack(Object job, String value); void deadLetter(Object job, Exception e); void retryLater(Object job, Exception e); }
+            interface Queue {
+                void ack(Object job, String value);
+                void postpone(Object job);
+                void retryLater(Object job, Exception e);
+                void deadLetter(Object job, Exception e);
+                void enqueue(String id);
+            }
             interface Provider {
                 String send(String to, String text, Duration timeout) throws IOException;
                 Optional<String> find(String to, String text, Instant since) throws IOException;
@@ -40,7 +46,7 @@ class ProgramTest {
                 String payOut(String payee, Order order, String reference, Duration timeout) throws PayoutDeclinedException;
                 Optional<String> findCharge(String reference) throws IOException;
                 Optional<String> findPayout(String reference);
-                static void use(Bank bank, Store store, Order order) {
+                static void use(Bank bank, Store store, IdemExecutor once, Queue queue, Order order) {
                     %s
                 }
             }

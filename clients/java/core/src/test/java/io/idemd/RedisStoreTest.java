@@ -129,10 +129,24 @@ class RedisStoreTest extends Fixture {
             IdemExecutor sharded = open(options(redis).retryFor(LONG));
             List.of("{a}", "{b}", "{}{a}", "é").forEach(key -> sharded.run(call(key), () -> ""));
             redis.ping();
+            assertThat(sharded.sweep("", TEXT, abandoned -> Resolution.unknown()))
+                    .isEmpty();
             nodes.forEach(node -> assertThat(node.ask("ACL LOG")).isEqualTo("*0"));
             nodes.get(1).kill();
             fails(Kind.STORE, redis::ping);
-            assertThat(sharded.run(call("{b}"), Fixture::mustNotRun)).isEmpty();
+            IdemExecutor hasty = open(options(redis));
+            List<String> lines = logged(() -> {
+                for (int round = 0; round < 2; round++) {
+                    fails(Kind.STORE, () -> hasty.run(call("{a}"), Fixture::mustNotRun));
+                    assertThat(hasty.run(call("{b}"), Fixture::mustNotRun)).isEmpty();
+                }
+            });
+            assertThat(lines)
+                    .filteredOn(line -> line.contains("is unavailable"))
+                    .singleElement()
+                    .asString()
+                    .contains(nodes.get(1).address())
+                    .doesNotContain("CHANGE-payments");
         }
     }
 

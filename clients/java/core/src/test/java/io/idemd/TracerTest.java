@@ -14,33 +14,64 @@ import java.util.List;
 import org.junit.jupiter.api.Test;
 
 class TracerTest extends Fixture {
+    private final InMemorySpanExporter exporter = InMemorySpanExporter.create();
+    private final IdemExecutor traced = open(options()
+            .tracer(new OpenTelemetryTracer(OpenTelemetrySdk.builder()
+                    .setTracerProvider(SdkTracerProvider.builder()
+                            .addSpanProcessor(SimpleSpanProcessor.create(exporter))
+                            .build())
+                    .build())));
+
     @Test
-    void spansHaveOnlyTheOutcomeAndFollowNestedCalls() {
-        var exporter = InMemorySpanExporter.create();
-        var provider = SdkTracerProvider.builder().addSpanProcessor(SimpleSpanProcessor.create(exporter));
-        var sdk = OpenTelemetrySdk.builder().setTracerProvider(provider.build()).build();
-        IdemExecutor traced = open(options().tracer(new OpenTelemetryTracer(sdk)));
+    void spansHaveOnlyTheNameAndTheOutcomeAndFollowNestedCalls() {
         assertThrows(
                 IOException.class,
-                () -> traced.run(call("secret"), () -> {
+                () -> traced.run(call("secret").name("charge").note("secret"), () -> {
                     throw new IOException(traced.run(call("inner-secret"), () -> "secret"));
                 }));
         var spans = exporter.getFinishedSpanItems();
         assertThat(spans)
-                .map(span -> span.getName()
-                        + span.getAttributes().asMap().values().stream().toList())
-                .containsExactly("idem_execute_once[executed]", "idem_execute_once[work]");
+                .map(span -> span.getName() + span.getAttributes().toBuilder().build())
+                .containsExactly(
+                        "idem_execute_once{name=\"\", outcome=\"executed\"}",
+                        "idem_execute_once{name=\"charge\", outcome=\"work\"}");
         assertThat(spans.get(0).getParentSpanId()).isEqualTo(spans.get(1).getSpanId());
         assertThat(spans.get(1).getStatus().getStatusCode()).isEqualTo(StatusCode.ERROR);
         assertThat(spans.toString()).doesNotContain("secret");
     }
 
     @Test
+    void theResolverGetsTheTraceOfTheAbandonedAttempt() {
+        abandon(traced, call("k").note("order 17"));
+        String traceId = exporter.getFinishedSpanItems().getFirst().getTraceId();
+        var resolving = call("k").resolver(old -> Resolution.completed(old.traceId() + "/" + old.note()));
+        assertThat(traced.run(resolving, Fixture::mustNotRun)).isEqualTo(traceId + "/order 17");
+    }
+
+    @Test
+    void onlyAnAnswerThatTheServerAcceptsIsCounted() {
+        List<String> outcomes = new ArrayList<>();
+        IdemExecutor counted = open(options().tracer(() -> (outcome, failed) -> outcomes.add(outcome)));
+        for (Resolution<String> answer : List.of(Resolution.completed("found"), Resolution.<String>runAgain())) {
+            memory.clear();
+            abandon(once, call("accepted"));
+            counted.run(call("accepted").resolver(old -> answer), () -> "ran");
+            abandon(once, call("late"));
+            Resolver<String> overtaken = old -> {
+                supersede("late");
+                return answer;
+            };
+            counted.execute(call("late").resolver(overtaken), Fixture::mustNotRun);
+        }
+        assertThat(outcomes).containsExactly("resolved", "pending", "run_again", "executed", "pending");
+    }
+
+    @Test
     void aSupersededCallHasItsOwnOutcome() {
         List<String> outcomes = new ArrayList<>();
-        IdemExecutor traced = open(options().tracer(() -> (outcome, failed) -> outcomes.add(outcome)));
-        fails(IdemException.Kind.SUPERSEDED, () -> traced.run(call("a"), () -> supersede("a")));
-        traced.execute(call("b"), () -> supersede("b"));
+        IdemExecutor counted = open(options().tracer(() -> (outcome, failed) -> outcomes.add(outcome)));
+        fails(IdemException.Kind.SUPERSEDED, () -> counted.run(call("a"), () -> supersede("a")));
+        counted.execute(call("b"), () -> supersede("b"));
         assertThat(outcomes).containsExactly("superseded", "executed");
     }
 

@@ -39,19 +39,34 @@ public final class AbandonedCall {
         return attempt.derive(name);
     }
 
+    /** {@return the name in the attempt's record} A controller's name includes its HTTP method and its pattern. */
+    public String name() {
+        return attempt.name();
+    }
+
+    /** {@return the value of the attempt's {@link Idempotent#note}, or the empty string} */
+    public String note() {
+        return attempt.note();
+    }
+
+    /** {@return the id of the attempt's trace, or the empty string} */
+    public String traceId() {
+        return attempt.traceId();
+    }
+
     /** {@return the authenticated user of a controller's request, or null for any other method} */
     public Principal principal() {
         return principal;
     }
 
-    /** {@return the arguments of the current call, which has the same key and fingerprint} */
+    /** {@return the arguments of the current call, which has the same key and fingerprint} A sweep has none. */
     public List<Object> arguments() {
         return arguments;
     }
 
     /**
-     * {@return the operation's creation time, at which a search by the arguments must start} It is empty for a
-     * controller, and if the attempt began without {@link Idempotent#keepUnresolved}.
+     * {@return the operation's creation time, at which a search by the arguments must start} It is empty if the
+     * attempt began without {@link Idempotent#keepUnresolved}.
      *
      * @see AbandonedAttempt#createdAt
      */

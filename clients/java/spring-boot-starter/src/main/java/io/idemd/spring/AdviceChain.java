@@ -112,6 +112,7 @@ final class AdviceChain {
         Assert.isTrue(
                 chain.stream().noneMatch(AsyncExecutionInterceptor.class::isInstance),
                 "@Async hides the outcome from the caller. Move @Async to a method of another bean.");
+        MethodSecurity.checkInnerAdvice(chain.subList(position + 1, chain.size()));
     }
 
     private boolean intercepts(CoveredMethod covered) {

@@ -24,6 +24,7 @@ import org.springframework.http.HttpEntity;
 import org.springframework.util.Assert;
 import org.springframework.util.ObjectUtils;
 import org.springframework.util.StringUtils;
+import org.springframework.web.bind.annotation.RequestMethod;
 import org.springframework.web.context.request.RequestContextHolder;
 import org.springframework.web.context.request.ServletRequestAttributes;
 import org.springframework.web.context.request.async.DeferredResult;
@@ -66,7 +67,8 @@ final class Controllers {
         if (givenKey == null && !method.route().isKeyRequired()) {
             return runUnprotected(method, invocation, exchange);
         }
-        Observation.Scope inSpan = exchange.start().openScope();
+        String name = routeName(method, request);
+        Observation.Scope inSpan = exchange.start(name).openScope();
         try (inSpan) {
             Principal user = request.getUserPrincipal();
             reject(user == null || !StringUtils.hasText(user.getName()), Problem.UNAUTHENTICATED, exchange);
@@ -75,8 +77,9 @@ final class Controllers {
                     storedKey(method, arguments, user, key, exchange),
                     fingerprint(method, arguments, request, exchange));
             call = withCreatedAt(method, method.withResolver(call, key, user, arguments), arguments, exchange);
+            call = method.withLabel(call, name, arguments);
 
-            var attempt = new HttpAttempt(method.executor(), call);
+            var attempt = new HttpAttempt(method.executor(), call, () -> exchange.countRunAgain(name));
             String stored = attempt.storedKey();
             // Without a scope, the stored key ends with the client's key, which the log must not have.
             String loggedKey =
@@ -85,6 +88,13 @@ final class Controllers {
             exchange.begin(attempt, method.route(), loggedKey, Objects.toString(pattern, method.name()));
             return run(method, invocation, attempt, exchange);
         }
+    }
+
+    /** A mapping can accept any verb, and a client that invents verbs must not create a name and a timer with each. */
+    static String routeName(CoveredMethod method, HttpServletRequest request) {
+        String pattern = Objects.toString(request.getAttribute(HandlerMapping.BEST_MATCHING_PATTERN_ATTRIBUTE), "");
+        String verb = RequestMethod.resolve(request.getMethod()) == null ? "UNKNOWN" : request.getMethod();
+        return HttpAttempt.nameOf(method.name() + " " + verb + (pattern.isEmpty() ? "" : " " + pattern));
     }
 
     /** The handler gets random ids, and the application renders the same errors as for a request with a key. */

@@ -7,6 +7,8 @@ import io.idemd.IdemException;
 import io.idemd.IdemExecutor;
 import io.idemd.MemoryStore;
 import io.idemd.NoEffectException;
+import io.idemd.Resolver;
+import io.idemd.SweepReport;
 import java.lang.reflect.Method;
 import java.security.Principal;
 import java.time.Duration;
@@ -17,6 +19,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.function.UnaryOperator;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.ProxyMethodInvocation;
@@ -54,6 +57,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
     private final KeyExpression key;
 
     private final List<KeyExpression> fingerprint;
+    private final KeyExpression note;
     private final TimeExpression createdAt;
     private final Boolean keepUnresolved;
     private final Duration hold;
@@ -86,7 +90,8 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
                 : new KeyExpression(annotation.key(), annotated, type, beans)
                         .checkInput()
                         .checkTypes();
-        fingerprint = Arrays.stream(annotation.fingerprint())
+        boolean isFingerprintUnset = List.of(annotation.fingerprint()).equals(List.of(""));
+        fingerprint = Arrays.stream(isFingerprintUnset ? new String[0] : annotation.fingerprint())
                 .map(text -> new KeyExpression(text, annotated, type, beans)
                         .checkInput()
                         .checkTypes())
@@ -94,6 +99,9 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         Assert.isTrue(
                 fingerprint.stream().noneMatch(KeyExpression::isJoined),
                 "The fingerprint uses +. List its values separately.");
+        note = annotation.note().isEmpty()
+                ? null
+                : new KeyExpression(annotation.note(), annotated, type, beans).checkTypes();
         createdAt = annotation.createdAt().isEmpty()
                 ? null
                 : new TimeExpression(annotation.createdAt(), annotated, type, beans);
@@ -113,6 +121,7 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
             Assert.isTrue(HAS_MVC, "The starter protects only Spring MVC's controllers. Move the method to a service.");
             Assert.isTrue(renewFor == null, "A controller has a fixed hold. Remove renewFor, and set a longer hold.");
             Controllers.checkResult(result);
+            MethodSecurity.checkController(method, type);
             KeyExpression scope = annotation.scope().isEmpty()
                     ? null
                     : new KeyExpression(annotation.scope(), annotated, type, beans).checkTypes();
@@ -124,6 +133,18 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
             Assert.isTrue(annotation.releaseStatus().length == 0, "releaseStatus needs a controller.");
             route = null;
             Signatures.checkValue(result);
+            if (isFingerprintUnset) {
+                checkKeyReadsAllParameters();
+            }
+        }
+    }
+
+    private void checkKeyReadsAllParameters() {
+        for (int index = 0; index < method.getParameterCount(); index++) {
+            Assert.isTrue(
+                    key.reads(index),
+                    "The key omits the parameter #p" + index + ", so a call with another value would get this result."
+                            + " Set a fingerprint, or write fingerprint = {} if the key alone identifies the call.");
         }
     }
 
@@ -209,12 +230,26 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
         Object[] arguments = invocation.getArguments();
         String key = key(arguments);
         // The core rejects a null or empty key as INVALID, so the name must not hide it.
-        String storedKey = StringUtils.hasLength(key) ? name() + ":" + key : key;
-        Call<Object> call = withResolver(call(storedKey, fingerprint(arguments)), key, null, arguments);
+        String storedKey = StringUtils.hasLength(key) ? keyStart() + key : key;
+        Call<Object> labelled = withLabel(call(storedKey, fingerprint(arguments)), name(), arguments);
+        Call<Object> call = withResolver(labelled, key, null, arguments);
         return executor()
                 .run(
                         hasCreatedAt() ? call.createdAt(createdAt(arguments)) : call,
                         () -> proceed(invocation, name -> executor().derive(call, name)));
+    }
+
+    /** Sweeps with the method's own executor, codec and limit of repeats. */
+    Stream<SweepReport<Object>> sweep(Resolver<Object> resolver) {
+        prepare();
+        return repeatFor == null
+                ? executor().sweep(name(), prepared.codec(), resolver)
+                : executor().sweep(name(), prepared.codec(), repeatFor, resolver);
+    }
+
+    /** Returns the text between the prefix and the value of a service's key. */
+    String keyStart() {
+        return name() + ":";
     }
 
     /** Runs the method. If its transaction fails to begin, the method has had no effect. */
@@ -259,6 +294,11 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
     Call<Object> call(String storedKey, List<Object> fingerprint) {
         Call<Object> call = withOptions(Call.of(storedKey, prepared.codec()));
         return fingerprint.isEmpty() ? call : call.fingerprint(Fingerprints.digest(fingerprint));
+    }
+
+    Call<Object> withLabel(Call<Object> call, String name, Object[] arguments) {
+        Call<Object> named = call.name(name);
+        return note == null ? named : named.note(Objects.toString(note.evaluate(arguments), ""));
     }
 
     @SuppressWarnings("unchecked")

@@ -114,12 +114,23 @@ final class Exchange {
     }
 
     /** Starts the capture and the span, which it returns. */
-    Observation start() {
+    Observation start(String name) {
         response.start();
         if (span == null) {
-            span = Observation.start("idempotent_request", shared.observations.get());
+            span = startSpan(name);
         }
         return span;
+    }
+
+    /** Reports a key that the resolver has freed, beside the request's own outcome. */
+    void countRunAgain(String name) {
+        startSpan(name).lowCardinalityKeyValue("outcome", "run_again").stop();
+    }
+
+    private Observation startSpan(String name) {
+        return Observation.createNotStarted("idempotent_request", shared.observations.get())
+                .lowCardinalityKeyValue("name", name)
+                .start();
     }
 
     void begin(HttpAttempt attempt, Route route, String loggedKey, String pattern) {
@@ -357,6 +368,7 @@ final class Exchange {
             boolean isStored = attempt.complete(stored);
             if (isStored && attempt.isResolved()) {
                 sendReplay(stored);
+                outcome = "resolved";
             } else if (isStored) {
                 outcome = "executed";
             } else if (attempt.isResolved()) {

@@ -20,6 +20,7 @@ import org.springframework.boot.ssl.SslBundle;
 import org.springframework.boot.ssl.SslBundles;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.DependsOn;
 import org.springframework.context.annotation.Fallback;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.ImportBeanDefinitionRegistrar;
@@ -103,6 +104,13 @@ public final class IdemdAutoConfiguration {
                 file -> executor.keyRing(load("idemd.key-file", () -> KeyRing.fromFile(Path.of(file)))));
         observations.ifUnique(registry -> executor.tracer(new ObservationTracer(registry)));
         return IdemdProperties.build(executor::build);
+    }
+
+    /** The dependency lets Spring close the executor after the beans that sweep. */
+    @Bean
+    @DependsOn(EXECUTOR)
+    IdempotentSweeper idemdSweeper(IdempotentPostProcessor methods) {
+        return new IdempotentSweeper(methods);
     }
 
     private static <T> T load(String property, Callable<T> loader) {

@@ -43,9 +43,9 @@ import org.springframework.util.Assert;
  * @param hold Time for which the server turns duplicates away, from 1ms to the retention. The default is 60s, and 120s for a controller.
  * @param retention Time that the server keeps a result, from 1ms to max-retention. The default is 1d.
  * @param maxRetention Value of the server's idem-max-ttl-ms. The default is 7d.
- * @param keepUnresolved Whether a record without a result stays until it is resolved. The default is true.
+ * @param keepUnresolved Whether a record without a result stays until it is resolved. By default, a method's record does, and a controller's expires once it has not been retried for seven days, or for its retention if that is longer.
  * @param renewFor Time for which the library renews the hold of a running method, up to the retention minus the hold. The default is 15m, or that limit. Controllers ignore this property.
- * @param retryFor Time for which a call repeats a failed BEGIN. The default is 0 for one server, and otherwise 15s.
+ * @param retryFor Time for which a call repeats a failed BEGIN. The default is 15s.
  * @param waitFor Time for which a duplicate waits for the running attempt. The default is 0.
  * @param confirmFor Time for which a call, and the shutdown, wait for the reply to COMPLETE. The default is 30s.
  * @param keyFile Path of the key file that encrypts results. A KeyRing bean is the alternative.
@@ -66,7 +66,7 @@ record IdemdProperties(
         Duration hold,
         Duration retention,
         Duration maxRetention,
-        @DefaultValue("true") boolean keepUnresolved,
+        Boolean keepUnresolved,
         Duration renewFor,
         Duration retryFor,
         Duration waitFor,
@@ -169,7 +169,8 @@ record IdemdProperties(
 
     /** Returns a builder with the prefix, the times and keepUnresolved. */
     IdemExecutor.Builder executor(Store store) {
-        var executor = IdemExecutor.builder(store, prefix).keepUnresolved(keepUnresolved);
+        var executor = IdemExecutor.builder(store, prefix);
+        ifSet(keepUnresolved, executor::keepUnresolved);
         ifSet(hold, executor::hold);
         ifSet(retention, executor::retention);
         ifSet(maxRetention, executor::maxRetention);

@@ -11,7 +11,7 @@ import java.lang.annotation.Target;
  *
  * <pre>
  * &#64;Idempotent(name = "charge", key = "#order.id", createdAt = "#order.createdAt",
- *         fingerprint = {"#order.card", "#order.cents"})
+ *         fingerprint = {"#order.cardToken", "#order.cents"})
  * public Receipt charge(Order order) { ... }
  * </pre>
  *
@@ -28,7 +28,10 @@ import java.lang.annotation.Target;
  *
  * <p>In a controller, each authenticated user has separate keys, and the result is the rendered
  * response. That includes an exception that the application renders with a 4xx status other than
- * 408 and 429. The start fails for a method that the starter cannot cover.
+ * 408 and 429.
+ *
+ * <p>The start fails for a method that the starter cannot cover, such as one whose result Jackson
+ * cannot read back, or whose security rule a replay would skip.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -36,7 +39,8 @@ import java.lang.annotation.Target;
 public @interface Idempotent {
     /**
      * Names the operation. The record's key depends on {@code idemd.prefix}, the name and the key. A renamed operation
-     * therefore runs again.
+     * therefore runs again. Unfinished records, observations and {@link IdempotentSweeper} know the operation by this
+     * name. A controller adds its HTTP method and its pattern to it, as in {@code order POST /orders/{id}}.
      *
      * @return 1 to 64 characters of {@code A-Za-z0-9_.-}, unique in the application
      */
@@ -51,6 +55,15 @@ public @interface Idempotent {
      * @return a SpEL expression that yields a string, a number, a UUID or an enum
      */
     String key() default "";
+
+    /**
+     * Describes one operation to resolvers and operators, for example by its order's number. The record keeps the note
+     * until it is completed, and never encrypts it. A note fails the call with {@code INVALID} if it has more than 256
+     * bytes of UTF-8 together with the name.
+     *
+     * @return a SpEL expression like that of {@link #key}; a null or empty value gives no note
+     */
+    String note() default "";
 
     /**
      * Whether a controller refuses a request without a key. Otherwise such a request runs unprotected.
@@ -73,9 +86,12 @@ public @interface Idempotent {
      * <p>A controller always compares the method, the path and the parameters. Without this attribute, it also compares
      * the raw body, or the parts of an upload, up to {@code idemd.http.max-request-bytes}.
      *
+     * <p>Any other method needs this attribute if its key omits one of its parameters. Write {@code fingerprint = {}}
+     * if those parameters do not change the operation.
+     *
      * @return SpEL expressions that each yield a string, a number, a UUID, an enum or null
      */
-    String[] fingerprint() default {};
+    String[] fingerprint() default "";
 
     /**
      * Gives the time at which the operation was created. Without it, a repeated call runs the method again if the
@@ -93,7 +109,10 @@ public @interface Idempotent {
 
     /**
      * Overrides {@code idemd.keep-unresolved}: whether a record without a result stays until it is resolved. Otherwise
-     * it expires with the retention, and a later retry runs the method again. It is on by default, also in a controller.
+     * it expires with the retention, and a later retry runs the method again.
+     *
+     * <p>If neither is set, a method's record stays. A controller's record then stays until it has not been retried for
+     * seven days, or for its retention if that is longer.
      *
      * @return {@code true}, {@code false} or a placeholder
      */

@@ -100,6 +100,15 @@ final class IdempotentPostProcessor implements SmartInstantiationAwareBeanPostPr
                 .orElse(null);
     }
 
+    /** Returns null if no method has the name. */
+    CoveredMethod find(String name) {
+        return methodsByClass.values().stream()
+                .flatMap(List::stream)
+                .filter(covered -> covered.name().equals(name))
+                .findFirst()
+                .orElse(null);
+    }
+
     private List<CoveredMethod> methods(Object bean, String beanName) {
         // A scoped proxy only forwards to a covered bean.
         return bean instanceof ScopedObject

@@ -4,7 +4,7 @@ import io.idemd.Resolution;
 
 /**
  * Decides about an attempt whose hold has ended without a result, or that the server may have
- * forgotten. {@link Idempotent#resolver} names the bean.
+ * forgotten. {@link Idempotent#resolver} names the bean, and {@link IdempotentSweeper} takes one as an argument.
  *
  * @param <T> the return type of the covered method, or {@link Void}
  */

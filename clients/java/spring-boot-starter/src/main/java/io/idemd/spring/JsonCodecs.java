@@ -56,6 +56,7 @@ final class JsonCodecs {
             var variables =
                     mapper.constructType(target).findSuperType(declaring).getBindings();
             var javaType = mapper.getTypeFactory().resolveMemberType(type, variables);
+            new UnreadableTypes.InJackson2(mapper).reject(javaType);
             // The next release of the application may add or remove a field, and must still replay.
             var reader = mapper.readerFor(javaType)
                     .without(com.fasterxml.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
@@ -150,6 +151,7 @@ final class JsonCodecs {
             var variables =
                     mapper.constructType(target).findSuperType(declaring).getBindings();
             var javaType = mapper.getTypeFactory().resolveMemberType(type, variables);
+            new UnreadableTypes.InJackson3(mapper).reject(javaType);
             var reader = mapper.readerFor(javaType)
                     .without(tools.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
                     .without(tools.jackson.databind.DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)

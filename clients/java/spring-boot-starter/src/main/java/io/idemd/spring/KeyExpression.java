@@ -31,7 +31,7 @@ import org.springframework.expression.spel.support.StandardEvaluationContext;
 import org.springframework.util.Assert;
 
 /**
- * The expression of a key, a scope, or one part of a fingerprint.
+ * The expression of a key, a scope, a note, or one part of a fingerprint.
  *
  * <p>SpEL reads an unknown variable as null, and its {@code +} prints null and any object. Different
  * operations would then share a key. This class therefore joins the operands itself.

@@ -33,15 +33,15 @@ final class RawBodyAdapter implements HandlerAdapter {
     }
 
     /** Returns null unless the handler compares the raw body. */
-    private Route route(Object handler) {
+    private CoveredMethod covered(Object handler) {
         CoveredMethod covered =
                 handler instanceof HandlerMethod mapped ? methods.find(mapped.getBean(), mapped.getMethod()) : null;
-        return covered != null && covered.route() != null && covered.route().comparesBody() ? covered.route() : null;
+        return covered != null && covered.route() != null && covered.route().comparesBody() ? covered : null;
     }
 
     @Override
     public boolean supports(Object handler) {
-        return route(handler) != null;
+        return covered(handler) != null;
     }
 
     @Override
@@ -52,8 +52,8 @@ final class RawBodyAdapter implements HandlerAdapter {
         exchange.noteBody(body);
         // An optional key can be absent, which only the advice knows. The body then needs no comparison.
         if (body.problem() == Problem.REQUEST_BROKEN
-                || body.problem() != null && route(handler).isKeyRequired()) {
-            exchange.start();
+                || body.problem() != null && covered(handler).route().isKeyRequired()) {
+            exchange.start(Controllers.routeName(covered(handler), request));
             throw exchange.answer(body.problem());
         }
         HandlerAdapter usual = others.get().stream()

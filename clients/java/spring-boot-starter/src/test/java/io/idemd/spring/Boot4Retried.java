@@ -10,7 +10,10 @@ class Boot4Retried implements ObjIntConsumer<Runnable> {
     @Override
     @org.springframework.resilience.annotation.Retryable(delay = 1)
     @Transactional
-    @Idempotent(name = "retried", key = "#id")
+    @Idempotent(
+            name = "retried",
+            key = "#id",
+            fingerprint = {})
     public void accept(Runnable work, int id) {
         work.run();
     }

@@ -66,7 +66,17 @@ class CallsTest {
             return ++runs;
         }
 
-        @Idempotent(name = "work", key = "#id", resolver = "lookup", noEffectFor = SocketException.class)
+        @Idempotent(name = "dashed", key = "#tenant + '-' + #id + '--' + #part")
+        public int dashed(String tenant, String id, String part) {
+            return ++runs;
+        }
+
+        @Idempotent(
+                name = "work",
+                key = "#id",
+                fingerprint = {},
+                resolver = "lookup",
+                noEffectFor = SocketException.class)
         public String work(String id, Callable<String> work) throws Exception {
             return work.call();
         }
@@ -74,6 +84,7 @@ class CallsTest {
         @Idempotent(
                 name = "repeat",
                 key = "#id",
+                fingerprint = {},
                 repeatable = true,
                 keepUnresolved = "true",
                 noEffectFor = SocketException.class)
@@ -81,7 +92,11 @@ class CallsTest {
             return work.call();
         }
 
-        @Idempotent(name = "brief", key = "#id", hold = "3s")
+        @Idempotent(
+                name = "brief",
+                key = "#id",
+                fingerprint = {},
+                hold = "3s")
         public String brief(String id, Callable<String> work) throws Exception {
             return work.call();
         }
@@ -140,6 +155,40 @@ class CallsTest {
             assertThat(payments.joined("a:b", "c")).isEqualTo(1);
             assertThat(payments.joined("a", "b:c")).isEqualTo(2);
             assertThat(payments.joined("a\\", "b:c")).isEqualTo(3);
+        });
+    }
+
+    @Test
+    void noValueCanImitateASeparator() {
+        List<String> values = List.of("a", "-", "a-", "-a", "a-a", "a--a", "\\", "a\\", "\\-");
+        runner.run(context -> {
+            var payments = context.getBean(Payments.class);
+            int runs = 0;
+            for (String tenant : values) {
+                for (String id : values) {
+                    for (String part : values) {
+                        assertThat(payments.dashed(tenant, id, part)).isEqualTo(++runs);
+                    }
+                }
+            }
+        });
+    }
+
+    enum Mail {
+        WELCOME;
+
+        @Override
+        public String toString() {
+            return "Welcome mail";
+        }
+    }
+
+    @Test
+    void equalValuesShareAKeyWhateverTheirText() {
+        runner.run(context -> {
+            var payments = context.getBean(Payments.class);
+            assertThat(payments.joined("17", Mail.WELCOME)).isEqualTo(payments.joined("17", "WELCOME"));
+            assertThat(payments.joined("17", new BigDecimal("20.0"))).isEqualTo(payments.joined("17", 20));
         });
     }
 
@@ -260,7 +309,7 @@ class CallsTest {
     }
 
     @Test
-    void anObservationHasOnlyTheOutcome() {
+    void anObservationHasOnlyTheNameAndTheOutcome() {
         var seen = new ArrayList<Observation.Context>();
         var registry = ObservationRegistry.create();
         registry.observationConfig().observationHandler(seen::add);
@@ -276,27 +325,42 @@ class CallsTest {
         assertThat(seen)
                 .map(call -> call.getLowCardinalityKeyValue("outcome").getValue())
                 .containsExactly("executed", "replayed", "work");
+        assertThat(seen)
+                .map(call -> call.getLowCardinalityKeyValue("name").getValue())
+                .containsOnly("work");
         assertThat(seen.toString()).doesNotContain("secret", "timeout");
         assertThat(registry.getCurrentObservation()).isNull();
     }
 
     static class Keys {
-        @Idempotent(name = "plain", key = "#id")
+        @Idempotent(
+                name = "plain",
+                key = "#id",
+                fingerprint = {})
         public int plain(Object id, int run) {
             return run;
         }
 
-        @Idempotent(name = "hex", key = "T(java.util.HexFormat).of().formatHex(#id)")
+        @Idempotent(
+                name = "hex",
+                key = "T(java.util.HexFormat).of().formatHex(#id)",
+                fingerprint = {})
         public int hex(Object id, int run) {
             return run;
         }
 
-        @Idempotent(name = "parsed", key = "T(Long).parseLong(#id)")
+        @Idempotent(
+                name = "parsed",
+                key = "T(Long).parseLong(#id)",
+                fingerprint = {})
         public int parsed(Object id, int run) {
             return run;
         }
 
-        @Idempotent(name = "found", key = "@ids.apply(#id)")
+        @Idempotent(
+                name = "found",
+                key = "@ids.apply(#id)",
+                fingerprint = {})
         public int found(Object id, int run) {
             return run;
         }
@@ -339,7 +403,11 @@ class CallsTest {
     }
 
     static class Dated {
-        @Idempotent(name = "dated", key = "#id", createdAt = "#time")
+        @Idempotent(
+                name = "dated",
+                key = "#id",
+                fingerprint = {},
+                createdAt = "#time")
         public String run(UUID id, Object time) {
             return "ran";
         }
@@ -373,27 +441,42 @@ class CallsTest {
     }
 
     static class Echo<T> {
-        @Idempotent(name = "one", key = "#id")
+        @Idempotent(
+                name = "one",
+                key = "#id",
+                fingerprint = {})
         public T one(int id, T value) {
             return value;
         }
 
-        @Idempotent(name = "nested", key = "#id")
+        @Idempotent(
+                name = "nested",
+                key = "#id",
+                fingerprint = {})
         public Map<Long, List<T>> nested(int id, T value) {
             return Map.of(1L, List.of(value));
         }
 
-        @Idempotent(name = "wildcard", key = "#id")
+        @Idempotent(
+                name = "wildcard",
+                key = "#id",
+                fingerprint = {})
         public List<? extends T> wildcard(int id, T value) {
             return List.of(value);
         }
 
-        @Idempotent(name = "optional", key = "#id")
+        @Idempotent(
+                name = "optional",
+                key = "#id",
+                fingerprint = {})
         public Optional<T> optional(int id, T value) {
             return Optional.ofNullable(value);
         }
 
-        @Idempotent(name = "nothing", key = "#id")
+        @Idempotent(
+                name = "nothing",
+                key = "#id",
+                fingerprint = {})
         public void nothing(int id, Runnable work) {
             work.run();
         }

@@ -129,18 +129,22 @@ class ConfigurationTest {
         try (var server = Idemd.server()) {
             var node = server.primary();
             node.kill();
-            on(node.url()).withUserConfiguration(Application.class).run(context -> {
-                assertThat(health(context)).isEqualTo("DOWN");
-                assertFails(Kind.STORE, () -> context.getBean(Counter.class).count("1"));
-                assertThat(context.getBean(MeterRegistry.class)
-                                .get("idem_execute_once")
-                                .tag("outcome", "store")
-                                .timer()
-                                .count())
-                        .isOne();
-                node.start();
-                Idemd.await("the indicator is up", () -> health(context).equals("UP"));
-            });
+            on(node.url())
+                    .withPropertyValues("idemd.retry-for=0")
+                    .withUserConfiguration(Application.class)
+                    .run(context -> {
+                        assertThat(health(context)).isEqualTo("DOWN");
+                        assertFails(
+                                Kind.STORE, () -> context.getBean(Counter.class).count("1"));
+                        assertThat(context.getBean(MeterRegistry.class)
+                                        .get("idem_execute_once")
+                                        .tags("name", "count", "outcome", "store")
+                                        .timer()
+                                        .count())
+                                .isOne();
+                        node.start();
+                        Idemd.await("the indicator is up", () -> health(context).equals("UP"));
+                    });
         }
         runner().withPropertyValues("management.health.idemd.enabled=false")
                 .run(context -> assertThat(context).doesNotHaveBean("idemdHealthIndicator"));

@@ -10,6 +10,7 @@ import io.idemd.Codec;
 import io.idemd.IdemException.Kind;
 import io.idemd.IdemExecutor;
 import io.idemd.MemoryStore;
+import io.idemd.Resolution;
 import io.idemd.testing.Idemd;
 import io.micrometer.observation.Observation;
 import io.micrometer.observation.ObservationHandler;
@@ -27,6 +28,7 @@ import java.util.Arrays;
 import java.util.EnumSet;
 import java.util.HexFormat;
 import java.util.List;
+import java.util.stream.Collectors;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -247,6 +249,30 @@ class ControllersTest {
         public String expire() {
             throw new IllegalStateException();
         }
+
+        @PostMapping("/forever")
+        @Idempotent(name = "forever", keepUnresolved = "true")
+        public String forever() {
+            throw new IllegalStateException();
+        }
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "/fail, idemd.retention=1d, 599",
+        "/fail, idemd.keep-unresolved=true, 409",
+        "/forever, idemd.retention=1d, 409"
+    })
+    void onlyAnExplicitOptionKeepsARequestThatIsNoLongerRetried(String path, String property, int lastStatus) {
+        properties = new String[] {property};
+        Executable test = () -> {
+            assertThat(send(path, "k").getStatus()).isEqualTo(599);
+            context.getBean(MemoryStore.class).advance(Duration.ofDays(7));
+            assertThat(send(path, "k").getStatus()).isEqualTo(409);
+            context.getBean(MemoryStore.class).advance(Duration.ofDays(8));
+            assertThat(send(path, "k").getStatus()).isEqualTo(lastStatus);
+        };
+        serve(test, Keeper.class, CatchAll.class);
     }
 
     @Test
@@ -438,8 +464,9 @@ class ControllersTest {
 
         @Override
         public void onStop(Observation.Context span) {
-            span.getAllKeyValues()
-                    .forEach(tag -> ended.add(span.getName() + " " + tag.getKey() + "=" + tag.getValue()));
+            ended.add(span.getAllKeyValues().stream()
+                    .map(tag -> tag.getKey() + "=" + tag.getValue())
+                    .collect(Collectors.joining(" ", span.getName() + " ", "")));
         }
     }
 
@@ -450,10 +477,46 @@ class ControllersTest {
                 send(request.split(" ")[0], request.split(" ")[1]);
             }
             assertThat(context.getBean(Spans.class).ended)
-                    .map(span -> span.replace("idempotent_request outcome=", ""))
+                    .map(span -> span.replace("idempotent_request name=pay POST /{action} outcome=", ""))
                     .containsExactly("executed", "replayed", "conflict", "failed", "pending", "refused");
         };
         serve(test, Spans.class, CatchAll.class);
+    }
+
+    @RestController
+    static class Noted {
+        @PostMapping("/orders/{id}")
+        @Idempotent(name = "order", note = "'order ' + #id", resolver = "labels")
+        public String order(@PathVariable String id) {
+            throw new IllegalStateException("timeout");
+        }
+
+        @Bean
+        IdempotentResolver<String> labels() {
+            return call -> call.key().equals("again")
+                    ? Resolution.runAgain()
+                    : Resolution.completed(call.name() + ", " + call.note());
+        }
+    }
+
+    @Test
+    void aResolverGetsTheRouteAndTheNoteAndItsAnswerIsCounted() {
+        Executable test = () -> {
+            send("/orders/17", "found");
+            send("/orders/18", "again");
+            Contexts.endHolds(context);
+            assertThat(send("/orders/17", "found").getContentAsString()).isEqualTo("order POST /orders/{id}, order 17");
+            send("/orders/17", "found");
+            send("/orders/18", "again");
+            assertThat(context.getBean(Spans.class).ended)
+                    .map(span -> span.replace("idempotent_request name=order POST /orders/{id} outcome=", ""))
+                    .containsExactly("failed", "failed", "resolved", "replayed", "run_again", "failed");
+
+            assertThat(send("/orders/" + "1".repeat(256), "long").getContentAsString())
+                    .contains("at most 256 bytes");
+            assertThat(send("/orders/1", "long").getContentAsString()).isEqualTo("timeout");
+        };
+        serve(test, Noted.class, Spans.class, CatchAll.class);
     }
 
     @Test

@@ -17,6 +17,9 @@ import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.beans.BeanUtils;
 import org.springframework.http.RequestEntity;
 import org.springframework.http.ResponseEntity;
+import org.springframework.security.access.prepost.PostAuthorize;
+import org.springframework.security.access.prepost.PostFilter;
+import org.springframework.security.authorization.method.AuthorizeReturnObject;
 import org.springframework.transaction.event.TransactionalEventListener;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
@@ -261,7 +264,74 @@ class DeclarationsTest {
     @Fails("IdempotentResolver bean")
     static class NoResolver {
         @Idempotent(name = "a", key = "#id", resolver = "absent")
-        public void run(String id, String other) {}
+        public void run(String id) {}
+    }
+
+    @Fails("The key omits the parameter #p1")
+    static class AmountIsNotCompared {
+        @Idempotent(name = "a", key = "#id")
+        public void run(String id, long cents) {}
+    }
+
+    @Fails("The key omits the parameter #p0")
+    static class NoteComparesNothing {
+        @Idempotent(name = "a", key = "#id + ':' + #p2", note = "#cents")
+        public void run(long cents, String id, String tenant) {}
+    }
+
+    @Fails("unknown variable #order")
+    static class WrongNote {
+        @Idempotent(name = "a", key = "#id", note = "#order")
+        public void run(String id) {}
+    }
+
+    sealed interface Payment {
+        record Paid(String receipt) implements Payment {}
+    }
+
+    @Fails("Jackson cannot create a io.idemd.spring.DeclarationsTest$Payment")
+    static class ReturnsSealedInterface {
+        @Idempotent(name = "a", key = "#id")
+        public Payment run(String id) {
+            return null;
+        }
+    }
+
+    @Fails("would skip @PostAuthorize")
+    @RestController
+    static class AuthorizedAfterwards {
+        @PostMapping
+        @PostAuthorize("hasRole('PAYER')")
+        @Idempotent(name = "a")
+        public void run() {}
+    }
+
+    @Retention(RetentionPolicy.RUNTIME)
+    @PostFilter("filterObject == authentication.name")
+    @interface OnlyOwn {}
+
+    @OnlyOwn
+    interface Filtered {}
+
+    @Fails("would skip @PostFilter")
+    @RestController
+    static class FilteredByItsInterface implements Filtered {
+        @PostMapping
+        @Idempotent(name = "a")
+        public List<String> run() {
+            return null;
+        }
+    }
+
+    @Fails("would skip @AuthorizeReturnObject")
+    @RestController
+    static class AuthorizedInRendering {
+        @PostMapping
+        @AuthorizeReturnObject
+        @Idempotent(name = "a")
+        public Order run() {
+            return null;
+        }
     }
 
     @Fails("no request mapping")

@@ -35,7 +35,9 @@ import org.springframework.web.servlet.config.annotation.EnableWebMvc;
 
 /** Runs the README's examples for controllers. */
 class HttpReadmeTest {
-    record Order(String card, long cents) {}
+    private static final String WAIT = "idemd.wait-for=10s";
+
+    record Order(String cardToken, long cents) {}
 
     record Receipt(String charge) {}
 
@@ -83,7 +85,7 @@ class HttpReadmeTest {
         public ResponseEntity<Receipt> order(@RequestBody Order order) {
             String reference = Idempotency.derive("charge");
             try {
-                String charge = bank.charge(order.card(), order.cents(), reference, Duration.ofSeconds(20));
+                String charge = bank.charge(order.cardToken(), order.cents(), reference, Duration.ofSeconds(20));
                 return ResponseEntity.created(URI.create("/charges/" + charge)).body(new Receipt(charge));
             } catch (CardDeclinedException e) {
                 return ResponseEntity.status(HttpStatus.PAYMENT_REQUIRED).build();
@@ -124,14 +126,14 @@ class HttpReadmeTest {
                 .header("Idempotency-Key", key)
                 .header("Authorization", "Bearer ann")
                 .contentType(MediaType.APPLICATION_JSON)
-                .content("{\"card\": \"visa\", \"cents\": 4200}");
+                .content("{\"cardToken\": \"visa\", \"cents\": 4200}");
     }
 
     @Test
     void theExamplesRun() {
         new WebApplicationContextRunner()
                 .withConfiguration(AutoConfigurations.of(IdemdAutoConfiguration.class))
-                .withPropertyValues("idemd.prefix=test:")
+                .withPropertyValues("idemd.prefix=test:", WAIT)
                 .withUserConfiguration(Application.class, Checkout.class, Users.class, Bank.class, MemoryStore.class)
                 .run(context -> {
                     bank = context.getBean(Bank.class);
@@ -156,7 +158,7 @@ class HttpReadmeTest {
                 .header("Idempotency-Key", card)
                 .header("Authorization", "Bearer bob")
                 .contentType(MediaType.APPLICATION_JSON)
-                .content("{\"card\": \"%s\", \"cents\": 4200}".formatted(card));
+                .content("{\"cardToken\": \"%s\", \"cents\": 4200}".formatted(card));
         return mvc.perform(request).andReturn().getResponse().getStatus();
     }
 
@@ -164,6 +166,7 @@ class HttpReadmeTest {
     void theReadmeHasTheseExamples() throws Exception {
         String source = Files.readString(Path.of("src/test/java/io/idemd/spring/HttpReadmeTest.java"));
         String readme = Files.readString(Path.of("README.md"));
+        assertThat(readme).contains(WAIT);
         for (String start : new String[] {"@PostMapping", "void aRetryChargesOnce"}) {
             String example = readme.substring(readme.indexOf("\n" + start)).split("```")[0];
             assertThat(source.replaceAll("\\s", "")).contains(example.replaceAll("\\s", ""));

@@ -3,20 +3,28 @@ package io.idemd.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import io.idemd.IdemException;
+import io.idemd.IdemException.Kind;
 import io.idemd.Resolution;
+import io.idemd.SweepReport;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.Set;
 import org.junit.jupiter.api.Test;
 import org.springframework.context.annotation.Bean;
 import org.springframework.web.client.ResourceAccessException;
 
 /** Runs the README's payment. */
 class PaymentReadmeTest {
-    record Order(String id, String card, long cents) {}
+    record Order(String id, String cardToken, long cents, Instant createdAt) {
+        Order(String id, String cardToken, long cents) {
+            this(id, cardToken, cents, Instant.now());
+        }
+    }
 
     static class CardDeclinedException extends Exception {
         private static final long serialVersionUID = 1;
@@ -57,6 +65,14 @@ class PaymentReadmeTest {
             answers.add("dead letter " + order.id());
         }
 
+        void enqueue(String id) {
+            answers.add("enqueue " + id);
+        }
+
+        void postpone(Order order) {
+            answers.add("postpone " + order.id());
+        }
+
         void retryLater(Order order, Exception reason) {
             answers.add("retry " + order.id());
         }
@@ -72,12 +88,13 @@ class PaymentReadmeTest {
         @Idempotent(
                 name = "charge",
                 key = "#order.id",
-                fingerprint = {"#order.card", "#order.cents"},
+                fingerprint = {"#order.cardToken", "#order.cents"},
+                createdAt = "#order.createdAt",
                 retention = "7d",
                 resolver = "askBank")
         public String charge(Order order) {
             try {
-                return bank.charge(order.card(), order.cents(), order.id(), Duration.ofSeconds(20));
+                return bank.charge(order.cardToken(), order.cents(), order.id(), Duration.ofSeconds(20));
             } catch (CardDeclinedException e) {
                 return "declined"; // a final answer, which every duplicate gets too
             }
@@ -99,12 +116,25 @@ class PaymentReadmeTest {
             try {
                 queue.ack(order, payments.charge(order));
             } catch (RuntimeException e) {
-                if (IdemException.isRetryable(e)) {
-                    queue.retryLater(order, e);
+                if (e instanceof IdemException own
+                        && Set.of(Kind.PENDING, Kind.STORE, Kind.UNCONFIRMED).contains(own.kind())) {
+                    queue.postpone(order); // does not count as an attempt
+                } else if (IdemException.isRetryable(e)) {
+                    queue.retryLater(order, e); // counts, and ends in the dead letters
                 } else {
                     queue.deadLetter(order, e); // a person must look
                 }
             }
+        }
+
+        void sweep(IdempotentSweeper sweeper, Bank bank) {
+            sweeper.sweep(
+                            "charge",
+                            call -> bank.findCharge(call.key())
+                                    .map(Resolution::completed)
+                                    .orElseGet(Resolution::runAgain))
+                    .filter(report -> report instanceof SweepReport.RunAgain)
+                    .forEach(report -> queue.enqueue(report.key()));
         }
     }
 
@@ -122,15 +152,16 @@ class PaymentReadmeTest {
             worker.handle(slow);
             bank.isDown = true;
             worker.handle(unsent);
-            assertThat(queue.answers).containsExactly("ack declined", "retry 2", "retry 2", "retry 3");
+            assertThat(queue.answers).containsExactly("ack declined", "retry 2", "postpone 2", "retry 3");
 
             queue.answers.clear();
             bank.isDown = false;
             Contexts.endHolds(context);
+            worker.sweep(context.getBean(IdempotentSweeper.class), bank);
             worker.handle(slow);
             worker.handle(unsent);
             worker.handle(new Order("3", "visa", 900));
-            assertThat(queue.answers).containsExactly("ack ch_2", "ack ch_3", "dead letter 3");
+            assertThat(queue.answers).containsExactly("enqueue 3", "ack ch_2", "ack ch_3", "dead letter 3");
             assertThat(bank.references).containsExactly("2", "3");
         });
     }
@@ -140,8 +171,12 @@ class PaymentReadmeTest {
         String source = Files.readString(Path.of("src/test/java/io/idemd/spring/PaymentReadmeTest.java"))
                 + Files.readString(Path.of("../example/src/main/java/io/idemd/example/PaymentsApplication.java"));
         String readme = Files.readString(Path.of("README.md"));
-        for (String start :
-                List.of("@Idempotent(name = \"charge\"", "IdempotentResolver", "void handle", "IdemErrorHandler")) {
+        for (String start : List.of(
+                "@Idempotent(name = \"charge\"",
+                "IdempotentResolver",
+                "void handle",
+                "void sweep",
+                "IdemErrorHandler")) {
             String example = readme.substring(readme.indexOf("\n" + start)).split("```")[0];
             assertThat(source.replaceAll("\\s", "")).contains(example.replaceAll("\\s", ""));
         }

@@ -26,7 +26,10 @@ import org.springframework.scheduling.annotation.EnableAsync;
 
 class ProxiesTest {
     interface Handler<T> {
-        @Idempotent(name = "handle", key = "#id")
+        @Idempotent(
+                name = "handle",
+                key = "#id",
+                fingerprint = {})
         int handle(T id, T note);
     }
 
@@ -51,7 +54,10 @@ class ProxiesTest {
     static class Unrelated {
         int runs;
 
-        @Idempotent(name = "handle", key = "#a")
+        @Idempotent(
+                name = "handle",
+                key = "#a",
+                fingerprint = {})
         public int handle(String a, String b) {
             return ++runs;
         }
@@ -92,7 +98,11 @@ class ProxiesTest {
         @Lazy
         CallsItsProxy self;
 
-        @Idempotent(name = "echo", key = "#id", checkSelfCalls = false)
+        @Idempotent(
+                name = "echo",
+                key = "#id",
+                fingerprint = {},
+                checkSelfCalls = false)
         public int echo(String id, int value) {
             return value;
         }

@@ -7,6 +7,8 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
 import com.fasterxml.jackson.annotation.JsonAlias;
+import com.fasterxml.jackson.annotation.JsonCreator;
+import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
 import com.fasterxml.jackson.annotation.JsonInclude;
 import com.fasterxml.jackson.annotation.JsonProperty;
@@ -16,6 +18,7 @@ import com.fasterxml.jackson.annotation.JsonValue;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.idemd.IdemException;
 import io.idemd.IdemException.Kind;
+import java.lang.reflect.Method;
 import java.math.BigDecimal;
 import java.nio.charset.StandardCharsets;
 import java.time.Instant;
@@ -25,6 +28,7 @@ import java.util.Currency;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.TreeSet;
 import java.util.UUID;
@@ -82,17 +86,26 @@ class ResultsTest {
     }
 
     static class Echo {
-        @Idempotent(name = "map", key = "#id")
+        @Idempotent(
+                name = "map",
+                key = "#id",
+                fingerprint = {})
         public Map<String, Object> map(int id, Map<String, Object> value) {
             return value;
         }
 
-        @Idempotent(name = "result", key = "#id")
+        @Idempotent(
+                name = "result",
+                key = "#id",
+                fingerprint = {})
         public Result result(int id, Result value) {
             return value;
         }
 
-        @Idempotent(name = "picky", key = "#id")
+        @Idempotent(
+                name = "picky",
+                key = "#id",
+                fingerprint = {})
         public Picky picky(int id, Picky value) {
             return value;
         }
@@ -122,6 +135,112 @@ class ResultsTest {
                 assertUnstorable("$Result would have other values", () -> echo.result(2, result));
                 assertUnstorable("cannot restore", () -> echo.picky(1, new Picky()));
             });
+        }
+    }
+
+    sealed interface Payment {}
+
+    record Paid(String receipt) implements Payment {}
+
+    abstract static class Base {}
+
+    static class WithoutCreator {
+        public final int cents;
+
+        WithoutCreator(int cents, int unused) {
+            this.cents = cents;
+        }
+
+        WithoutCreator(int cents, String unused) {
+            this.cents = cents;
+        }
+    }
+
+    record Holder<T>(Holder<T> earlier, T value) {}
+
+    interface Unreadable {
+        Payment sealed();
+
+        Base abstractClass();
+
+        WithoutCreator withoutCreator();
+
+        Optional<Payment> optional();
+
+        Map<String, List<Payment[]>> elements();
+
+        Holder<Holder<Payment>> field();
+
+        Map<Paid[], String> keys();
+    }
+
+    @JsonTypeInfo(use = JsonTypeInfo.Id.NAME)
+    @JsonSubTypes(@JsonSubTypes.Type(Sent.class))
+    sealed interface Delivery {}
+
+    record Sent(String id) implements Delivery {}
+
+    record TypedByField(
+            @JsonTypeInfo(use = JsonTypeInfo.Id.CLASS) Payment one,
+            @JsonTypeInfo(use = JsonTypeInfo.Id.CLASS) List<Payment> many) {}
+
+    record NotStored(
+            @JsonIgnore Payment ignored,
+
+            @JsonProperty(access = JsonProperty.Access.WRITE_ONLY)
+            Payment input) {}
+
+    interface WithFactory {
+        @JsonCreator
+        static WithFactory of(String text) {
+            return null;
+        }
+    }
+
+    interface Readable {
+        Delivery sealed();
+
+        Holder<Map<String, List<Delivery>>> elements();
+
+        TypedByField typedByField();
+
+        NotStored notStored();
+
+        WithFactory withFactory();
+
+        Holder<Number> number();
+
+        Id delegating();
+    }
+
+    private static List<StaticListableBeanFactory> withEachJackson() {
+        return List.of(
+                new StaticListableBeanFactory(), new StaticListableBeanFactory(Map.of("mapper", new ObjectMapper())));
+    }
+
+    @Test
+    void aTypeIsRefusedIfJacksonCannotCreateIt() {
+        for (var beans : withEachJackson()) {
+            for (Method method : Unreadable.class.getMethods()) {
+                assertThat(catchThrowable(
+                                () -> JsonCodecs.of(method.getGenericReturnType(), Object.class, Object.class, beans)))
+                        .as(method.getName())
+                        .hasMessageContaining("the result could not be stored");
+            }
+        }
+    }
+
+    @Test
+    void anAbstractTypeIsAcceptedIfJacksonCanCreateItsValues() throws Exception {
+        for (var beans : withEachJackson()) {
+            for (Method method : Readable.class.getMethods()) {
+                assertThat(catchThrowable(
+                                () -> JsonCodecs.of(method.getGenericReturnType(), Object.class, Object.class, beans)))
+                        .as(method.getName())
+                        .isNull();
+            }
+            var codec = JsonCodecs.of(Delivery.class, Object.class, Object.class, beans);
+            assertThat(codec.decode(codec.encode(new Sent("1")))).isEqualTo(new Sent("1"));
         }
     }
 
@@ -170,8 +289,7 @@ class ResultsTest {
             {'sources': [{'type': 'iban', 'iban': '1'}, {'type': 'cash'}]} |
             """)
     void onlyARenamedFieldIsUndecodable(String stored, String fields) throws Exception {
-        var withJackson2 = new StaticListableBeanFactory(Map.of("mapper", new ObjectMapper()));
-        for (var beans : List.of(new StaticListableBeanFactory(), withJackson2)) {
+        for (var beans : withEachJackson()) {
             var codec = JsonCodecs.of(Report.class, Object.class, Object.class, beans);
             byte[] json = stored.replace('\'', '"').getBytes(StandardCharsets.UTF_8);
             if (fields == null) {

@@ -88,18 +88,28 @@ class TransactionsTest {
     @EnableTransactionManagement
     static class Ledger {
         @Transactional
-        @Idempotent(name = "post", key = "#id")
+        @Idempotent(
+                name = "post",
+                key = "#id",
+                fingerprint = {})
         public void post(int id, Runnable then) {
             insert(id);
             then.run();
         }
 
-        @Idempotent(name = "plain", key = "#id")
+        @Idempotent(
+                name = "plain",
+                key = "#id",
+                fingerprint = {})
         public void plain(int id, Runnable work) {
             work.run();
         }
 
-        @Idempotent(name = "unchecked", key = "#id", checkRollbacks = false)
+        @Idempotent(
+                name = "unchecked",
+                key = "#id",
+                fingerprint = {},
+                checkRollbacks = false)
         public void unchecked(int id, Runnable work) {
             work.run();
         }
@@ -261,7 +271,10 @@ class TransactionsTest {
         @PostAuthorize("authentication.name != 'eve'")
         @PostFilter("filterObject == authentication.name")
         @Transactional
-        @Idempotent(name = "guarded", key = "#id")
+        @Idempotent(
+                name = "guarded",
+                key = "#id",
+                fingerprint = {})
         public List<String> pay(int id, @Positive int cents) {
             insert(id);
             return new ArrayList<>(List.of("ann", "bob"));
@@ -290,12 +303,26 @@ class TransactionsTest {
                 });
     }
 
+    @EnableTransactionManagement(order = 0)
+    static class TransactionsFirst {}
+
+    @Test
+    void securityInsideTheTransactionFailsTheStart() {
+        assertStartFails(
+                runner(TransactionsFirst.class, Guarded.class)
+                        .withBean(PlatformTransactionManager.class, () -> manager),
+                "Guarded.pay. Method security runs inside the transaction");
+    }
+
     @EnableRetry
     static class Retried implements ObjIntConsumer<Runnable> {
         @Override
         @Retryable(backoff = @Backoff(1))
         @Transactional
-        @Idempotent(name = "retried", key = "#id")
+        @Idempotent(
+                name = "retried",
+                key = "#id",
+                fingerprint = {})
         public void accept(Runnable work, int id) {
             work.run();
         }
