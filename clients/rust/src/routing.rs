@@ -207,3 +207,21 @@ fn parse(ranges: &[Value]) -> Option<(Vec<Node>, Vec<Node>)> {
     }
     (primaries.len() == usize::from(SLOT_COUNT)).then(|| (primaries, nodes.into_iter().collect()))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::iter::{repeat_n, successors};
+    use std::sync::Arc;
+
+    use super::Routing;
+
+    #[test]
+    fn a_scan_visits_a_shard_with_several_ranges_once() {
+        let routing = Routing::new(Vec::new());
+        let ranges = [("a", 10), ("b", 10), ("a", 1), ("b", 5), ("c", 1), ("a", 16_357)];
+        let primaries = ranges.map(|(host, slots)| repeat_n(Arc::new((host.to_owned(), 6379)), slots));
+        routing.map().primaries = primaries.into_iter().flatten().collect();
+        let visited = successors(Some(0), |slot| routing.next_shard(*slot));
+        assert_eq!(Vec::from_iter(visited), [0, 10, 26]);
+    }
+}

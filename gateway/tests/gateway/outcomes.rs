@@ -156,7 +156,7 @@ fn the_operator_and_the_resolver_learn_of_a_500() {
     let mut idemctl = std::process::Command::new(binaries::idemctl());
     let pending = program::run(idemctl.args(["pending", &store.address.to_string()]), b"").stdout;
     let row = pending.lines().find(|row| row.contains(&key));
-    assert!(row.is_some_and(|row| row.contains(" never ")), "{pending}");
+    assert!(row.is_some_and(|row| row.contains(" 7d ")), "{pending}");
 
     // This gateway has no resolver, so the retries that wait for the end of the hold ask nothing.
     gateway

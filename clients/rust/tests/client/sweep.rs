@@ -4,7 +4,7 @@ use std::future::ready;
 use std::time::Duration;
 
 use idem_client::{
-    AbandonedOperation, Error, ErrorKind, IdempotentExecutor, MemoryStore, Resolution, SweepOutcome,
+    AbandonedOperation, Error, ErrorKind, IdempotentExecutor, MemoryStore, Resolution, Store, SweepOutcome,
 };
 use tokio::time::{Instant, sleep};
 
@@ -105,6 +105,19 @@ async fn a_rejected_result_fails_only_its_operation() {
         values[0].contains("unstorable") && values[1] == "order b",
         "{values:?}"
     );
+}
+
+/// The page shows an ended hold, as a former primary would that has missed the renewals.
+#[tokio::test(start_paused = true)]
+async fn the_resolver_is_not_asked_about_a_renewed_hold() {
+    let (once, store) = with_abandoned_mails().await;
+    let mut sweep = once.sweep("mail", async |_| Ok::<_, OutOfStock>(Resolution::<u32>::Unknown));
+    assert_eq!(sweep.next().await.unwrap().unwrap().key, b"a");
+    let owner = store.memory.record(b"test:b").unwrap().owner;
+    store.memory.clear();
+    let renewed = store.begin(b"test:b", b"-", &owner, HOLD, Some(HOLD).into());
+    drop(renewed.await.unwrap());
+    assert!(sweep.next().await.unwrap().is_none());
 }
 
 #[tokio::test(start_paused = true)]
