@@ -27,20 +27,20 @@ class Mismatch(Exception):
     pass
 
 
-def new_order(key="17", *, card="visa", age_seconds=0):
-    return {"id": key, "card": card, "cents": 500, "created_at": time.time() - age_seconds}
+def new_order(key="17", *, card_token="visa", age_seconds=0):
+    return {"id": key, "card_token": card_token, "cents": 500, "created_at": time.time() - age_seconds}
 
 
 def fingerprint(order):
-    return digest([order["card"], order["cents"]])
+    return digest([order["card_token"], order["cents"]])
 
 
 def charge(order):
     if OUTAGE.exists():
         raise Unreachable
     _reach("before_charge")
-    result = {"order": order["id"], "charge": str(uuid.uuid4()), "declined": order["card"] == "empty"}
-    result |= {"card": order["card"], "cents": order["cents"]}
+    result = {"order": order["id"], "charge": str(uuid.uuid4()), "declined": order["card_token"] == "empty"}
+    result |= {"card_token": order["card_token"], "cents": order["cents"]}
     with LEDGER.open("a") as ledger:
         ledger.write(json.dumps(result) + "\n")
     _reach("after_charge")

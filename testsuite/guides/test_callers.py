@@ -20,7 +20,9 @@ def backend_url():
 
     @app.post("/payments")
     def pay():
-        result = charge(new_order(card=request.json["card"]))
+        if not isinstance(request.json["cents"], int):
+            return {"error": "cents must be a whole number"}, 422
+        result = charge(new_order(card_token=request.json["card_token"]))
         return result, 402 if result["declined"] else 201
 
     @app.get("/whoami")
@@ -77,7 +79,7 @@ def test_retries_pass_through_in_progress_and_abandoned_to_the_result(server, ca
 def test_reordered_json_is_a_reused_key(caller, payment):
     caller.send(payment, "ada")
     with pytest.raises(caller.NeedsReview, match="reused"):
-        caller.send(payment | {"body": json.dumps({"cents": 500, "card": "visa"})}, "ada")
+        caller.send(payment | {"body": json.dumps({"cents": 500, "card_token": "visa"})}, "ada")
     assert [caller.send(payment, "ada").json()] == charges()
 
 
@@ -88,6 +90,22 @@ def test_a_stored_failure_ends_the_retries(caller, payment):
     with pytest.raises(caller.NeedsReview, match="stored 400"):
         caller.send(payment, "ada")
     assert len(charges()) == 1
+
+
+def test_a_corrected_request_needs_a_new_key(caller, payment):
+    mistyped = caller.new_payment("visa", "12,50")
+    with pytest.raises(caller.NeedsCorrection, match="whole number"):
+        caller.send(mistyped, "ada")
+    with pytest.raises(caller.NeedsReview, match="reused"):
+        caller.send(mistyped | {"body": payment["body"]}, "ada")
+    assert [caller.send(payment, "ada").json()] == charges()
+
+
+def test_a_422_that_is_not_stored_allows_no_new_key(caller, payment, backend_url, monkeypatch):
+    """The backend stands for a check in front of the stored responses."""
+    monkeypatch.setenv("PAYMENTS_URL", f"{backend_url}/payments")
+    with pytest.raises(caller.NeedsReview, match="422"):
+        caller.send(caller.new_payment("visa", "12,50"), "ada")
 
 
 @pytest.mark.parametrize(("status", "error"), [(429, "RetryLater"), (403, "NeedsReview")])
