@@ -1,4 +1,4 @@
-"""The recipe for SMTP in docs/guides/messages.md, against a server that answers one step with a chosen code."""
+"""The recipe for SMTP in docs/guides/messages.md, against a server that answers one step with a chosen reply."""
 
 import smtplib
 import socket
@@ -11,17 +11,17 @@ from support import example
 
 from idemd import NoEffect
 
-USUAL = {"greeting": 220, "DATA": 354}
+USUAL = {"greeting": "220 hello", "DATA": "354 go on"}
 
 
 def serve(listener, faults):
-    """The step `.` is the end of the mail. The code `None` closes the connection."""
+    """The step `.` is the end of the mail. The reply `None` closes the connection."""
     connection, _ = listener.accept()
     with connection, connection.makefile("rb") as lines, suppress(OSError):
         step = "greeting"
-        while step and (code := faults.get(step, USUAL.get(step, 250))):
-            connection.sendall(b"%d text\r\n" % code)
-            if code == 354:
+        while step and (reply := faults.get(step, USUAL.get(step, "250 ok"))):
+            connection.sendall(f"{reply}\r\n".encode())
+            if reply.startswith("354"):
                 step = next(line for line in lines if line == b".\r\n")[:1].decode()
             else:
                 step = lines.readline()[:4].decode().upper()
@@ -38,22 +38,51 @@ def send(faults):
 
 
 @pytest.mark.parametrize("step", ["greeting", "MAIL", "RCPT", "DATA", "."])
-@pytest.mark.parametrize("code", [421, 451, 530, 554])
-def test_a_refusal_that_can_end_has_no_effect(step, code):
-    """The codes 530 and 554 also answer a sender that has not logged in."""
+@pytest.mark.parametrize(
+    "reply",
+    [
+        "421 4.3.2 Service not available",
+        "450 4.1.1 <ada@example.com>: Recipient address rejected: unverified address",
+        "451 5.1.1 The two codes disagree",
+        "530 5.7.0 Must issue a STARTTLS command first",
+        "550 5.1.0 <shpo@example.com>: Sender address rejected: User unknown in local recipient table",
+        "550 5.1.8 <shop@exmaple.com>: Sender address rejected: Domain not found",
+        "553 5.7.1 <shop@example.com>: Sender address rejected: not logged in",
+        "554 5.7.1 <ada@example.com>: Relay access denied",
+        "550 No enhanced code",
+        "550",
+    ],
+)
+def test_a_refusal_that_can_end_has_no_effect(step, reply):
     with pytest.raises(NoEffect):
-        send({step: code})
+        send({step: reply})
 
 
-@pytest.mark.parametrize("step", ["RCPT", "DATA", "."])
-def test_a_refusal_of_the_recipient_or_the_mail_is_a_result(step):
-    assert send({step: 550}) == "rejected with 550"
+@pytest.mark.parametrize(
+    ("step", "reply"),
+    [
+        ("RCPT", "550 5.1.1 <ada@example.com>: Recipient address rejected: User unknown in local recipient table"),
+        ("RCPT", "501 5.1.3 Bad recipient address syntax"),
+        ("RCPT", "556 5.1.10 <ada@example.com>: Recipient address rejected: Domain does not accept mail (nullMX)"),
+        ("RCPT", "550-5.1.1 The first line\r\n550 5.1.1 The second line"),
+        ("MAIL", "552 5.3.4 Message size exceeds file system imposed limit"),
+        (".", "552 5.3.4 Message file too big"),
+        (".", "550 5.1.1 No such user"),
+    ],
+)
+def test_a_refusal_of_the_recipient_or_the_mail_is_a_result(step, reply):
+    assert send({step: reply}) == f"rejected with {reply[4:].split()[0]}"
 
 
-@pytest.mark.parametrize("faults", [{"greeting": None}, {"EHLO": None}, {"greeting": 550}, {"MAIL": 550}])
-def test_an_outage_or_a_refused_sender_has_no_effect(faults):
+def test_an_unknown_address_before_the_recipient_is_the_sender():
     with pytest.raises(NoEffect):
-        send(faults)
+        send({"MAIL": "550 5.1.1 No such user"})
+
+
+@pytest.mark.parametrize("step", ["greeting", "EHLO", "MAIL", "RCPT", "DATA"])
+def test_a_hang_up_before_the_text_has_no_effect(step):
+    with pytest.raises(NoEffect):
+        send({step: None})
 
 
 def test_only_the_reply_to_the_mail_shows_that_it_was_sent():
@@ -61,4 +90,7 @@ def test_only_the_reply_to_the_mail_shows_that_it_was_sent():
     with pytest.raises(OSError, match="closed"):
         send({".": None})
     with pytest.raises(smtplib.SMTPDataError):
-        send({".": 1})
+        send({".": "unreadable"})
+    # smtplib makes up the code 500 for this reply.
+    with pytest.raises(smtplib.SMTPResponseException, match="too long"):
+        send({".": "250 " + "x" * 9000})
