@@ -20,6 +20,7 @@ from django.db import connections, transaction
 from django.http import HttpRequest, HttpResponse, QueryDict, RawPostDataException
 
 from ._errors import InvalidError
+from ._guards import has_guard
 from ._http._blocking import (
     SECOND_CALL,
     BlockingCall,
@@ -66,6 +67,11 @@ def idempotent[View: Callable[..., Any]](policy: Policy) -> Callable[[View], Vie
         if hasattr(getattr(view, "cls", None), "permission_classes"):
             raise InvalidError(
                 "a replay would skip this view's permission classes; put idempotent on the class, or below api_view"
+            )
+        if has_guard(view, "django.contrib.auth.decorators"):
+            raise InvalidError(
+                "a replay would skip this view's check of the user; "
+                "put idempotent below login_required, permission_required and user_passes_test"
             )
         return cast(View, _cover_class(policy, view) if isinstance(view, type) else _cover_function(policy, view))
 

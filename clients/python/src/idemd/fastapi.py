@@ -18,9 +18,11 @@ from starlette.types import Receive, Scope, Send
 
 from ._errors import InvalidError
 from ._http._exchange import pass_through
-from ._http._problems import METHODS, ProblemError
+from ._http._problems import ProblemError
+from ._included_routers import ProtectedRoute, is_writing, watch_inclusions
 from .asgi import AbandonedRequest, OperationKey, Policy, Principal, operation_key, storage_key
 from .asgi._call import Call, call_handler, native
+from .asgi._requires import refuse_requires
 
 __all__ = [
     "AbandonedRequest",
@@ -36,13 +38,17 @@ _call: ContextVar[Call | None] = ContextVar("idemd.call", default=None)
 
 
 def idempotent_route(policy: Policy) -> type[APIRoute]:
-    """Returns a `route_class` for an `APIRouter`. It covers each route that has POST, PUT, PATCH or DELETE."""
+    """Returns a `route_class` for an `APIRouter`. It covers each route that has POST, PUT, PATCH or DELETE.
+
+    A router that is included in that router needs such a class too, or `include_router` refuses those routes.
+    """
     if not isinstance(policy, Policy):
         raise InvalidError("idempotent_route needs an idemd.fastapi.Policy")
+    watch_inclusions()
 
-    class IdempotentRoute(APIRoute):
+    class IdempotentRoute(ProtectedRoute):
         def __init__(self, path: str, endpoint: Callable[..., Any], **options: Any) -> None:
-            self._covered = any(method.upper() in METHODS for method in options.get("methods") or ())
+            self._covered = is_writing(options.get("methods"))
             if self._covered:
                 endpoint = _cover(endpoint)
                 options["dependencies"] = [*(options.get("dependencies") or ()), Depends(_share_headers)]
@@ -122,6 +128,7 @@ def _cover(endpoint: Callable[..., Any]) -> Callable[..., Any]:
     functions = (endpoint, inspect.unwrap(endpoint))
     if any(inspect.isgeneratorfunction(each) or inspect.isasyncgenfunction(each) for each in functions):
         raise InvalidError("a protected endpoint cannot be a generator; return a StreamingResponse")
+    refuse_requires(endpoint, "a dependency")
 
     # A `def` wrapper would hold a thread of the pool during BEGIN. Callbacks that need that pool would then deadlock.
     @wraps(endpoint)

@@ -13,6 +13,7 @@ from .._errors import InvalidError
 from .._http._exchange import pass_through
 from ._call import Call, call_handler
 from ._policy import Policy
+from ._requires import refuse_requires
 
 
 class IdempotencyMiddleware:
@@ -30,6 +31,7 @@ class IdempotencyMiddleware:
                 "IdempotencyMiddleware cannot wrap a whole application, because it would store every rendered error; "
                 "use Route(..., middleware=[...]) or idemd.fastapi.idempotent_route"
             )
+        refuse_requires(app, "an earlier middleware")
         self.app = app
         self._policy = policy
 

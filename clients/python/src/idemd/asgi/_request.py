@@ -28,7 +28,7 @@ def read_head(scope: Scope) -> Head:
 
 
 def _pattern_of(scope: Scope) -> str:
-    """Newer versions of FastAPI keep the prefix of `include_router` outside the route. Without it, names would merge."""
+    """Newer versions of FastAPI keep the prefix of `include_router` outside the route, and names would merge."""
     route = scope.get("route")
     included = scope.get("fastapi", {}).get("effective_route_context")
     is_included = route is not None and getattr(included, "original_route", None) is route
