@@ -516,7 +516,7 @@ def test_created_at_can_read_the_key_and_the_body(server):
     assert post("new", time.time(), raw(201)).status == 201
     check(post("old", 1e9), Problem.FORGOTTEN)
     assert post("old", 1e9, raw(201), resolve_abandoned=lambda _, old: old.forgotten and RunAgain()).status == 201
-    assert outcomes == ["refused"] * 3 + ["executed", "abandoned", "executed"]
+    assert outcomes == ["refused"] * 3 + ["executed", "abandoned", "run_again", "executed"]
 
 
 def test_method_overrides_are_in_the_fingerprint(server):

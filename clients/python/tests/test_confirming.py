@@ -24,7 +24,7 @@ from idemd import (
 
 
 def test_a_retry_option_of_redis_py_does_not_resend_begin(executor, proxy):
-    once = executor(proxy.url + "?retry_on_timeout=true")
+    once = executor(proxy.url + "?retry_on_timeout=true", retry_for=0)
     proxy.once("BEGIN", lose_reply)
     proxy.once("ABORT", lose_command)
     with pytest.raises(StoreError):
@@ -44,7 +44,7 @@ def test_a_failed_abort_warns_once_and_does_not_hide_the_error(executor, proxy, 
 
 
 def test_a_loading_server_refuses_begin_and_delays_complete(executor, server, spawn):
-    once, loading = executor(server.url, confirm_for=0.01), []
+    once, loading = executor(server.url, retry_for=0, confirm_for=0.01), []
 
     def restart():
         server.stop()
@@ -114,7 +114,7 @@ def test_cancellation(proxy, server, step, abort_on_error, state):
 
 @pytest.mark.parametrize(("step", "state"), [("BEGIN", "missing"), ("COMPLETE", "completed")])
 def test_ctrl_c_while_waiting_for_a_reply(proxy, server, step, state):
-    once, interrupted = Executor(proxy.url, prefix="t:"), threading.Event()
+    once, interrupted = Executor(proxy.url, prefix="t:", retry_for=0), threading.Event()
 
     def interrupt(forward):
         if step == "BEGIN":

@@ -183,4 +183,4 @@ def test_complete_outlasts_a_failover_and_a_failed_login_over_tls(tmp_path):
         assert call.result() == Executed(1, stored=True)
         assert all(b"auth" in refusal for refusal in refusals)
         with pytest.raises(StoreError, match=f"127.0.0.1:{ports[0]}: .*certificate verify failed"):
-            Executor(urls[0], prefix="payments:").run_once("k", never)
+            Executor(urls[0], prefix="payments:", retry_for=0).run_once("k", never)

@@ -16,8 +16,8 @@ from support import LONG, PATIENCE, ROOT, until
 from idemd import Abandoned, Acquired, Completed, MemoryStore, Record, Store, StoreError
 
 TOKEN = re.compile(r'"([^"]*)"(?:\*(\d+))?|([^\s,]+)')
-FILES = "abort age begin complete errors extend fence hold keep repeat restart results retryable"
-VALUED_OPTIONS = {"hold": "hold_ms", "age": "age_ms", "repeat": "repeat_ms"}
+FILES = "abort age begin complete errors extend fence hold keep label repeat restart results retryable"
+VALUED_OPTIONS = {"hold": "hold_ms", "age": "age_ms", "repeat": "repeat_ms", "name": "name", "note": "note"}
 EFFECT = re.compile(r"> (SET|HSET|DEL|PERSIST|PEXPIRE|SELECT|IDEM .* TTL) ", re.IGNORECASE)
 
 
@@ -46,9 +46,9 @@ def begin_options(words):
     options, words = {}, iter(words)
     for word in (each.decode().lower() for each in words):
         name, value = (VALUED_OPTIONS[word], next(words, None)) if word in VALUED_OPTIONS else (word, True)
-        if word not in (*VALUED_OPTIONS, "keep", "retryable", "fence") or name in options or value is None:
+        if word not in (*VALUED_OPTIONS, "keep", "sliding", "retryable", "fence") or name in options or value is None:
             return None
-        options[name] = number(value) if word in VALUED_OPTIONS else value
+        options[name] = number(value) if name.endswith("_ms") else value
     return options
 
 
@@ -149,6 +149,10 @@ def test_inspect(server, kind):
         record = store.inspect(key)
         assert (record.is_pending, record.owner) == (True, owner)
         assert abs(record.created_at - an_hour_ago) < timedelta(seconds=PATIENCE)
+    store.begin(b"named", b"f", b"o", 600_000, name=b"charge", note=b"trace=%s order \xff" % (b"a" * 32))
+    assert store.inspect(b"named") == Record(True, b"o", None, "charge", "order \ufffd", "a" * 32)
+    store.complete(b"named", b"f", b"o", b"result")
+    assert store.inspect(b"named") == Record(is_pending=False, owner=b"o", created_at=None)
     store.complete(b"kept", b"f", b"o", b"result")
     assert store.inspect(b"kept") == Record(is_pending=False, owner=b"o", created_at=None)
     store.abort(b"forgotten", b"f", b"o-forgotten")

@@ -50,7 +50,7 @@ def test_a_superseded_task_pickles_with_its_key_and_value():
     with pytest.raises(idemd.SupersededError, match='"t:17"') as raised:
         pay("17")
     copy = pickle.loads(pickle.dumps(raised.value))
-    assert (copy.key, copy.value, outcomes) == ("17", "first receipt", ["executed", "superseded"])
+    assert (copy.key, copy.value, outcomes) == ("17", "first receipt", ["run_again", "executed", "superseded"])
 
 
 def test_only_the_errors_of_the_call_itself_get_its_key(executor):
@@ -154,7 +154,7 @@ def test_other_types_and_units_of_created_at_send_nothing(executor, proxy):
 
 def test_a_task_takes_created_at_from_its_arguments():
     once = Executor(idemd.MemoryStore(), prefix="t:")
-    charge = once.task("{order}", created_at=lambda order, created: created)(lambda order, created: order)
+    charge = once.task("{order}", fingerprint=None, created_at=lambda _, created: created)(lambda order, created: order)
     assert charge("new", time.time()) == "new"
     with pytest.raises(idemd.AbandonedError) as raised:
         charge("old", created=1e9)
@@ -198,7 +198,7 @@ def test_the_blocking_executor_rejects_async_work(server):
 
 def test_a_task_key_must_name_parameters(server):
     once = Executor(server.url, prefix="t:")
-    assert once.task("{order[id]}")(lambda order: 1)({"id": 7}) == 1
+    assert once.task("{order[id]}", fingerprint=None)(lambda order: 1)({"id": 7}) == 1
     with pytest.raises(ValueError, match="oid"):
         once.task("{oid}")(lambda order_id: 1)
     for order in (None, "", object(), {1, 2}):
@@ -245,7 +245,7 @@ def test_the_resolver_of_a_task_gets_the_arguments_of_the_task():
     def charge(operation, order, cents=5, *, currency="EUR"):
         raise TimeoutError
 
-    task = once.task("c{order}", resolve_abandoned=ask_bank, operation=True)(charge)
+    task = once.task("c{order}", fingerprint=None, resolve_abandoned=ask_bank, operation=True)(charge)
     with pytest.raises(TimeoutError):
         task(17)
     store.advance(60)
@@ -253,7 +253,7 @@ def test_the_resolver_of_a_task_gets_the_arguments_of_the_task():
     for resolver in (lambda abandoned: None, lambda order, cents, *, currency: None, lambda abandoned, a, b: None):
         with pytest.raises(idemd.InvalidError, match=r"expected \(abandoned, order, cents, currency\)"):
             once.task("c{order}", resolve_abandoned=resolver, operation=True)(charge)
-    once.task("v{orders[0]}", resolve_abandoned=lambda abandoned, order: None)(lambda *orders: None)
+    once.task("v{orders[0]}", fingerprint=None, resolve_abandoned=lambda abandoned, order: None)(lambda *orders: None)
 
 
 def test_one_of_many_concurrent_calls_runs(server):

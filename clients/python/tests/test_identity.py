@@ -38,7 +38,7 @@ def leads_to(monkeypatch):
 
 def test_a_configured_id(server):
     assert Executor(server.url, prefix="t:", deployment=id_of(server).upper()).run_once("k", lambda: 1) == 1
-    check(call(layer(server, never, deployment=OTHER)), Problem.STORE_UNAVAILABLE)
+    check(call(layer(server, never, deployment=OTHER, retry_for=0)), Problem.STORE_UNAVAILABLE)
     assert server.redis.dbsize() == 1
     with pytest.raises(ValueError, match="32 hexadecimal digits"):
         Store(server.url, deployment="")

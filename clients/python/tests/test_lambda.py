@@ -6,6 +6,7 @@ import socket
 import sqlite3
 import subprocess
 import sys
+import time
 from contextlib import closing
 
 import pytest
@@ -53,7 +54,7 @@ class Sandbox:
 
     def invoke(self, order_id, **fields):
         self.process.send_signal(signal.SIGCONT)
-        event = {"order_id": order_id, "card": "visa", "cents": 5, **fields}
+        event = {"order_id": order_id, "card_token": "visa", "cents": 5, "created_at": time.time(), **fields}
         print(json.dumps(event), file=self.process.stdin, flush=True)
         answer = self.process.stdout.readline().strip()
         self.process.send_signal(signal.SIGSTOP)
@@ -86,7 +87,7 @@ def test_a_handler_that_times_out_charges_once(server, proxy, start, database):
     assert (second.invoke("a"), proxy.actions) == ("PendingError", ["BEGIN"] * 2)
     server.end_hold("lambda:charge:a")
     assert [second.invoke("a") for _ in range(2)] == ["paid"] * 2
-    assert (second.invoke("b", card="empty"), charges(database)) == ("declined", ["a"])
+    assert (second.invoke("b", card_token="empty"), charges(database)) == ("declined", ["a"])
 
 
 def test_connections_break_while_the_process_is_frozen(proxy, start, database):

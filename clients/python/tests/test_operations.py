@@ -86,7 +86,7 @@ def test_the_queue_does_not_see_the_operation():
     once = Executor(MemoryStore(), prefix="t:")
 
     @celery.Celery(set_as_current=False).task(bind=True)
-    @once.task("{order}", operation=True)
+    @once.task("{order}", fingerprint=None, operation=True)
     def pay(op, self, order, cents=5):
         return [op.key, self.name.endswith("pay"), cents]
 
@@ -110,7 +110,7 @@ def test_a_task_has_its_own_repeatable():
         Executor(store, prefix="t:", abort_on_error=True).task("{order}", repeatable=True)
 
 
-def test_spans_have_only_an_outcome():
+def test_spans_have_only_an_outcome_and_a_name():
     exporter, provider = InMemorySpanExporter(), TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     trace.set_tracer_provider(provider)
@@ -123,22 +123,24 @@ def test_spans_have_only_an_outcome():
 
     with pytest.raises(ValueError):
         asyncio.run(AsyncExecutor(store, prefix="t:").run_operation("secret", work))
-    assert once.execute_operation("secret", never) == Pending()
+    assert once.execute_operation("secret", never, name="charge", note="secret") == Pending()
     store.advance(60)
     with pytest.raises(idemd.AbandonedError):
         once.run_operation("secret", never)
     with pytest.raises(ValueError):
         once.run_operation("", never)
+    assert once.run_once("secret", never, resolve_abandoned=lambda _: idemd.Completed("secret")) == "secret"
     app = layer(SimpleNamespace(url=store), raw(201))
     assert [call(app, key=key).status for key in ("secret", "secret", None)] == [201, 201, 400]
     spans = exporter.get_finished_spans()
     exporter.shutdown()
     executed, replayed, *calls = [each for each in spans if each.name == "idem_execute_once"]
-    assert [each.attributes["outcome"] for each in calls] == ["work", "pending", "abandoned", "invalid"]
+    assert [each.attributes["outcome"] for each in calls] == ["work", "pending", "abandoned", "invalid", "resolved"]
+    assert [each.attributes.get("name") for each in calls] == [None, "charge", None, None, None]
     assert [each.attributes["outcome"] for each in (executed, replayed)] == ["executed", "replayed"]
     assert executed.parent.span_id == replayed.parent.span_id == calls[0].context.span_id
     requests = [dict(each.attributes) for each in spans if each.name == "idempotent_request"]
-    assert requests == [{"outcome": each} for each in ("executed", "replayed", "refused")]
+    assert requests == [{"outcome": each, "name": "shop POST"} for each in ("executed", "replayed", "refused")]
     assert not any("secret" in each.to_json() for each in spans)
 
 

@@ -26,9 +26,9 @@ def refuse(error):
 
 
 def test_defaults(proxy):
-    for store, name in [(proxy.url, "retry_for_server_ms"), ([proxy.url], "retry_for_cluster_ms")]:
+    for store in (proxy.url, [proxy.url]):
         once = Executor(store, prefix="t:")
-        assert once._attempts._retry_for * 1000 == VECTORS["defaults"][name]
+        assert once._attempts._retry_for * 1000 == VECTORS["defaults"]["retry_for_ms"]
         assert once._wait_seconds(CallOptions(), 0) * 1000 == VECTORS["defaults"]["wait_ms"]
 
 
@@ -46,6 +46,19 @@ def test_the_last_begin_goes_out_at_the_end_of_retry_for(executor, proxy, pauses
         executor(proxy.url, retry_for=1).run_once("k", never)
     assert pauses == pytest.approx([*VECTORS["retry"]["pauses_ms"], 250, 190])
     assert proxy.actions == ["BEGIN"] * (len(pauses) + 1)
+
+
+def test_an_outage_logs_one_line_with_the_address_and_the_cause(executor, proxy, pauses, caplog):
+    once = executor(proxy.url, retry_for=1)
+    for outages in (1, 2):
+        proxy.faults["BEGIN"] = refuse("NOREPLICAS too few replicas")
+        for key in "ab":
+            with pytest.raises(StoreError):
+                once.run_once(key, never)
+        proxy.faults.clear()
+        once.run_once("c", int)
+        assert len(caplog.messages) == outages
+    assert proxy.url.removeprefix("redis://") in caplog.text and "NOREPLICAS" in caplog.text
 
 
 def test_the_last_begin_goes_out_at_the_end_of_wait(executor, proxy, server, pauses):

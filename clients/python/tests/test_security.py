@@ -96,4 +96,4 @@ def test_errors_name_the_next_step(server):
         (server.tls, "key pattern that matches the prefix"),
     ]:
         with pytest.raises(StoreError, match=advice):
-            Executor(store, prefix="other:").run_once("k", never)
+            Executor(store, prefix="other:", retry_for=0).run_once("k", never)

@@ -68,13 +68,13 @@ def pair(start_shard):
 def test_no_command_is_redirected(pair):
     stores = [connect(pair[0]), connect(pair[1], redis.asyncio.RedisCluster), Store(pair[0].url, shards=True)]
     for store, kind in itertools.product(stores, (Executor, Awaited)):
-        assert Executor(store, prefix="t:")._attempts._retry_for * 1000 == VECTORS["defaults"]["retry_for_cluster_ms"]
+        assert Executor(store, prefix="t:")._attempts._retry_for * 1000 == VECTORS["defaults"]["retry_for_ms"]
         once = kind(store, prefix="t:", **PATIENT)
         assert [once.run_once(f"é{index}", lambda: 1) for index in range(20)] == [1] * 20
     assert redirects(pair) == 0
     assert all(node.redis.dbsize() for node in pair)
     with pytest.raises(StoreError, match="shards=True"):
-        Executor(pair[0].url, prefix="t:").run_once("{a}", never)
+        Executor(pair[0].url, prefix="t:", retry_for=0).run_once("{a}", never)
 
 
 def test_a_server_without_shards_is_not_retried(server):

@@ -9,7 +9,7 @@ import sys
 import time
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -17,7 +17,15 @@ import redis
 import rq
 from support import PATIENCE, ROOT, example, free_port, lose_command, lose_reply, until
 
-from idemd import ConflictError, MemoryStore, UnstorableError
+from idemd import (
+    AbandonedError,
+    ConflictError,
+    MemoryStore,
+    PendingError,
+    StoreError,
+    UnconfirmedError,
+    UnstorableError,
+)
 
 
 @pytest.fixture
@@ -27,6 +35,10 @@ def charges(tmp_path, monkeypatch):
     (tmp_path / "charges").touch()
     monkeypatch.syspath_prepend(tmp_path)
     return lambda: sorted((tmp_path / "charges").read_text().split())
+
+
+def new_order(order_id, card_token="visa", cents=5):
+    return {"id": order_id, "card_token": card_token, "cents": cents, "created_at": time.time()}
 
 
 def slowly_lose_command(forward):
@@ -49,7 +61,7 @@ def test_the_first_pages_have_the_same_workers(name, page):
 
 def test_the_worker(monkeypatch):
     def deliver(order_id, cents=5):
-        worker["handle"](SimpleNamespace(id=order_id, card="visa", cents=cents))
+        worker["handle"](SimpleNamespace(**new_order(order_id, cents=cents)))
         action, (_, value), _ = queue.method_calls[-1]
         return action, type(value) if isinstance(value, Exception) else value
 
@@ -68,9 +80,55 @@ def test_the_worker(monkeypatch):
     assert bank.charge.call_count == 4
 
 
+def test_the_sweep(monkeypatch):
+    store, bank, queue = MemoryStore(), Mock(Declined=PermissionError), Mock()
+    monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(bank=bank, queue=queue))
+    exec(example("worker.py", "URL").replace('"URL"', "store"), worker := {"store": store})
+    monkeypatch.setitem(sys.modules, "worker", SimpleNamespace(**worker))
+    bank.charge.side_effect = TimeoutError
+    bank.find_charge.side_effect = lambda reference: {"charged": "ch_1"}.get(reference)
+    for order_id in ("charged", "dropped"):
+        worker["handle"](SimpleNamespace(**new_order(order_id)))
+    store.advance(60)
+    exec(example("sweep.py", "URL"), {})
+    queue.enqueue.assert_called_once_with("dropped")
+    assert [store.inspect(b"shop:charge:" + key).is_pending for key in (b"charged", b"dropped")] == [False, True]
+
+
+# Each row has the errors of the protected function before its receipt, and the number of runs that the queue allows.
+QUEUE_ROWS = [
+    ([PendingError(""), StoreError(""), UnconfirmedError("")] * 2 + [TimeoutError()] * 2, 9),
+    ([TimeoutError(), PendingError(""), AbandonedError(""), TimeoutError()], 4),
+    ([ConflictError("")], 1),
+]
+
+
+@pytest.mark.parametrize(("errors", "runs"), QUEUE_ROWS)
+def test_only_failures_use_up_the_retries_of_celery(charges, errors, runs):
+    code = example("tasks.py", "URL", "memory://").replace('"URL"', "store").replace("<= 120", "<= 2")
+    exec(code, module := {"store": MemoryStore(), "__name__": f"tasks_{runs}"})
+    pay = module["pay"] = Mock(side_effect=[*errors, "receipt"])
+    result = module["charge_order"].apply([new_order("17")])
+    assert (pay.call_count, result.successful()) == (runs, runs > len(errors))
+
+
+@pytest.mark.parametrize(("errors", "runs"), QUEUE_ROWS)
+def test_only_failures_use_up_the_retries_of_rq(redis_url, charges, monkeypatch, errors, runs):
+    code = example("jobs.py", "URL").replace('"URL"', "store").replace("max=120, interval=30", "max=2")
+    monkeypatch.setitem(sys.modules, "jobs", module := ModuleType("jobs"))
+    module.store = MemoryStore()
+    exec(code, vars(module))
+    module.charge_order = Mock(side_effect=[*errors, "receipt"])
+    queue = rq.Queue(connection=redis.from_url(redis_url))
+    job, worker = module.enqueue(queue, new_order("17")), rq.SimpleWorker([queue], connection=queue.connection)
+    while waiting := queue.dequeue_any([queue], None, connection=queue.connection):
+        worker.execute_job(*waiting)
+    assert (module.charge_order.call_count, job.get_status()) == (runs, "finished" if runs > len(errors) else "failed")
+
+
 def test_the_async_worker(monkeypatch):
     def deliver(order_id, cents=5):
-        return asyncio.run(worker["handle"](SimpleNamespace(id=order_id, card="visa", cents=cents)))
+        return asyncio.run(worker["handle"](SimpleNamespace(**new_order(order_id, cents=cents))))
 
     store, bank = MemoryStore(), AsyncMock(Declined=PermissionError)
     monkeypatch.setitem(sys.modules, "shop", SimpleNamespace(bank=bank))
@@ -141,7 +199,7 @@ running.wait()
 
 def test_celery(server, proxy, redis_url, spawn, charges, tmp_path):
     def enqueue(card):
-        return task.delay(card, card, cents=5).id
+        return task.delay(order=new_order(card, card)).id
 
     def result(task_id):
         until(lambda: task.backend.get_task_meta(task_id)["status"] in ("SUCCESS", "FAILURE"))
@@ -175,7 +233,7 @@ type(app.backend).mark_as_retry = lambda *args, **options: None
     assert [result(each) for each in tasks] == [{"cents": 5}, list(sys.modules["shop"].RICH), "declined"] * 2
     assert isinstance(result(enqueue("unstorable")), UnstorableError)
     with pytest.raises(ConflictError):
-        task("visa", "visa", cents=6)
+        task(new_order("visa", cents=6))
     assert charges() == ["killing", "rich", "slow", "unstorable", "visa"]
 
 
@@ -206,9 +264,9 @@ def send(sms_id):
 
 def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
     def enqueue(card):
-        return module["enqueue"](queue, card, card, 5)
+        return module["enqueue"](queue, new_order(card, card))
 
-    (tmp_path / "jobs.py").write_text(example("jobs.py", proxy.url))
+    (tmp_path / "jobs.py").write_text(example("jobs.py", proxy.url).replace("prefix=", "retry_for=0, prefix="))
     module = runpy.run_path(str(tmp_path / "jobs.py"), run_name="jobs")
     queue = rq.Queue(connection=redis.from_url(redis_url))
     jobs = [enqueue(card) for card in ("visa", "visa", "visa", "empty", "killing")]
@@ -226,7 +284,7 @@ def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
     until(lambda: proxy.actions.count("BEGIN") > begun + 1)
     server.end_hold("shop:charge:killing")
     assert until(lambda: jobs[-1].return_value(refresh=True)) == "found"
-    conflict = module["enqueue"](queue, "visa", "visa", 6)
+    conflict = module["enqueue"](queue, new_order("visa", cents=6))
     until(lambda: conflict.get_status() in ("failed", "scheduled"))
     assert conflict.get_status() == "failed"
     assert charges() == ["killing", "visa"]
@@ -245,7 +303,7 @@ effects = idemd.Executor({server.url!r}, prefix="effect:")
 def pay(operation, order):
     effects.run_once(operation.derive("charge"), lambda: shop.charge(order))
     if not os.path.exists("died"):
-        hold_until = lambda: redis.from_url({server.url!r}, protocol=2).execute_command("IDEM", "t:a", "INSPECT")[-3]
+        hold_until = lambda: redis.from_url({server.url!r}, protocol=2).execute_command("IDEM", "t:a", "INSPECT")[13]
         first = hold_until()
         while hold_until() == first:
             time.sleep(0.05)
@@ -281,7 +339,7 @@ def test_uvicorn(server, proxy, spawn, charges, tmp_path):
         client.request("POST", f"/payments?cents={cents}", body, {"Authorization": "ada", "Idempotency-Key": key})
         return client
 
-    (tmp_path / "api.py").write_text(example("api.py", proxy.url))
+    (tmp_path / "api.py").write_text(example("api.py", proxy.url).replace("wait=3", "retry_for=0"))
     port = free_port()
     uvicorn = spawn(sys.executable, "-m", "uvicorn", "api:app", "--port", port)
     proxy.once("BEGIN", lose_reply)

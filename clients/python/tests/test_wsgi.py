@@ -34,7 +34,7 @@ def sites(shared_server, tmp_path_factory):
     directory, ports = tmp_path_factory.mktemp("sites"), {name: free_port() for name in COMMANDS}
     shutil.copytree(Path(__file__).parent / "sites", directory, dirs_exist_ok=True)
     for name in ("views.py", "app.py", "api.py"):
-        (directory / name).write_text(example(name, shared_server.url))
+        (directory / name).write_text(example(name, shared_server.url).replace("wait=3", "wait=0"))
     with ExitStack() as cleanup:
         for name, command in COMMANDS.items():
             process = subprocess.Popen([sys.executable, "-m", *command.format(ports[name]).split()], cwd=directory)
@@ -215,7 +215,7 @@ def test_gevent_patches_a_worker_that_has_already_loaded_the_policy(server, prox
         return client
 
     shutil.copy(Path(__file__).parent / "sites/shop.py", tmp_path)
-    code = example("app.py", proxy.url).replace('scope="default"', f'scope="default", wait={PATIENCE}')
+    code = example("app.py", proxy.url).replace("wait=3", f"wait={PATIENCE}")
     (tmp_path / "app.py").write_text(code)
     port = free_port()
     options = "--no-control-socket", "-k", "gevent", "--preload", "--bind", f"127.0.0.1:{port}"

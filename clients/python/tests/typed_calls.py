@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, assert_type
 
-from idemd import AsyncExecutor, Completed, Executor, Operation, Outcome, digest
+from idemd import AsyncExecutor, Completed, Executor, Operation, Outcome, Swept, digest
 
 
 @dataclass
@@ -46,6 +46,9 @@ def blocking(once: Executor, rows: list[dict[str, Any]], found: Receipt | None) 
     once.run_once("k", notify, resolver=None)  # type: ignore[call-overload]
     once.run_once("k", notify, no_effect_for=KeyError)  # type: ignore[call-overload]
     once.task("{order}", hold="60")  # type: ignore[call-overload]
+    once.task("{order}", fingerprint=None, name="charge", note=lambda order: None)
+    once.run_once("k", notify, name="mail", note="order 17")
+    assert_type(list(once.sweep("mail", lambda old: Completed(old.note), repeat_for=60)), list[Swept])
     digest(charge())  # type: ignore[arg-type]
 
 
@@ -61,5 +64,6 @@ async def with_asyncio(once: AsyncExecutor) -> None:
 
     assert_type(await once.run_once("k", name), str)
     assert_type(await once.run_operation("k", fenced, result_type=Receipt), Receipt)
+    assert_type([each async for each in once.sweep("mail", lambda _: None)], list[Swept])
     await once.run_once("k", receipt)  # type: ignore[type-var]
     await once.run_operation("k", fenced)  # type: ignore[type-var]

@@ -1,6 +1,6 @@
 """The name and the note of an unfinished operation. clients/testdata/vectors.json pins their bytes.
 
-    note = [trace=TRACE_ID][ ][the application's text]
+A note is `trace=` and a trace id, a space, and the application's text. Either part may be absent.
 """
 
 import hashlib

@@ -108,19 +108,17 @@ class KeyTemplate:
         for field, literal in zip(self._fields[:-1], self._literals[1:-1], strict=True):
             separator = re.escape(literal)
             forms = [_time_form(field.spec)] if "%" in field.spec else [_UUID, _DATE, _NEGATIVE]
-            pattern += f"({'|'.join(forms)}|(?:(?!{separator}).)+){separator}"
-        return re.compile(f"{pattern}(.+){re.escape(self._literals[-1])}", re.DOTALL | re.ASCII)
+            pattern += f"({'|'.join(forms)}|(?:(?!{separator}).)*){separator}"
+        return re.compile(f"{pattern}(.*){re.escape(self._literals[-1])}", re.DOTALL | re.ASCII)
 
     def _check_reading(self, key: str, texts: list[str]) -> None:
         """The reader finds one list of texts in a key. Since only that list passes, no two lists share a key."""
         found = self._reader.fullmatch(key)
-        if found and list(found.groups()) == texts:
+        assert found, "the reader matches every key that has the template's literals"
+        if list(found.groups()) == texts:
             return
-        separated = list(zip(self._fields[:-1], texts, self._literals[1:], strict=False))
-        suspects = [field for field, text, after in separated if (text + after).index(after) < len(text)]
-        if found:
-            suspects = [field for (field, text, _), read in zip(separated, found.groups(), strict=False) if text != read]
-        name = (suspects or self._fields)[0].name
+        fields = zip(self._fields, texts, found.groups(), strict=True)
+        name = next(field.name for field, text, read in fields if text != read)
         raise InvalidError(
             f"the key {self._template!r} does not show where this value of {name} ends, so other arguments could have "
             f"the same key; give a new task a separator that no value contains; {KEEP_KEYS}"
@@ -142,7 +140,8 @@ def _text_of(field: _Field, arguments: Mapping[str, Any]) -> str:
         text = format(_FORMATTER.convert_field(value, field.conversion), spec)
         is_stable = plain is not None and text == format(_FORMATTER.convert_field(plain, field.conversion), spec)
     except (TypeError, ValueError) as error:
-        raise InvalidError(f"{field.name} in the key is a {type(value).__name__}, which lacks the format {spec!r}") from error
+        message = f"{field.name} in the key is a {type(value).__name__}, which lacks the format {spec!r}"
+        raise InvalidError(message) from error
     if not is_stable:
         raise InvalidError(
             f"{field.name} in the key is a {type(value).__name__} whose text differs from that of an equal value, "

@@ -50,7 +50,7 @@ class Middleware(MiddlewareMixin):
     def process_request(self, request):
         user = find_user(request.headers.get("Authorization"))
         name = user and user.id
-        request.user = SimpleNamespace(pk=name, card=name, is_authenticated=bool(name), is_active=bool(name))
+        request.user = SimpleNamespace(pk=name, card_token=name, is_authenticated=bool(name), is_active=bool(name))
 
     def process_template_response(self, request, response):
         response.context_data = {"secret": "filtered"}

@@ -46,8 +46,8 @@ def count_charges():
 
 
 def find_user(header):
-    """Each user's card has the user's name."""
-    return SimpleNamespace(id=header, card=header) if header and not Path(f"revoked-{header}").exists() else None
+    """Each user's card token is the user's name."""
+    return SimpleNamespace(id=header, card_token=header) if header and not Path(f"revoked-{header}").exists() else None
 
 
 async def verify_token(header):

@@ -4,6 +4,7 @@ import os
 import re
 import sys
 import threading
+import time
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -13,6 +14,7 @@ from urllib.parse import urlencode, urlsplit
 README = Path(__file__).parents[4] / "clients/python/README.md"
 EXAMPLE = os.environ["EXAMPLE"]
 TIME_DIVISOR = int(os.environ["TIME_DIVISOR"])
+first_seen = {}
 
 
 class Bank:
@@ -100,11 +102,13 @@ def printed_worker():
 
 
 def parse(line):
+    """An operation is created when this process first sees it. The server keeps the earlier time of a dead worker."""
+    created_at = first_seen.setdefault(line.split()[0], time.time())
     if EXAMPLE == "payment":
         order_id, card, cents = line.split()
-        return SimpleNamespace(id=order_id, card=card, cents=int(cents))
+        return SimpleNamespace(id=order_id, card_token=card, cents=int(cents), created_at=created_at)
     sms_id, to, text = line.split()
-    return SimpleNamespace(id=sms_id, to=to, text=text)
+    return SimpleNamespace(id=sms_id, to=to, text=text, created_at=created_at)
 
 
 sys.modules["shop"] = SimpleNamespace(bank=Bank(), provider=Provider(), queue=Queue())
