@@ -21,13 +21,14 @@ pub(crate) fn field(server: &Node, key: &str, name: &str) -> Option<String> {
         .map(text)
 }
 
-/// Replaces a pending record with an abandoned one that has its fingerprint. The server must have no horizon.
+/// Replaces a pending record with an abandoned one that has its fingerprint and its label. The server must have no horizon.
 pub(crate) fn replant(server: &Node, key: &str, owner: &str, age: Duration) {
     assert_eq!(field(server, key, "state").as_deref(), Some("pending"));
     let (fingerprint, age_ms) = (
         field(server, key, "fingerprint").unwrap(),
         age.as_millis().to_string(),
     );
+    let [name, note] = ["name", "note"].map(|label| field(server, key, label).unwrap_or_default());
     assert_eq!(call(server, &["DEL", key]), Reply::Int(1));
     let begin = [
         "IDEM",
@@ -41,6 +42,10 @@ pub(crate) fn replant(server: &Node, key: &str, owner: &str, age: Duration) {
         "KEEP",
         "AGE",
         &age_ms,
+        "NAME",
+        &name,
+        "NOTE",
+        &note,
     ];
     wait_until("the hold has ended", || {
         text(&call(server, &begin).as_items().unwrap()[0]) == "abandoned"
