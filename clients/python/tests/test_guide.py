@@ -1,4 +1,4 @@
-"""The examples of docs/guides/long-operations.md. On a server, they have a hold of two seconds."""
+"""The examples of docs/guides/long-operations.md. On a server, they have a hold of nine seconds."""
 
 import os
 import re
@@ -26,7 +26,7 @@ def block(name, url):
 
 def load(server, *names, **module):
     for name in names:
-        exec(block(name, server.url).replace("hold=60", "hold=2"), module)
+        exec(block(name, server.url).replace("prefix=", "hold=9, prefix="), module)
     return SimpleNamespace(**module)
 
 
@@ -38,7 +38,7 @@ def load_in_memory(*names, **module):
 
 
 def new_order(age=0):
-    return SimpleNamespace(id="1001", card="visa", cents=500, created_at=time.time() - age)
+    return SimpleNamespace(id="1001", card_token="visa", cents=500, created_at=time.time() - age)
 
 
 @pytest.fixture
@@ -81,27 +81,54 @@ def before_next_call(executor, action):
     executor.run_once = run_once
 
 
-def retry(call):
-    return until(call, idemd.PendingError, idemd.HoldLostError)
+def test_a_long_job_is_renewed_and_a_second_run_writes_the_same_copies(server):
+    copies = []
 
-
-def test_a_batch_is_renewed_and_a_second_run_has_the_same_keys(server):
-    keys = []
-
-    def transfer(payout, key):
-        keys.append(key)
-        if len(keys) == 2:
+    def put(path, pdf):
+        copies.append((path, pdf))
+        if len(copies) == 2:
             before = server.redis.info()["idem_extended"]
             until(lambda: server.redis.info()["idem_extended"] > before)
             raise TimeoutError
 
-    payouts = load(server, "payouts.py", bank=SimpleNamespace(transfer=transfer))
-    batch = SimpleNamespace(id="7", created_at=time.time(), payouts=[SimpleNamespace(id=n) for n in range(3)])
+    page = load(server, "archive.py", bucket=SimpleNamespace(put=put))
+    invoices = [SimpleNamespace(id=n, pdf=bytes(n)) for n in range(3)]
+    job = SimpleNamespace(id="2026", created_at=time.time(), invoices=invoices)
     with pytest.raises(TimeoutError):
-        payouts.pay_out(batch)
-    server.redis.delete("payments:batch:7")
-    assert payouts.pay_out(batch) == 3
-    assert (keys[:2], len(set(keys))) == (keys[2:4], 3)
+        page.archive(job)
+    server.end_hold("payments:archive:2026")
+    assert page.archive(job) == 3
+    assert (copies[:2], len(set(copies))) == (copies[2:4], 3)
+
+
+@pytest.mark.parametrize("days", [2, 8])
+@pytest.mark.parametrize("ending", ["an operator aborts", "it was not paid", "it was paid"])
+def test_a_batch_that_fails_midway_makes_each_payout_once(ending, days):
+    """The bank recognizes no duplicate, as after the expiry of its keys. After eight days, the results have expired."""
+    paid, failures = [], [TimeoutError]
+
+    def transfer(payout, reference, timeout):
+        if reference == 4 and failures:
+            if ending == "it was paid":
+                paid.append(reference)
+            raise failures.pop()
+        paid.append(reference)
+        return "paid"
+
+    def pay_batch(age):
+        batch = [SimpleNamespace(id=n, payee_id=n, cents=500, created_at=time.time() - age) for n in range(1, 6)]
+        return [page.pay_out(payout) for payout in batch]
+
+    bank = SimpleNamespace(transfer=transfer, find_transfer=lambda reference: reference in paid and "paid")
+    page = load_in_memory("payouts.py", bank=bank)
+    with pytest.raises(TimeoutError):
+        pay_batch(0)
+    page.store.advance(days * DAY)
+    if ending == "an operator aborts":
+        key = b"payments:payout:4"
+        assert page.store.abort(key, idemd.digest([4, 500]).encode(), page.store.inspect(key).owner)
+    assert pay_batch(days * DAY) == ["paid"] * 5
+    assert paid == [1, 2, 3, 4, 5]
 
 
 @pytest.mark.parametrize("next_effect", ["entries", "receipts"])
@@ -161,8 +188,9 @@ def test_an_operator_resolves_the_receipt_and_a_retry_finishes(server, providers
     shop.mail.send = lambda _: fail(TimeoutError)
     with pytest.raises(TimeoutError):
         shop.pay(order)
+    server.end_hold("payments:receipt:1001")
     with pytest.raises(idemd.AbandonedError):
-        retry(lambda: shop.pay(order))
+        shop.pay(order)
     commands = re.findall(r"^\$ ((?:idemctl|echo) .*)", (ROOT / PAGE).read_text(), re.MULTILINE)
     script = "\n".join(commands).replace(":1002", ":1001").replace("7379", str(server.port))
     path = {"PATH": str(Path(os.environ["IDEMD"]).parent)}
@@ -178,7 +206,7 @@ def test_a_retry_after_the_retention_runs_no_effect_unasked(shop):
     shop.pay(new_order())
     shop.store.advance(8 * DAY)
     order = new_order(age=8 * DAY)
-    fingerprint = idemd.digest([order.card, order.cents]).encode()
+    fingerprint = idemd.digest([order.card_token, order.cents]).encode()
     for key, result in [(b"payments:authorize:1001", b'{"declined":false}'), (b"payments:receipt:1001", b"null")]:
         with pytest.raises(idemd.AbandonedError) as raised:
             shop.pay(order)

@@ -20,7 +20,7 @@ from idemd.testing import assert_idempotent
 PAGE = "docs/guides/ask-or-repeat.md"
 HOLD = 120
 KEY = {"Idempotency-Key": "k"}
-VISA, EMPTY = {"card": "visa"}, {"card": "empty"}
+VISA, EMPTY = {"card_token": "visa"}, {"card_token": "empty"}
 
 
 class Shop:
