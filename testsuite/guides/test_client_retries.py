@@ -116,7 +116,7 @@ def test_no_client_retries_a_reused_key(shop, pay_with_each_client):
     for client in CLIENTS:
         requests.post(f"{shop.url}/payments", json={"cents": "500"}, headers={"Idempotency-Key": client})
     assert pay_with_each_client("900") == dict.fromkeys(CLIENTS, 409)
-    assert shop.statuses == dict.fromkeys(CLIENTS, [201, 409])
+    assert shop.statuses == {client: [201, 409] for client in CLIENTS}
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""The settings of docs/guides/redis-driver.md against resends. Each fault also runs without them, to show that they matter."""
+"""The settings of docs/guides/redis-driver.md against resends. Each fault also runs without those settings."""
 
 import subprocess
 from contextlib import closing

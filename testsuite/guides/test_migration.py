@@ -165,7 +165,7 @@ def test_a_claim_that_rolls_back_charges_twice():
 
 @both_sides_of_the_horizon
 def test_the_table_keeps_its_decline_and_its_fingerprint(age_seconds):
-    order = new_order(card="empty", age_seconds=age_seconds)
+    order = new_order(card_token="empty", age_seconds=age_seconds)
     changed = order | {"cents": 900}
     decline = pay("old", order)
     OUTAGE.touch()
@@ -177,7 +177,7 @@ def test_the_table_keeps_its_decline_and_its_fingerprint(age_seconds):
 
 def test_a_mismatch_does_not_free_the_key_for_a_new_worker():
     order = new_order(age_seconds=DAY)
-    changed = order | {"card": "another"}
+    changed = order | {"card_token": "another"}
     pay("old", order)
     assert failure("bridge", changed) == "Mismatch"
     assert failure("new", changed) == "Mismatch"

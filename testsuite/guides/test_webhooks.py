@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from guides import DAY, load, save
+from guides import DAY, load, replace_once, save
 from provider import charges as shipments
 from provider import hooks, time_out
 from warehouse import tickets
@@ -20,6 +20,7 @@ def deliver(server, monkeypatch):
     server.redis.execute_command("HORIZON", "CLEAR")
     tickets.clear()
     save("webhooks.md", "receiver.py", server)
+    replace_once("receiver.py", "prefix=", "retry_for=0, prefix=")
     app = load("receiver").app
     event = {"id": "17", "type": "order.paid", "created": time.time(), "order": {"id": "a", "cents": 500}}
 

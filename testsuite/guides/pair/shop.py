@@ -179,7 +179,7 @@ class Shop:
 
     def _new_order(self, worker):
         key = str(len(self.orders))
-        self.orders[key] = {"id": key, "card": "visa", "cents": 500}
+        self.orders[key] = {"id": key, "card_token": "visa", "cents": 500}
         self._unacknowledged += 1
         self._enqueue(key, _others(worker))
         return self.orders[key]

@@ -15,7 +15,7 @@ async function shop(action, fields) {
 
 function pay(order) {
   return once.runOnce(order.id, () => shop("charge", { order }), {
-    fingerprint: digest([order.card, order.cents]),
+    fingerprint: digest([order.card_token, order.cents]),
     async resolveAbandoned() {
       const receipt = await shop("find_charge", { order });
       return receipt ? { action: "complete", value: receipt } : { action: "runAgain" };

@@ -23,7 +23,11 @@ def ask_bank(abandoned, order):
     return Completed(receipt) if receipt else RunAgain()
 
 
-@once.task("{order[id]}", fingerprint=lambda order: digest([order["card"], order["cents"]]), resolve_abandoned=ask_bank)
+def fingerprint(order):
+    return digest([order["card_token"], order["cents"]])
+
+
+@once.task("{order[id]}", fingerprint=fingerprint, resolve_abandoned=ask_bank)
 def pay(order):
     return shop("charge", order=order)
 

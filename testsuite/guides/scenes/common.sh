@@ -36,13 +36,17 @@ stop_servers() {
 
 # Replaces each pending record on port 7379 with one whose hold has ended, instead of waiting for minutes.
 holds_have_ended() {
-    local key record name
+    local key record name sliding
     for key in $(redis-cli -p 7379 --scan); do
         mapfile -t record < <(redis-cli -p 7379 IDEM "$key" INSPECT)
         [ "${record[1]}" = pending ] || continue
         name=$(printf '%s\n' "${record[@]}" | sed -n '/^name$/{n;p;q}')
+        # An adapter's record is sliding.
+        sliding=()
+        [[ ${record[5]} != idemd1:http-* ]] || sliding=(SLIDING)
         redis-cli -p 7379 DEL "$key"
-        wait_until prints abandoned redis-cli -p 7379 IDEM "$key" BEGIN "${record[3]}" "${record[5]}" 604800000 HOLD 1 KEEP NAME "$name"
+        wait_until prints abandoned redis-cli -p 7379 IDEM "$key" BEGIN "${record[3]}" "${record[5]}" 604800000 \
+            HOLD 1 KEEP "${sliding[@]}" NAME "$name"
     done
 }
 

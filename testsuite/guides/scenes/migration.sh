@@ -10,7 +10,7 @@ import os
 from idemd import Executor, digest
 
 once = Executor("redis://127.0.0.1:7379", prefix="shop:charge:", retention=7 * 86_400)
-once.run_once("1001", lambda: {"receipt": 42, "card": "visa", "cents": 2000}, digest(["visa", 2000]))
+once.run_once("1001", lambda: {"receipt": 42, "card_token": "visa", "cents": 2000}, digest(["visa", 2000]))
 once.run_once("1002", lambda: os._exit(0), digest(["visa", 500]))
 PYTHON
     wait_until prints pending walctl replay /var/lib/idemd --key shop:charge:1002
