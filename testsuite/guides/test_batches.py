@@ -19,7 +19,6 @@ REFUSED = MAILS // 100
 # Each send takes a moment before and after its effect, so that a signal interrupts some on either side.
 SHOP = f"""
 import random, time
-from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -47,7 +46,7 @@ class Provider:
 
 provider = Provider()
 recipients = {{str(id): f"{{id}}@example.com" if id % 100 else "nobody" for id in range({MAILS})}}
-campaign = SimpleNamespace(id="spring", created_at=datetime.fromtimestamp(Path(__file__).stat().st_mtime, UTC), recipients=recipients)
+campaign = SimpleNamespace(id="spring", created_at=Path(__file__).stat().st_mtime, recipients=recipients)
 """
 
 
@@ -77,7 +76,10 @@ def test_every_mail_is_sent_once_and_nothing_stays_abandoned(server):
         with running(sys.executable, "campaign.py", stop=stop) as worker:
             wait_for_sent(fifth * MAILS // 5, worker)
         assert worker.returncode == -stop
-    with Path("log.txt").open("w") as log, running(sys.executable, "campaign.py", stdout=subprocess.PIPE, stderr=log) as worker:
+    with (
+        Path("log.txt").open("w") as log,
+        running(sys.executable, "campaign.py", stdout=subprocess.PIPE, stderr=log) as worker,
+    ):
         wait_for_sent(4 * MAILS // 5, worker)
         server.stop()
         until(lambda: f"127.0.0.1:{server.port}" in Path("log.txt").read_text())

@@ -98,6 +98,8 @@ def printed_worker():
     code = replace_once(code, '"redis://127.0.0.1:7379"', repr(os.environ["IDEMD_URL"]) + hold)
     if EXAMPLE != "payment":
         code = replace_once(code, "resolve_abandoned=search", f"resolve_abandoned={EXAMPLE}")
+    if EXAMPLE in ("lose", "repeat"):
+        code = replace_once(code, "created_at=lambda sms: sms.created_at,", "")
     return code
 
 
