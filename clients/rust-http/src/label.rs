@@ -5,12 +5,13 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use http::{Extensions, HeaderMap, Request};
+use http::{HeaderMap, Request};
 use idem_client::Label;
 use idem_client::internal::{derived_name, traced_label};
 
 use crate::policy::Policy;
 use crate::problem::Problem;
+use crate::route::route;
 
 /// The label for BEGIN. Calls the application's `note`.
 pub(crate) fn of<S>(policy: &Policy<S>, request: &Request<Bytes>) -> Result<Label, Problem> {
@@ -26,17 +27,6 @@ pub(crate) fn of<S>(policy: &Policy<S>, request: &Request<Bytes>) -> Result<Labe
         None => String::new(),
     };
     traced_label(&name, trace_id(request.headers()), &text).map_err(|_| Problem::NoteTooLong)
-}
-
-/// The pattern of the route that has matched.
-#[cfg(feature = "axum")]
-pub(crate) fn route(extensions: &Extensions) -> Option<&str> {
-    Some(extensions.get::<axum::extract::MatchedPath>()?.as_str())
-}
-
-#[cfg(not(feature = "axum"))]
-pub(crate) fn route(_: &Extensions) -> Option<&str> {
-    None
 }
 
 /// The trace id of a valid `traceparent`, as W3C Trace Context defines it. A later version may append further fields.

@@ -96,6 +96,7 @@ mod policy;
 mod principal;
 mod problem;
 mod resolver;
+mod route;
 mod scope;
 mod service;
 mod storable;

@@ -11,7 +11,7 @@ use http::Extensions;
 use idem_client::Error;
 use tokio::time::Instant;
 
-use crate::label::route;
+use crate::route::route;
 
 const LINES_PER_SECOND_MAX: u32 = 10;
 

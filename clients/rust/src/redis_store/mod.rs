@@ -27,7 +27,6 @@ use redis::Client;
 use tokio::runtime;
 
 use self::link::{Link, Target};
-use self::send::Addressed;
 use crate::commands::AsyncIdempotencyCommands;
 use crate::connect::{Options, ServerAddress, with_resp3_and_nodelay};
 use crate::error::Error;
@@ -240,7 +239,7 @@ impl Store for RedisStore {
         ttl: Duration,
         options: BeginOptions,
     ) -> Result<Begin, Error> {
-        Addressed(self)
+        self.addressed()
             .idempotency_begin(key, fingerprint, owner, ttl, options)
             .await
     }
@@ -274,7 +273,7 @@ impl Store for RedisStore {
     }
 
     async fn inspect(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
-        Addressed(self).idempotency_inspect(key).await
+        self.addressed().idempotency_inspect(key).await
     }
 
     async fn scan_abandoned(

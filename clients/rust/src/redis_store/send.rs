@@ -83,6 +83,11 @@ impl RedisStore {
         }
     }
 
+    /// The typed commands, with the errors of [`Answer::into_value`].
+    pub(super) fn addressed(&self) -> impl AsyncIdempotencyCommands {
+        Addressed(self)
+    }
+
     /// Sends a command to the primary. With shards, its first argument is its key.
     pub(super) async fn route(&self, cmd: &Cmd) -> Result<Answer, Error> {
         if let Target::Shards(routing) = &self.shared.target {
@@ -177,8 +182,7 @@ impl AsyncIdempotencyCommands for RedisStore {
     }
 }
 
-/// The typed commands, with the errors of [`Answer::into_value`].
-pub(super) struct Addressed<'a>(pub(super) &'a RedisStore);
+struct Addressed<'a>(&'a RedisStore);
 
 impl AsyncIdempotencyCommands for Addressed<'_> {
     async fn send_command(&mut self, cmd: &Cmd) -> Result<Value, Error> {
