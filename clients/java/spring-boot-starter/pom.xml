@@ -11,6 +11,11 @@
   <name>idemd-spring-boot-starter</name>
   <description>@Idempotent for Spring Boot 3.5 and 4</description>
 
+  <properties>
+    <!-- The module with Boot's auto-configuration for RabbitMQ. -->
+    <boot-rabbitmq.artifact>spring-boot-rabbitmq</boot-rabbitmq.artifact>
+  </properties>
+
   <dependencyManagement>
     <dependencies>
       <dependency>
@@ -83,6 +88,11 @@
       <optional>true</optional>
     </dependency>
     <dependency>
+      <groupId>org.springframework.amqp</groupId>
+      <artifactId>spring-rabbit</artifactId>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
       <groupId>org.springframework.kafka</groupId>
       <artifactId>spring-kafka</artifactId>
       <optional>true</optional>
@@ -141,6 +151,11 @@
       <scope>test</scope>
     </dependency>
     <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>${boot-rabbitmq.artifact}</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
       <groupId>org.springframework.security</groupId>
       <artifactId>spring-security-config</artifactId>
       <scope>test</scope>
@@ -192,6 +207,8 @@
         <configuration>
           <systemPropertyVariables>
             <junit.jupiter.execution.timeout.default>3m</junit.jupiter.execution.timeout.default>
+            <!-- The indicator would connect to RabbitMQ's default port in every application of the tests. -->
+            <management.health.rabbit.enabled>false</management.health.rabbit.enabled>
           </systemPropertyVariables>
           <!-- Many tests fail a start on purpose. Their logs are in target/surefire-reports. -->
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
@@ -222,6 +239,7 @@
       <id>boot3</id>
       <properties>
         <maven.main.skip>true</maven.main.skip>
+        <boot-rabbitmq.artifact>spring-boot-starter-amqp</boot-rabbitmq.artifact>
       </properties>
       <build>
         <plugins>

@@ -1,13 +1,14 @@
 package io.idemd.example;
 
 import io.idemd.spring.IdempotentResolver;
-import io.idemd.spring.kafka.IdemErrorHandler;
+import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
 import org.springframework.kafka.core.KafkaTemplate;
 import org.springframework.kafka.listener.DeadLetterPublishingRecoverer;
 import org.springframework.kafka.listener.DefaultErrorHandler;
+import org.springframework.util.backoff.FixedBackOff;
 
 /** Charges and refunds each order once, however often Kafka delivers it. */
 @SpringBootApplication
@@ -26,9 +27,9 @@ public class PaymentsApplication {
         return call -> ledger.resolve("refund", call.key());
     }
 
-    /** Keeps a message until its order has a result. Conflicts and unreadable messages go to charges-dlt or refunds-dlt. */
+    /** Moves a message to charges-dlt or refunds-dlt after its last retry, or at once if no retry can help. */
     @Bean
-    IdemErrorHandler errorHandler(KafkaTemplate<?, ?> kafka) {
-        return new IdemErrorHandler(new DefaultErrorHandler(new DeadLetterPublishingRecoverer(kafka)));
+    DefaultErrorHandler errorHandler(KafkaTemplate<?, ?> kafka, @Value("${payments.retries}") long retries) {
+        return new DefaultErrorHandler(new DeadLetterPublishingRecoverer(kafka), new FixedBackOff(1000, retries));
     }
 }

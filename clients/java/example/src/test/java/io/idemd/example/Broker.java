@@ -23,14 +23,14 @@ import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
 final class Broker implements AutoCloseable {
     static final int PARTITIONS = 4;
 
-    private final EmbeddedKafkaKraftBroker broker = new EmbeddedKafkaKraftBroker(
-            1, PARTITIONS, "charges", "refunds", "charges-dlt", "refunds-dlt", "kept", "skipped");
+    private final EmbeddedKafkaKraftBroker broker;
     private final Map<TopicPartition, Long> ends = new HashMap<>();
     private final Map<String, Object> client;
     private final Admin admin;
     private final KafkaProducer<String, String> producer;
 
-    Broker() {
+    Broker(String... topics) {
+        broker = new EmbeddedKafkaKraftBroker(1, PARTITIONS, topics);
         broker.brokerProperties(Map.of("offsets.topic.num.partitions", "1", "broker.session.timeout.ms", "120000"));
         broker.setAdminTimeout(120);
         broker.afterPropertiesSet();

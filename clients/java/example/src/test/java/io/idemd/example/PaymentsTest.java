@@ -73,7 +73,7 @@ class PaymentsTest {
         // PostgreSQL leaves the process group, so a signal to that group would miss it.
         Runtime.getRuntime().addShutdownHook(new Thread(() -> catchThrowable(postgres::close)));
         idemd = Idemd.cluster();
-        broker = new Broker();
+        broker = new Broker("charges", "refunds", "charges-dlt", "refunds-dlt", "kept");
         createdAt = Instant.now();
         connection = new SingleConnectionDataSource(postgres.url(), true);
         database = new JdbcTemplate(connection);
@@ -86,7 +86,7 @@ class PaymentsTest {
             // Both steps wait for more than ten redeliveries, so they overlap.
             Gate inserted = shut("inserted.slow");
             List<String> copies = sendToBothConsumers("slow");
-            onlyTheHandlerKeepsTheMessageOfACaller();
+            theMessageOfACallerIsKept();
             anOpenTransactionOutlivesItsHold(inserted, copies);
             aWorkerReachesTheDatabaseAfterItsHold();
             thePrimaryDiesBeforeComplete();
@@ -132,14 +132,9 @@ class PaymentsTest {
         assertThat(logs()).contains("UnexpectedRollbackException");
     }
 
-    /** Each later comparison of the ledger shows that the order "skipped" is lost. */
-    private void onlyTheHandlerKeepsTheMessageOfACaller() throws Exception {
-        database.update("INSERT INTO refused VALUES ('kept'), ('skipped')");
+    private void theMessageOfACallerIsKept() throws Exception {
+        database.update("INSERT INTO refused VALUES ('kept')");
         String kept = broker.send("kept", 0, json("kept", 100));
-        broker.send("skipped", 0, json("skipped", 100));
-
-        await("Spring's handler skips the message", () -> broker.isCommitted(new TopicPartition("skipped", 0)));
-        assertThat(record("skipped")).contains("pending");
         await("the message has more than ten deliveries", () -> failures(kept) > 10);
         assertThat(broker.isCommitted(new TopicPartition("kept", 0))).isFalse();
 
@@ -290,6 +285,8 @@ class PaymentsTest {
                 "--idemd.hold=3s",
                 // A gate stands for a paused process, which would not renew its hold.
                 "--idemd.renew-for=0",
+                // The faults last until the test ends them, which can take long on a busy machine.
+                "--payments.retries=1000",
                 "--spring.datasource.url=" + postgres.url(),
                 "--spring.sql.init.mode=" + (index == 0 ? "always" : "never"),
                 "--spring.kafka.bootstrap-servers=" + broker.address(),

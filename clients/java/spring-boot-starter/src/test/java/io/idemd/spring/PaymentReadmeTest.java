@@ -176,7 +176,7 @@ class PaymentReadmeTest {
                 "IdempotentResolver",
                 "void handle",
                 "void sweep",
-                "IdemErrorHandler")) {
+                "DefaultErrorHandler")) {
             String example = readme.substring(readme.indexOf("\n" + start)).split("```")[0];
             assertThat(source.replaceAll("\\s", "")).contains(example.replaceAll("\\s", ""));
         }

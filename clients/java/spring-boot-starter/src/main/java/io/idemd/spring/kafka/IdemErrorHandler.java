@@ -1,16 +1,18 @@
 package io.idemd.spring.kafka;
 
+import static io.idemd.spring.ListenerFailure.causes;
+import static io.idemd.spring.ListenerFailure.reason;
+
 import io.idemd.IdemException;
 import io.idemd.spring.IdempotentMethods;
+import io.idemd.spring.ListenerFailure;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicReference;
-import java.util.function.Function;
+import java.util.function.BiFunction;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
@@ -24,17 +26,17 @@ import org.springframework.kafka.listener.SeekUtils;
 import org.springframework.kafka.support.TopicPartitionOffset;
 
 /**
- * Keeps a Kafka message until its idempotent call has a result. Spring's own handler skips a message after ten
- * attempts.
+ * Keeps a Kafka message while its idempotent call waits, and leaves every failure to the application's handler.
  *
- * <p>If an idempotent method has failed, and {@link IdemException#isRetryable} holds, this handler pauses the partition
- * for 1 to 10 seconds. The container then redelivers the message, without a limit. All other errors, such as a conflict
- * or an unreadable message, go to the delegate.
+ * <p>After {@code PENDING}, {@code STORE}, {@code UNCONFIRMED} and {@code KEY_UNAVAILABLE}, this handler pauses the
+ * partition for 1 to 10 seconds. The container then redelivers the message, without a limit. All other errors go to the
+ * delegate, whose count of attempts survives those pauses.
  *
  * <p>The error {@code SUPERSEDED} is the only report of a possible second effect, and a redelivery would succeed and so
  * hide it. This handler therefore never redelivers such a message, and the delegate must not retry it either.
  *
- * <p>Declare it as the application's only {@link CommonErrorHandler} bean, which Boot gives to its container factory.
+ * <p>The starter installs this handler in each container that has a {@link DefaultErrorHandler} or no handler. Wrap any
+ * other kind of handler yourself.
  */
 public final class IdemErrorHandler implements CommonErrorHandler {
     private static final LogAccessor LOG = new LogAccessor(IdemErrorHandler.class);
@@ -44,6 +46,7 @@ public final class IdemErrorHandler implements CommonErrorHandler {
     /** Without the application's handler, Spring's default supplies the settings, but gets no message. */
     private final CommonErrorHandler delegate;
 
+    private final Attempts attempts;
     private final boolean keepsAll;
     private final Duration pause;
 
@@ -53,11 +56,11 @@ public final class IdemErrorHandler implements CommonErrorHandler {
     }
 
     /**
-     * Creates a handler that leaves permanent and unrelated errors to the application.
+     * Creates a handler that leaves the work's errors, abandoned operations and permanent errors to the application.
      *
      * @param delegate the application's handler, which decides whether such a message is retried, published or dropped.
-     *     It gets only permanent errors of idemd, so this constructor tells a {@link DefaultErrorHandler} not to retry an
-     *     {@link IdemException}. Configure any other handler in that way yourself.
+     *     It gets an {@link IdemException} directly only if that is permanent, so this constructor tells a {@link
+     *     DefaultErrorHandler} not to retry that class. Configure any other handler in that way yourself.
      */
     public IdemErrorHandler(CommonErrorHandler delegate) {
         this(Objects.requireNonNull(delegate, "delegate"), PAUSE);
@@ -67,9 +70,7 @@ public final class IdemErrorHandler implements CommonErrorHandler {
         this.delegate = Objects.requireNonNullElseGet(delegate, DefaultErrorHandler::new);
         this.keepsAll = delegate == null;
         this.pause = pause;
-        if (delegate instanceof DefaultErrorHandler retrying) {
-            retrying.addNotRetryableExceptions(IdemException.class);
-        }
+        this.attempts = new Attempts(this.delegate);
     }
 
     @Override
@@ -78,8 +79,12 @@ public final class IdemErrorHandler implements CommonErrorHandler {
         if (keeps(error)) {
             return keep(error, record, consumer, container);
         }
-        logPermanent(error, record);
-        return delegate.handleOne(error, record, consumer, container);
+        logDelegated(error, record);
+        boolean isRecovered = delegate.handleOne(attempts.ofRecord(error, record), record, consumer, container);
+        if (isRecovered) {
+            attempts.forget(record);
+        }
+        return isRecovered;
     }
 
     @Override
@@ -101,10 +106,15 @@ public final class IdemErrorHandler implements CommonErrorHandler {
                     KafkaException.Level.DEBUG);
             return;
         }
-        if (!records.isEmpty()) {
-            logPermanent(error, records.get(0));
+        if (records.isEmpty()) {
+            delegate.handleRemaining(error, records, consumer, container);
+            return;
         }
-        delegate.handleRemaining(error, records, consumer, container);
+        ConsumerRecord<?, ?> failed = records.getFirst();
+        logDelegated(error, failed);
+        // The delegate throws unless it has recovered the message.
+        delegate.handleRemaining(attempts.ofRecord(error, failed), records, consumer, container);
+        attempts.forget(failed);
     }
 
     @Override
@@ -114,8 +124,8 @@ public final class IdemErrorHandler implements CommonErrorHandler {
             Consumer<?, ?> consumer,
             MessageListenerContainer container,
             Runnable listener) {
-        keepOrDelegate(error, batch, consumer, container, listener, watched -> {
-            delegate.handleBatch(error, batch, consumer, container, watched);
+        keepOrDelegate(error, batch, consumer, container, listener, (prepared, rerun) -> {
+            delegate.handleBatch(prepared, batch, consumer, container, rerun);
             return null;
         });
     }
@@ -133,7 +143,8 @@ public final class IdemErrorHandler implements CommonErrorHandler {
                 consumer,
                 container,
                 listener,
-                watched -> delegate.handleBatchAndReturnRemaining(error, batch, consumer, container, watched));
+                (prepared, rerun) ->
+                        delegate.handleBatchAndReturnRemaining(prepared, batch, consumer, container, rerun));
     }
 
     /** The delegate reruns a batch listener itself, so an idempotent call can first fail in such a rerun. */
@@ -143,49 +154,38 @@ public final class IdemErrorHandler implements CommonErrorHandler {
             Consumer<?, ?> consumer,
             MessageListenerContainer container,
             Runnable listener,
-            Function<Runnable, T> delegation) {
-        var last = new AtomicReference<>(error);
+            BiFunction<Exception, Runnable, T> delegation) {
+        Exception last = error;
         if (!keeps(error)) {
-            T remaining = delegation.apply(() -> {
-                try {
-                    listener.run();
-                } catch (RuntimeException e) {
-                    if (!keeps(e)) {
-                        throw e;
-                    }
-                    last.set(e);
-                }
-            });
-            if (!keeps(last.get())) {
+            var rerun = new BatchRerun(listener, consumer, container, pause);
+            T remaining = delegation.apply(attempts.ofBatch(error), rerun);
+            last = rerun.unfinished();
+            if (last == null) {
                 return remaining;
             }
         }
         for (TopicPartition partition : batch.partitions()) {
             if (consumer.assignment().contains(partition)) {
                 consumer.seek(partition, batch.records(partition).get(0).offset());
-                pause(last.get(), partition, consumer, container);
+                pause(last, partition, consumer, container);
             }
         }
         // The container logs this exception, and does not commit the batch.
-        throw new KafkaException("A batch of " + batch.partitions() + " failed with " + reason(last.get())
+        throw new KafkaException("A batch of " + batch.partitions() + " failed with " + reason(last)
                 + ". The container will redeliver the whole batch.");
     }
 
-    /**
-     * The method's own exception leaves its record pending. A delegate without retries would skip that message before
-     * a redelivery could report PENDING.
-     */
     private boolean keeps(Exception error) {
-        return keepsAll || unfinished(error) != null;
+        return keepsAll || ListenerFailure.of(error) == ListenerFailure.WAITING;
     }
 
-    /** Returns the cause that asks for a redelivery, or null. */
+    /** Returns the exception that has left the idempotent call, or null if the error is permanent or unrelated. */
     private static Throwable unfinished(Exception error) {
         if (!IdemException.isRetryable(error)) {
             return null;
         }
         return causes(error).stream()
-                .filter(IdemErrorHandler::isUnfinished)
+                .filter(cause -> IdempotentMethods.isFailureOfWork(cause) || cause instanceof IdemException)
                 .findFirst()
                 .orElse(null);
     }
@@ -193,10 +193,6 @@ public final class IdemErrorHandler implements CommonErrorHandler {
     private static boolean isSuperseded(Exception error) {
         return causes(error).stream()
                 .anyMatch(cause -> cause instanceof IdemException e && e.kind() == IdemException.Kind.SUPERSEDED);
-    }
-
-    private static boolean isUnfinished(Throwable error) {
-        return IdempotentMethods.isFailureOfWork(error) || error instanceof IdemException e && e.retryable();
     }
 
     /** Returns false, which tells Spring that the message is not recovered. */
@@ -239,35 +235,15 @@ public final class IdemErrorHandler implements CommonErrorHandler {
     }
 
     /** A delegate can drop or publish a message without a line in the log. */
-    private static void logPermanent(Exception error, ConsumerRecord<?, ?> record) {
-        if (causes(error).stream().anyMatch(IdemException.class::isInstance)) {
-            LOG.warn(event(error, record) + "The application's error handler gets it.");
+    private static void logDelegated(Exception error, ConsumerRecord<?, ?> record) {
+        if (ListenerFailure.of(error) != ListenerFailure.UNRELATED) {
+            LOG.warn(withoutKey(unfinished(error)), event(error, record) + "The application's error handler gets it.");
         }
     }
 
     private static String event(Exception error, ConsumerRecord<?, ?> record) {
         return "Message %s-%s@%s failed with %s. "
                 .formatted(record.topic(), record.partition(), record.offset(), reason(error));
-    }
-
-    /** Names only the types of other exceptions, because some, such as those of a JSON converter, quote the payload. */
-    private static String reason(Exception error) {
-        var types = new ArrayList<String>();
-        for (Throwable cause : causes(error)) {
-            if (cause instanceof IdemException e) {
-                return e.kind() + ": " + e.messageWithoutKey();
-            }
-            types.add(cause.getClass().getSimpleName());
-        }
-        return types.toString();
-    }
-
-    private static List<Throwable> causes(Throwable error) {
-        var causes = new ArrayList<Throwable>();
-        for (Throwable e = error; e != null && !causes.contains(e); e = e.getCause()) {
-            causes.add(e);
-        }
-        return causes;
     }
 
     @Override
@@ -303,12 +279,14 @@ public final class IdemErrorHandler implements CommonErrorHandler {
 
     @Override
     public void clearThreadState() {
+        attempts.forgetAll();
         delegate.clearThreadState();
     }
 
     /** Older versions of Spring Kafka lack this method, and never call it. */
     @Override
     public void clearThreadStateFor(Collection<TopicPartition> partitions) {
+        attempts.forget(partitions);
         delegate.clearThreadStateFor(partitions);
     }
 

@@ -6,10 +6,8 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
 
 /**
- * Fails the start if the container of an {@code @Idempotent} Kafka listener could skip a message without a result.
- *
- * <p>The application declares the {@link IdemErrorHandler} itself, because Boot also gives that bean to the
- * containers of all other listeners.
+ * Installs an {@link IdemErrorHandler} in each Kafka container, and fails the start if the container of an idempotent
+ * listener could bypass it.
  */
 @AutoConfiguration
 @ConditionalOnClass(KafkaListenerEndpointRegistry.class)

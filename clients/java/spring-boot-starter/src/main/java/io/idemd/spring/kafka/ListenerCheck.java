@@ -18,22 +18,30 @@ import org.springframework.kafka.config.MethodKafkaListenerEndpoint;
 import org.springframework.kafka.config.MultiMethodKafkaListenerEndpoint;
 import org.springframework.kafka.listener.AbstractMessageListenerContainer;
 import org.springframework.kafka.listener.BatchMessageListener;
+import org.springframework.kafka.listener.CommonErrorHandler;
 import org.springframework.kafka.listener.ContainerProperties;
+import org.springframework.kafka.listener.DefaultErrorHandler;
 import org.springframework.kafka.listener.DelegatingMessageListener;
 import org.springframework.kafka.listener.adapter.AsyncRepliesAware;
 import org.springframework.kafka.listener.adapter.KafkaBackoffAwareMessageListenerAdapter;
 
 /**
- * Rejects an {@code @Idempotent} listener whose container could skip a message without a result.
+ * Gives each container an {@link IdemErrorHandler}, and rejects an {@code @Idempotent} listener whose container could
+ * still skip a message that waits.
  *
  * <p>Only the registry sees every listener's method together with its container, so the check is advice on that bean.
- * It changes no container.
  */
 final class ListenerCheck implements BeanPostProcessor, PriorityOrdered {
     /** Precedes the ordinary post-processors, which may depend on the registry. */
     @Override
     public int getOrder() {
         return LOWEST_PRECEDENCE;
+    }
+
+    @Override
+    public Object postProcessBeforeInitialization(Object bean, String name) {
+        installHandler(bean);
+        return bean;
     }
 
     @Override
@@ -60,11 +68,31 @@ final class ListenerCheck implements BeanPostProcessor, PriorityOrdered {
 
     private static Object create(MethodInvocation call) throws Throwable {
         Object container = call.proceed();
-        if (call.getMethod().getName().equals("createListenerContainer")
-                && call.getArguments()[0] instanceof MethodKafkaListenerEndpoint<?, ?> endpoint) {
-            check(endpoint, call.getThis(), container);
+        if (call.getMethod().getName().equals("createListenerContainer")) {
+            installHandler(container);
+            if (call.getArguments()[0] instanceof MethodKafkaListenerEndpoint<?, ?> endpoint) {
+                check(endpoint, call.getThis(), container);
+            }
         }
         return container;
+    }
+
+    /**
+     * Any listener may call a protected service, and the wrapper passes all unrelated errors on unchanged. Only a
+     * DefaultErrorHandler can be told not to retry SUPERSEDED, so another kind of handler is left to the application.
+     */
+    private static void installHandler(Object candidate) {
+        if (!(candidate instanceof AbstractMessageListenerContainer<?, ?> container)) {
+            return;
+        }
+        ContainerProperties properties = container.getContainerProperties();
+        CommonErrorHandler handler = container.getCommonErrorHandler();
+        // Spring has no default handler for a transactional container, and retry topics bring their own.
+        if (handler == null && !isTransactional(properties)) {
+            container.setCommonErrorHandler(new IdemErrorHandler(new DefaultErrorHandler()));
+        } else if (handler instanceof DefaultErrorHandler && !hasRetryTopics(properties)) {
+            container.setCommonErrorHandler(new IdemErrorHandler(handler));
+        }
     }
 
     private static void check(MethodKafkaListenerEndpoint<?, ?> endpoint, Object factory, Object container) {
@@ -87,10 +115,10 @@ final class ListenerCheck implements BeanPostProcessor, PriorityOrdered {
             return "Its container takes no IdemErrorHandler. Use a ConcurrentKafkaListenerContainerFactory.";
         }
         ContainerProperties properties = container.getContainerProperties();
-        Object listener = properties.getMessageListener();
-        if (listener instanceof KafkaBackoffAwareMessageListenerAdapter) {
+        if (hasRetryTopics(properties)) {
             return "Retry topics give up on a pending operation. Remove @RetryableTopic.";
         }
+        Object listener = properties.getMessageListener();
         while (listener instanceof DelegatingMessageListener<?> wrapper) {
             listener = wrapper.getDelegate();
         }
@@ -107,11 +135,14 @@ final class ListenerCheck implements BeanPostProcessor, PriorityOrdered {
             return "Its consumer can commit unprocessed messages. Set enable.auto.commit to false.";
         }
         if (!(container.getCommonErrorHandler() instanceof IdemErrorHandler)) {
-            return "Its container has no IdemErrorHandler, and would skip the message of a pending operation."
-                    + " Declare new IdemErrorHandler(yourHandler) as the only or the @Primary CommonErrorHandler bean."
-                    + " If you create the container factory, pass that bean to setCommonErrorHandler.";
+            return "Its container's error handler could skip the message of a pending operation."
+                    + " Wrap it in new IdemErrorHandler(yourHandler), or use a DefaultErrorHandler.";
         }
         return null;
+    }
+
+    private static boolean hasRetryTopics(ContainerProperties properties) {
+        return properties.getMessageListener() instanceof KafkaBackoffAwareMessageListenerAdapter;
     }
 
     @SuppressWarnings("removal")

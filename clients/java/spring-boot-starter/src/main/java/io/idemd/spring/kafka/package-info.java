@@ -1,2 +1,2 @@
-/** Redelivers a Kafka message until its idempotent method has a result. */
+/** Keeps a Kafka message while its idempotent call waits, without using up the application's retries. */
 package io.idemd.spring.kafka;

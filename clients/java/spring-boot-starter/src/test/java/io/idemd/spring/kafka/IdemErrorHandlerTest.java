@@ -2,6 +2,7 @@ package io.idemd.spring.kafka;
 
 import static io.idemd.testing.Idemd.await;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatIllegalStateException;
 
 import io.idemd.Call;
 import io.idemd.Codec;
@@ -50,14 +51,10 @@ class IdemErrorHandlerTest extends KafkaFixture {
                 Late.class,
                 ContainerBean.class
             })
-    void onlyAResultOrAConflictPassesAMessage(Class<?> listener) {
-        // Spring's handler skips a message with this exception at once.
-        failure = new ClassCastException();
+    void aMessageOutlastsAHold(Class<?> listener) {
         consumer.send(0, "a1", "x1", "a1", "b1", "a2");
         start(listener, Service.class);
         context.getBean(listener);
-        assertBlockedAt(1);
-        store.advance(Duration.ofMinutes(11));
         assertBlockedAt(1);
         repair();
         awaitCommit(0, 5);
@@ -68,13 +65,7 @@ class IdemErrorHandlerTest extends KafkaFixture {
     @Test
     void aDelegateThatDoesNotSeek() {
         ((DefaultErrorHandler) delegate).setSeekAfterError(false);
-        onlyAResultOrAConflictPassesAMessage(Annotated.class);
-    }
-
-    @Test
-    void aDelegateWithRetries() {
-        delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2));
-        onlyAResultOrAConflictPassesAMessage(Annotated.class);
+        aMessageOutlastsAHold(Annotated.class);
     }
 
     @ParameterizedTest
@@ -138,7 +129,7 @@ class IdemErrorHandlerTest extends KafkaFixture {
         failure = new NoEffectException("refused", new IllegalStateException("The provider is busy."));
         consumer.send(0, "x1");
         start(Annotated.class);
-        assertBlockedAt(0);
+        awaitCommit(0, 1);
         assertThat(output).contains("The provider is busy.").doesNotContain("charge:x");
     }
 
@@ -157,12 +148,12 @@ class IdemErrorHandlerTest extends KafkaFixture {
     void aCallerCanAcknowledgeByHand(AckMode mode) {
         factory.getContainerProperties().setAckMode(mode);
         ((DefaultErrorHandler) delegate).setCommitRecovered(true);
-        onlyAResultOrAConflictPassesAMessage(Acknowledging.class);
+        aMessageOutlastsAHold(Acknowledging.class);
     }
 
     @ParameterizedTest
     @CsvSource({"true, x1", "false, x1", "true, x-rerun"})
-    void aBatchWithAnUnfinishedCallIsRedelivered(boolean seeks, String message, CapturedOutput output) {
+    void aBatchOutlastsAHold(boolean seeks, String message) {
         var handler = new DefaultErrorHandler();
         handler.setSeekAfterError(seeks);
         delegate = handler;
@@ -174,27 +165,39 @@ class IdemErrorHandlerTest extends KafkaFixture {
         awaitCommit(0, 3);
         awaitCommit(1, 1);
         assertThat(done).containsExactlyInAnyOrder("a1", message, "b1", "c1");
+    }
+
+    @Test
+    void aBatchThatBeginsToWaitIsRedelivered(CapturedOutput output) {
+        start(BatchCaller.class, Service.class);
+        assertThatIllegalStateException()
+                .isThrownBy(() -> context.getBean(Service.class).charge("x1"));
+        consumer.send(0, "x1");
+        assertBlockedAt(0);
+        repair();
+        awaitCommit(0, 1);
+        assertThat(done).containsExactly("x1");
         assertThat(output).contains("failed with PENDING", "redeliver the whole batch");
     }
 
     @Test
+    void aStopEndsTheWaitOfABatchWithoutACommit() {
+        consumer.send(0, "x1");
+        start(BatchCaller.class, Service.class);
+        assertBlockedAt(0);
+        container().stop();
+        await("the consumer is closed", consumer::closed);
+        assertThat(consumer.commits.get(0)).isZero();
+        assertThat(deadLetters).isEmpty();
+    }
+
+    @Test
     void theDelegateGetsAnotherErrorOfABatch() {
-        delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2));
         consumer.send(0, "a1");
         // Without the service, each delivery fails outside an idempotent call.
         start(BatchCaller.class);
         awaitCommit(0, 1);
         assertThat(deadLetters).containsExactly("a1");
-    }
-
-    @Test
-    void aFailureWithoutAnEffectIsRedelivered() {
-        failure = new NoEffectException("The provider refused the connection.");
-        consumer.send(0, "x1");
-        start(Annotated.class);
-        assertBlockedAt(0);
-        failure = null;
-        awaitCommit(0, 1);
     }
 
     @Test
@@ -233,7 +236,7 @@ class IdemErrorHandlerTest extends KafkaFixture {
         awaitPolls();
         long start = System.nanoTime();
         consumer.send(0, "x1");
-        await("the message is redelivered", () -> deliveries.get() > 1);
+        await("the message is redelivered", () -> deliveries.get() > 2);
         assertThat(Duration.ofNanos(System.nanoTime() - start)).isGreaterThan(pause.multipliedBy(2));
     }
 
@@ -243,7 +246,7 @@ class IdemErrorHandlerTest extends KafkaFixture {
         startPaused("a1", "x1");
         consumer.rejoin();
         awaitPolls();
-        assertThat(deliveries).hasValue(2);
+        assertThat(deliveries).hasValue(3);
     }
 
     // https://github.com/spring-projects/spring-kafka/issues/813: no pause works after a rebalance
@@ -270,9 +273,7 @@ class IdemErrorHandlerTest extends KafkaFixture {
     void aFailedOffsetCommitSkipsNothing() {
         factory.getContainerProperties().setAckMode(AckMode.RECORD);
         consumer.commitsToFail.set(2);
-        // The delegate gets the failed commit, and must retry it.
-        delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2));
-        onlyAResultOrAConflictPassesAMessage(Annotated.class);
+        aMessageOutlastsAHold(Annotated.class);
     }
 
     // https://github.com/spring-projects/spring-kafka/issues/1846: an interrupt causes a busy loop
@@ -281,7 +282,8 @@ class IdemErrorHandlerTest extends KafkaFixture {
         consumer.send(0, "a1");
         start(Slow.class);
         await("the hold is lost", () -> output.toString().contains("failed with HOLD_LOST"));
-        assertBlockedAt(0);
+        endHoldsUntilCommit(1);
+        assertThat(deadLetters).containsExactly("a1");
     }
 
     // https://github.com/spring-projects/spring-kafka/issues/1659: the log contains the payload
@@ -296,7 +298,6 @@ class IdemErrorHandlerTest extends KafkaFixture {
 
     @Test
     void theDelegateRetriesAndRecoversAnotherError() {
-        delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2));
         consumer.send(0, "x1");
         start(Unrelated.class);
         awaitCommit(0, 1);
@@ -310,7 +311,8 @@ class IdemErrorHandlerTest extends KafkaFixture {
         start(Annotated.class);
         awaitCommit(0, 1);
         awaitPolls();
-        assertThat(deliveries).hasValue(2);
+        // The second delivery of the bad message finds its own hold.
+        assertThat(deliveries).hasValue(3);
         assertThat(consumer.commits.get(0)).isEqualTo(1);
     }
 

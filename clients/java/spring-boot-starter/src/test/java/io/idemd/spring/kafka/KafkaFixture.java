@@ -43,13 +43,18 @@ abstract class KafkaFixture {
     final List<String> done = new CopyOnWriteArrayList<>();
     final List<Object> deadLetters = new CopyOnWriteArrayList<>();
     final AtomicInteger deliveries = new AtomicInteger();
+    final AtomicInteger failedRuns = new AtomicInteger();
     /** The work fails with this exception for the key "x". */
     volatile RuntimeException failure = new IllegalStateException("The provider is down.");
 
     volatile Resolution<Void> resolution = Resolution.unknown();
-    final ConsumerRecordRecoverer recoverer = (record, error) -> deadLetters.add(record.value());
-    /** It has no retries, so it would skip each message that it gets. */
-    CommonErrorHandler delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 0));
+    final List<Exception> deadLetterErrors = new CopyOnWriteArrayList<>();
+    final ConsumerRecordRecoverer recoverer = (record, error) -> {
+        deadLetterErrors.add(error);
+        deadLetters.add(record.value());
+    };
+    /** It gives a message three attempts. */
+    CommonErrorHandler delegate = new DefaultErrorHandler(recoverer, new FixedBackOff(0, 2));
 
     boolean hasHandler = true;
     Duration pause = Duration.ofMillis(1);
@@ -92,6 +97,7 @@ abstract class KafkaFixture {
     void work(String message) {
         RuntimeException error = failure;
         if (error != null && message.startsWith("x")) {
+            failedRuns.incrementAndGet();
             throw error;
         }
         done.add(message);
@@ -113,6 +119,23 @@ abstract class KafkaFixture {
 
     void awaitCommit(int partition, long offset) {
         await("offset " + offset + " is committed", () -> consumer.commits.get(partition) == offset);
+    }
+
+    /** Ends a hold only after the message has waited for it, so that pauses lie between its attempts. */
+    void endHoldsUntilCommit(long offset) {
+        while (consumer.commits.get(0) < offset) {
+            assertThat(deliveries).as("the message is redelivered for ever").hasValueLessThan(1000);
+            int goal = deliveries.get() + 5;
+            await("the message waits", () -> deliveries.get() > goal || consumer.commits.get(0) >= offset);
+            whileNoCallRuns(() -> store.advance(Duration.ofMinutes(11)));
+        }
+    }
+
+    /** A call whose hold ends between its BEGIN and its failure would skip the wait. */
+    private void whileNoCallRuns(Runnable action) {
+        int polls = consumer.polls.get();
+        consumer.schedulePollTask(action);
+        await("the consumer polls", () -> consumer.polls.get() > polls + 2);
     }
 
     void awaitPolls() {

@@ -1,8 +1,10 @@
 package io.idemd.spring.kafka;
 
+import static io.idemd.testing.Idemd.await;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.idemd.IdemExecutor;
 import io.idemd.spring.Idempotent;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -16,29 +18,47 @@ import org.springframework.kafka.annotation.RetryableTopic;
 import org.springframework.kafka.config.KafkaListenerEndpointRegistry;
 import org.springframework.kafka.core.DefaultKafkaProducerFactory;
 import org.springframework.kafka.core.KafkaTemplate;
+import org.springframework.kafka.listener.CommonLoggingErrorHandler;
 import org.springframework.kafka.transaction.KafkaTransactionManager;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 class ListenerCheckTest extends KafkaFixture {
     @ParameterizedTest
-    @ValueSource(classes = {Annotated.class, IdemErrorHandlerTest.ClassLevel.class})
-    void aContainerWithoutAHandler(Class<?> listener) {
+    @ValueSource(classes = {Annotated.class, Caller.class, IdemErrorHandlerTest.ContainerBean.class})
+    void aContainerWithoutAHandlerGetsOne(Class<?> listener) {
         hasHandler = false;
-        assertRejected("has no IdemErrorHandler", listener);
+        start(listener, Service.class);
+        context.getBean(IdemExecutor.class).close();
+        consumer.send(0, "a1");
+        await("the partition is paused", () -> !consumer.paused().isEmpty() || consumer.commits.get(0) > 0);
+        assertThat(consumer.commits.get(0)).isZero();
     }
 
     @Test
-    void aCustomizerThatReplacesTheHandler() {
+    void theDefaultErrorHandlerOfACustomizerIsWrapped() {
         factory.setContainerCustomizer(container -> container.setCommonErrorHandler(delegate));
-        assertRejected("has no IdemErrorHandler", Annotated.class);
+        consumer.send(0, "a1", "a2");
+        start(Annotated.class);
+        awaitCommit(0, 2);
+        assertThat(container()).extracting("commonErrorHandler").isInstanceOf(IdemErrorHandler.class);
+        assertThat(deadLetters).containsExactly("a2");
+        assertThat(deliveries).hasValue(2);
+    }
+
+    @ParameterizedTest
+    @ValueSource(classes = {Annotated.class, IdemErrorHandlerTest.ClassLevel.class})
+    void anotherKindOfHandler(Class<?> listener) {
+        factory.setContainerCustomizer(container -> container.setCommonErrorHandler(new CommonLoggingErrorHandler()));
+        assertRejected("new IdemErrorHandler(yourHandler)", listener);
     }
 
     @Test
     void aLazyListenerFailsBeforeItsFirstPoll() {
         hasHandler = false;
+        factory.setCommonErrorHandler(new CommonLoggingErrorHandler());
         start(IdemErrorHandlerTest.Late.class);
         assertThatThrownBy(() -> context.getBean(IdemErrorHandlerTest.Late.class))
-                .hasMessageContaining("has no IdemErrorHandler");
+                .hasMessageContaining("new IdemErrorHandler(yourHandler)");
         assertThat(consumer.polls).hasValue(0);
     }
 
@@ -90,7 +110,7 @@ class ListenerCheckTest extends KafkaFixture {
     }
 
     @Test
-    void aListenerWithoutTheAnnotationIsNeitherCheckedNorChanged() {
+    void aTransactionalListenerWithoutTheAnnotationIsNeitherCheckedNorChanged() {
         hasHandler = false;
         factory.setBatchListener(true);
         useTransactions();

@@ -1,0 +1,2 @@
+/** Keeps a RabbitMQ message while its idempotent call waits, without using up the application's retries. */
+package io.idemd.spring.rabbit;
