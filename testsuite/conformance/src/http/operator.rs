@@ -6,12 +6,14 @@ use std::process::Command;
 
 use idem_harness::process::binaries;
 use idem_harness::process::program::{Output, run};
+use idem_harness::wait::wait_until;
 use serde_json::{Value, json};
 
 use super::framework::Framework;
 use super::provider::CHARGE;
 use super::shop::{KEY, PAYMENTS, Shop, TIPS};
 use crate::case::list;
+use crate::records;
 
 list!(operator, Shop:
     a_record_has_the_prefix_and_the_mark,
@@ -20,6 +22,7 @@ list!(operator, Shop:
     the_resolver_repeats_an_unseen_request,
     the_runbooks_program_completes_a_charged_request,
     the_runbooks_program_aborts_an_unseen_request,
+    a_mistyped_name_aborts_no_charged_request,
     the_runbook_completes_one_key,
     the_runbook_aborts_one_key,
     idemctl_shows_a_stored_response,
@@ -61,15 +64,40 @@ fn the_resolver_repeats_an_unseen_request(shop: &mut Shop) {
 }
 
 fn the_runbooks_program_completes_a_charged_request(shop: &mut Shop) {
-    shop.abandon();
-    ask_provider(shop, &shop.charged_id());
+    abandon_with_name(shop);
+    let asked = ask_provider(shop, &shop.key().unwrap(), &shop.charged_id(), "bank");
+    assert_eq!(asked.code, Some(0), "{asked:?}");
     assert_replays(shop, &json!({"receipt": 43}));
 }
 
 fn the_runbooks_program_aborts_an_unseen_request(shop: &mut Shop) {
-    shop.abandon();
-    ask_provider(shop, "another id");
+    abandon_with_name(shop);
+    // The provider knows another request of the route, which proves the derived name.
+    let (key, charged_key) = (shop.key().unwrap(), "payments:{charged}");
+    plant(
+        shop,
+        charged_key,
+        ["fingerprint", "owner", "name"].map(|field| shop.field(field)),
+    );
+    let inspect = format!("idemctl inspect $ADDR '{charged_key}' --derive bank --json");
+    let inspection: Value = serde_json::from_str(&operate_on(shop, &key, &inspect).stdout).unwrap();
+
+    let asked = ask_provider(shop, &key, inspection["derived_id"].as_str().unwrap(), "bank");
+    assert_eq!(asked.code, Some(0), "{asked:?}");
     assert_runs_again(shop);
+}
+
+/// The gateway's id does not depend on the name.
+fn a_mistyped_name_aborts_no_charged_request(shop: &mut Shop) {
+    abandon_with_name(shop);
+    let asked = ask_provider(shop, &shop.key().unwrap(), &shop.charged_id(), "banks");
+    if matches!(shop.framework, Framework::Gateway) {
+        assert_replays(shop, &json!({"receipt": 43}));
+    } else {
+        assert_eq!(asked.code, Some(2), "{asked:?}");
+        shop.refuses(&shop.payment(), 409, "abandoned");
+        assert_eq!(shop.charges(), 1);
+    }
 }
 
 fn the_runbook_completes_one_key(shop: &mut Shop) {
@@ -150,9 +178,8 @@ fn assert_runs_again(shop: &Shop) {
     assert_eq!(charges[1..], charges[..1]);
 }
 
-/// Runs the runbook's `ask-provider` with a provider that has charged only this id.
-#[track_caller]
-fn ask_provider(shop: &Shop, charged_id: &str) {
+/// Runs the runbook's `ask-provider` for the route of `key`, with a provider that has charged only `charged_id`.
+fn ask_provider(shop: &Shop, key: &str, charged_id: &str, derive_name: &str) -> Output {
     let start = RUNBOOK.find("#!/bin/sh").unwrap();
     let (program, _) = RUNBOOK[start..].split_once("```").unwrap();
     let charged = r#"echo 'charged {"receipt": 43}'"#;
@@ -160,11 +187,31 @@ fn ask_provider(shop: &Shop, charged_id: &str) {
         format!("#!/bin/sh\nif [ \"$1\" = '{charged_id}' ]; then {charged}; else echo never-seen; fi");
     install(&shop.server.dir.path().join("ask-provider"), program);
     install(&shop.server.dir.path().join("my-provider-lookup"), &lookup);
+    let name = records::field(&shop.server, key, "name").unwrap();
+    let command = runbook_command("--ask ./ask-provider --derive")
+        .replace("shop POST /payments", &name)
+        .replace("--derive bank", &format!("--derive {derive_name}"));
     // A person would answer the question after the preview.
-    succeeds(
-        shop,
-        &(runbook_command("--ask ./ask-provider --derive") + " --yes"),
-    );
+    operate_on(shop, key, &(command + " --yes"))
+}
+
+/// Like [`Shop::abandon`], but the record keeps the name that the adapter has given it.
+fn abandon_with_name(shop: &mut Shop) {
+    shop.fail(PAYMENTS);
+    let key = shop.key().unwrap();
+    let fields = ["fingerprint", "owner", "name"].map(|field| shop.field(field));
+    shop.call(&["DEL", &key]);
+    plant(shop, &key, fields);
+}
+
+/// Writes an abandoned request.
+fn plant(shop: &Shop, key: &str, [fingerprint, owner, name]: [String; 3]) {
+    let begin = ["IDEM", key, "BEGIN", &fingerprint, &owner, "600000"];
+    shop.call(&[&begin[..], &["HOLD", "1", "KEEP", "SLIDING", "NAME", &name]].concat());
+    let begun_usec = shop.server.number("server_time_usec");
+    wait_until("the hold has ended", || {
+        shop.server.number("server_time_usec") > begun_usec + 1000
+    });
 }
 
 /// A child of another thread could inherit a file that this process has open for writing, and make its start fail.
@@ -199,6 +246,10 @@ fn runbook_command(words: &str) -> String {
 }
 
 fn operate(shop: &Shop, command: &str) -> Output {
+    operate_on(shop, &shop.key().unwrap(), command)
+}
+
+fn operate_on(shop: &Shop, key: &str, command: &str) -> Output {
     let (directory, programs) = (shop.server.dir.path(), binaries::idemctl().parent().unwrap());
     let path = format!(
         "{}:{}:{}",
@@ -211,7 +262,6 @@ fn operate(shop: &Shop, command: &str) -> Output {
         .args(["-c", command])
         .current_dir(directory)
         .env("PATH", path);
-    let key = shop.key().unwrap();
     let record = shop.server.ask(&format!("IDEM {key} INSPECT"));
     let owner = record.split(' ').skip_while(|word| *word != "owner").nth(1);
     shell
