@@ -8,8 +8,9 @@ import pytest
 from asgi_client import KEY, call, layer, policy, raw
 from opentelemetry import trace
 from starlette.responses import Response
+from starlette.routing import Route, Router
 from support import VECTORS, fail, never
-from test_http_results import SHOPS
+from test_http_results import SHOPS, starlette_shop
 
 from idemd import Completed, Executor, InvalidError, MemoryStore, RunAgain, Store, digest
 from idemd._label import Label, derived_name, read_label
@@ -28,6 +29,12 @@ def traced():
 def label_in(store, key):
     record = store.inspect(key.encode())
     return record.name, record.note, record.trace_id
+
+
+def starlette_tells_the_pattern():
+    """Older versions do not put the route into the request's scope."""
+    route = Route("/payments", lambda request: Response("yes" if "route" in request.scope else "no"), methods=["POST"])
+    return call(Router([route])).body == b"yes"
 
 
 def charge(order, cents=5):
@@ -116,7 +123,8 @@ def test_a_routes_resolver_gets_the_label_and_is_counted(shop):
     assert post("/pay?customer=ada", headers={"Idempotency-Key": "k", "Order": "17"}).status_code == 500
     store.advance(120)
     assert post("/pay?customer=ada", headers={"Idempotency-Key": "k", "Order": "18"}).status_code == 201
-    assert (asked, outcomes) == ([("shop POST /pay", "17")], ["failed", "run_again", "executed"])
+    name = "shop POST /pay" if shop is not starlette_shop or starlette_tells_the_pattern() else "shop POST"
+    assert (asked, outcomes) == ([(name, "17")], ["failed", "run_again", "executed"])
 
 
 @pytest.mark.parametrize("shop", SHOPS)
