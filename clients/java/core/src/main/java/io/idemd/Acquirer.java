@@ -123,7 +123,8 @@ final class Acquirer {
             }
             // The grant is too late. Another worker could resolve the operation while the work runs.
             confirmer.abort(attempt).join();
-            if (Time.nowMs() >= retryEnd) {
+            // Only an outage gets a new token. A server that is just that slow would be late again.
+            if (attempt.begins == 1 || Time.nowMs() >= retryEnd) {
                 throw new IdemException(Kind.STORE, LATE_GRANT);
             }
         }
