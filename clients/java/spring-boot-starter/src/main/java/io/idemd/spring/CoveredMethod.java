@@ -134,16 +134,17 @@ final class CoveredMethod extends StaticMethodMatcherPointcut implements MethodI
             route = null;
             Signatures.checkValue(result);
             if (isFingerprintUnset) {
-                checkKeyReadsAllParameters();
+                checkKeyHasAllParameters();
             }
         }
     }
 
-    private void checkKeyReadsAllParameters() {
+    private void checkKeyHasAllParameters() {
         for (int index = 0; index < method.getParameterCount(); index++) {
             Assert.isTrue(
-                    key.reads(index),
-                    "The key omits the parameter #p" + index + ", so a call with another value would get this result."
+                    key.hasWhole(index),
+                    "The key omits the parameter #p" + index
+                            + " or a part of it, so a call with another value would get this result."
                             + " Set a fingerprint, or write fingerprint = {} if the key alone identifies the call.");
         }
     }

@@ -86,8 +86,8 @@ public @interface Idempotent {
      * <p>A controller always compares the method, the path and the parameters. Without this attribute, it also compares
      * the raw body, or the parts of an upload, up to {@code idemd.http.max-request-bytes}.
      *
-     * <p>Any other method needs this attribute if its key omits one of its parameters. Write {@code fingerprint = {}}
-     * if those parameters do not change the operation.
+     * <p>Any other method needs this attribute if its key omits one of its parameters, or a part of one as {@code
+     * #order.id} does. Write {@code fingerprint = {}} if the key alone identifies the operation.
      *
      * @return SpEL expressions that each yield a string, a number, a UUID, an enum or null
      */

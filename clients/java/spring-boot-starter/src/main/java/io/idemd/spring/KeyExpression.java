@@ -143,6 +143,13 @@ final class KeyExpression {
         return inputs.contains(parameter);
     }
 
+    /** Whether the value has all of a parameter. {@code #order.id} leaves out the rest of the order, such as its amount. */
+    boolean hasWhole(int parameter) {
+        return operands.stream()
+                .filter(VariableReference.class::isInstance)
+                .anyMatch(variable -> variables.get(variable.toStringAST().substring(1)) == parameter);
+    }
+
     boolean isJoined() {
         return operands.size() > 1;
     }

@@ -56,7 +56,10 @@ class CallsTest {
             return ++runs;
         }
 
-        @Idempotent(name = "refund", key = "#p0.id")
+        @Idempotent(
+                name = "refund",
+                key = "#p0.id",
+                fingerprint = {})
         public int refund(Order order) {
             return ++runs;
         }

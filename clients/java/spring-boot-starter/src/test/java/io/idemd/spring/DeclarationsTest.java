@@ -273,6 +273,14 @@ class DeclarationsTest {
         public void run(String id, long cents) {}
     }
 
+    @Fails("The key omits the parameter #p0 or a part of it")
+    static class KeyHasOnlyAPart {
+        record Order(String id, long cents) {}
+
+        @Idempotent(name = "a", key = "#p0.id")
+        public void run(Order order) {}
+    }
+
     @Fails("The key omits the parameter #p0")
     static class NoteComparesNothing {
         @Idempotent(name = "a", key = "#id + ':' + #p2", note = "#cents")

@@ -252,7 +252,11 @@ class RabbitListenersTest extends RabbitFixture {
 
     static class Listing extends Base {
         @RabbitListener(queues = "${queue}")
-        @Idempotent(name = "mail", key = "#p0.substring(0, 1)", noEffectFor = SmtpException.class)
+        @Idempotent(
+                name = "mail",
+                key = "#p0.substring(0, 1)",
+                fingerprint = {},
+                noEffectFor = SmtpException.class)
         public void listen(String message) {
             test.work(message);
         }
