@@ -143,6 +143,8 @@ func (r *record) checkResultForm(owner string) *Error {
 		return invalid("the operation is an HTTP request, whose result must be a response; use the route's resolver or idemctl resolve")
 	case mark != "" && r.ring == nil:
 		return invalid("the operation's result must be encrypted; use WithKeyRing")
+	case mark == "" && r.ring != nil && !r.allowPlaintext:
+		return invalid("the operation has no key ring; sweep with the settings of its calls, or use WithAllowPlaintext")
 	case mark != "" && mark != r.encryptionMark():
 		return invalid("the operation belongs to another key ring; its owner has the mark %s", mark)
 	}

@@ -52,6 +52,14 @@ class Encryption {
     return this.#ring && this.#hide("owner").slice(0, 8);
   }
 
+  /**
+   * Whether a call accepts a record whose owner has the mark of this ring, or of none.
+   * @param {string | undefined} ringId
+   */
+  acceptsRing(ringId) {
+    return ringId === this.ringId || (ringId === undefined && this.#allowPlaintext);
+  }
+
   /** Returns `record` with the `encryptionKey` that `encrypt` needs. */
   async withCurrentKey(record) {
     return this.#ring ? { ...record, encryptionKey: await this.#currentKey(record.key) } : record;

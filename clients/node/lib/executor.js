@@ -133,7 +133,7 @@ class Executor {
       confirmer: this.#confirmer,
       prefix,
       name,
-      ringId: this.#encryption.ringId,
+      acceptsRing: (ringId) => this.#encryption.acceptsRing(ringId),
       repeatForMs: validate.repeatFor({ repeatable: true, repeatForMs }),
       settle,
     });

@@ -90,9 +90,9 @@ class RedisStore {
     }
   }
 
-  /** Resolves to a `shard` for each primary. */
+  /** Resolves to a `shard` for each primary. It searches for them again, because a former primary still answers IDEMSCAN. */
   async listShards() {
-    return this.#settings.shards ? this.#router.listShards() : [0];
+    return this.#router ? this.#router.listShards() : [0];
   }
 
   /** Sends a command without a key to the current primary of `shard`. */

@@ -27,7 +27,7 @@ const { noteExit } = require("./nesting.js");
  * @property {InstanceType<typeof import("./confirmer.js").Confirmer>} confirmer
  * @property {Buffer} prefix
  * @property {string} name
- * @property {string | undefined} ringId The id of the executor's key ring, if it has one.
+ * @property {(ringId: string | undefined) => boolean} acceptsRing Whether the executor's calls accept a record with that key ring, or with none.
  * @property {number} repeatForMs
  * @property {(key: string, found: Found) => Promise<{ action: string, value?: unknown }>} settle Asks the resolver and stores its value, as a call does.
  */
@@ -62,13 +62,13 @@ async function* sweepAll(sweep) {
  * @param {Found} found
  * @returns {Promise<Report | undefined>}
  */
-async function sweepOne({ confirmer, prefix, ringId, repeatForMs, settle }, found) {
+async function sweepOne({ confirmer, prefix, acceptsRing, repeatForMs, settle }, found) {
   // The work's own result is better than a resolver's.
   if (confirmer.isConfirming(found.key)) return undefined;
   const key = found.key.toString("utf8", prefix.length);
   const { note } = found.label;
   try {
-    checkForm(found, prefix, ringId);
+    checkForm(found, prefix, acceptsRing);
     if (needsItsCall(found, repeatForMs)) return { key, note, outcome: "run_again" };
     const { action, value } = await settle(key, found);
     if (action === "complete") return { key, note, outcome: "completed", value };
@@ -87,14 +87,11 @@ async function sweepOne({ confirmer, prefix, ringId, repeatForMs, settle }, foun
  * Throws unless this executor can store a result that the operation's own callers can read.
  * @param {Found} found
  * @param {Buffer} prefix
- * @param {string | undefined} ringId
+ * @param {Sweep["acceptsRing"]} acceptsRing
  */
-function checkForm({ key, owner }, prefix, ringId) {
+function checkForm({ key, owner }, prefix, acceptsRing) {
   if (hasHttpMark(owner)) throw new InvalidError("the record belongs to an HTTP route, which cannot replay a worker's value; use idemctl resolve");
-  const recordRingId = ringIdOf(owner);
-  if (recordRingId !== undefined && recordRingId !== ringId) {
-    throw new InvalidError("the operation's result must be encrypted with a key ring that this executor does not have; pass that keyRing or keyFile");
-  }
+  if (!acceptsRing(ringIdOf(owner))) throw new InvalidError("the operation's key ring is not this executor's; sweep with the settings of its calls");
   if (!isUtf8(key.subarray(prefix.length))) throw new InvalidError("the key is not UTF-8, so a sweep cannot name it; repeat its call, or use idemctl resolve");
 }
 

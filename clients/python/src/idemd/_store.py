@@ -184,7 +184,11 @@ class Store:
 
     def shards(self) -> list[int]:
         """Returns a number for each shard, which stays valid after a failover. A server or a cluster is one shard."""
-        return self._router.shards() if self._router else [0]
+        if self._router:
+            return self._router.shards()
+        # A former primary still answers IDEMSCAN, so a scan begins with a new search for the primary.
+        self._close(None)
+        return [0]
 
     def scan(self, shard: int, cursor: bytes, prefix: bytes, name: bytes) -> Page:
         """Lists some abandoned operations with this prefix and name. A scan begins and ends with the cursor `b"0"`."""

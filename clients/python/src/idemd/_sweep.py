@@ -135,8 +135,9 @@ class Sweep:
         """Raises `InvalidError` unless the operation's own callers could read a result of this executor."""
         if _owner.is_http(found.record.owner):
             raise InvalidError("the operation is an HTTP request, which a sweep cannot answer; use idemctl resolve")
-        if _owner.ring_id(found.record.owner) not in (None, self.attempts.encryption.ring_id()):
-            raise InvalidError("the operation has a key ring that this executor lacks; sweep with that key ring")
+        ring_id, encryption = _owner.ring_id(found.record.owner), self.attempts.encryption
+        if ring_id != encryption.ring_id() and not (ring_id is None and encryption.allow_plaintext):
+            raise InvalidError("the operation's key ring is not this executor's; sweep with the settings of its calls")
         try:
             found.key.decode()
         except UnicodeDecodeError:

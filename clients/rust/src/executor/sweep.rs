@@ -219,10 +219,11 @@ where
                 "the operation is an HTTP request, which only its route's resolver or idemctl can resolve",
             ));
         }
-        let own_ring = self.executor.options.confirmer.encryption.as_ref().map(ring_mark);
-        if marks.ring.is_some() && marks.ring != own_ring.as_deref() {
+        let encryption = self.executor.options.confirmer.encryption.as_ref();
+        let is_migrated = marks.ring.is_none() && encryption.is_some_and(|own| own.allows_plaintext);
+        if marks.ring != encryption.map(ring_mark).as_deref() && !is_migrated {
             return Err(Error::invalid(
-                "the operation encrypts its result with a key ring that this executor does not have",
+                "the operation's key ring is not this executor's; sweep with the settings of its calls",
             ));
         }
         Ok(())

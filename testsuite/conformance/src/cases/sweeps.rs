@@ -19,6 +19,7 @@ list!(sweeps, Scene:
     a_sweep_reads_pages_and_outlasts_a_restart,
     a_sweep_follows_a_failover,
     a_sweep_follows_the_switch_of_a_pair,
+    a_sweep_begins_at_the_present_primary,
     a_sweep_visits_every_shard,
     a_sweep_only_completes,
     a_sweep_leaves_other_operations,
@@ -121,6 +122,20 @@ fn a_sweep_follows_the_switch_of_a_pair(scene: &mut Scene) {
     scene.use_pair(&pair);
     let once = fail_calls(scene, 3);
     completes_all(&once, 3, || pair.switch());
+}
+
+/// A former primary still answers IDEMSCAN, so no error tells a process that only sweeps to look for the new one.
+fn a_sweep_begins_at_the_present_primary(scene: &mut Scene) {
+    let mut pair = Pair::start(options());
+    scene.use_pair(&pair);
+    let once = scene.open(json!({}));
+    completes_all(&once, 0, || ());
+    pair.promote();
+    assert_eq!(pair.primary.ask("CONFIG SET sync-replicas 0"), "OK");
+    pair.replica.wait_for("sync_replicas_missing", "1");
+    scene.server = pair.primary.address;
+    scene.abandon_with("k", "dead", NAMED);
+    completes_all(&once, 1, || ());
 }
 
 fn a_sweep_visits_every_shard(scene: &mut Scene) {
@@ -232,15 +247,21 @@ fn a_sweep_stores_no_result_in_the_wrong_form(scene: &mut Scene) {
         outcomes(&follow(scene.open(json!({})).sweep("mail"), |_| "return")),
         "foreign:failed request:failed secret:failed"
     );
+    scene.abandon_with("plain", "dead", NAMED);
     assert_eq!(
         outcomes(&follow(encrypting.sweep("mail"), |_| "return")),
-        "foreign:failed request:failed secret:completed"
+        "foreign:failed plain:failed request:failed secret:completed"
     );
     let stored = scene.proxy.commands("COMPLETE").remove(0).0.remove(5);
     assert!(stored.starts_with(b"\xffIDE"));
     encrypting
         .run_with("secret", json!({"fingerprint": "x"}))
         .expect("replayed 7");
+    let migrating = encryption::try_open(scene, json!({}), json!({"allow_plaintext": true})).unwrap();
+    assert_eq!(
+        outcomes(&follow(migrating.sweep("mail"), |_| "return")),
+        "foreign:failed plain:completed request:failed"
+    );
 }
 
 fn the_documented_user_sweeps_only_its_own_keys(scene: &mut Scene) {

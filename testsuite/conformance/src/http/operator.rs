@@ -64,14 +64,14 @@ fn the_resolver_repeats_an_unseen_request(shop: &mut Shop) {
 }
 
 fn the_runbooks_program_completes_a_charged_request(shop: &mut Shop) {
-    abandon_with_name(shop);
+    shop.abandon();
     let asked = ask_provider(shop, &shop.key().unwrap(), &shop.charged_id(), "bank");
     assert_eq!(asked.code, Some(0), "{asked:?}");
     assert_replays(shop, &json!({"receipt": 43}));
 }
 
 fn the_runbooks_program_aborts_an_unseen_request(shop: &mut Shop) {
-    abandon_with_name(shop);
+    shop.abandon();
     // The provider knows another request of the route, which proves the derived name.
     let (key, charged_key) = (shop.key().unwrap(), "payments:{charged}");
     plant(
@@ -89,7 +89,7 @@ fn the_runbooks_program_aborts_an_unseen_request(shop: &mut Shop) {
 
 /// The gateway's id does not depend on the name.
 fn a_mistyped_name_aborts_no_charged_request(shop: &mut Shop) {
-    abandon_with_name(shop);
+    shop.abandon();
     let asked = ask_provider(shop, &shop.key().unwrap(), &shop.charged_id(), "banks");
     if matches!(shop.framework, Framework::Gateway) {
         assert_replays(shop, &json!({"receipt": 43}));
@@ -193,15 +193,6 @@ fn ask_provider(shop: &Shop, key: &str, charged_id: &str, derive_name: &str) -> 
         .replace("--derive bank", &format!("--derive {derive_name}"));
     // A person would answer the question after the preview.
     operate_on(shop, key, &(command + " --yes"))
-}
-
-/// Like [`Shop::abandon`], but the record keeps the name that the adapter has given it.
-fn abandon_with_name(shop: &mut Shop) {
-    shop.fail(PAYMENTS);
-    let key = shop.key().unwrap();
-    let fields = ["fingerprint", "owner", "name"].map(|field| shop.field(field));
-    shop.call(&["DEL", &key]);
-    plant(shop, &key, fields);
 }
 
 /// Writes an abandoned request.

@@ -88,9 +88,12 @@ final class Sweep<T> implements Spliterator<SweepReport<T>> {
         Check.that(
                 !marks.isHttp(),
                 "the record is an HTTP request's, whose result is a response; use the route's resolver or idemctl resolve");
+        Encryption own = runner.encryption;
         Check.that(
-                marks.ringId() == null || marks.ringId().equals(runner.encryption.ringId),
-                "the record needs a key ring that this executor does not have; sweep it with the ring of its calls");
+                marks.ringId() == null
+                        ? own.ringId == null || own.allowPlaintext
+                        : marks.ringId().equals(own.ringId),
+                "the record's key ring is not this executor's; sweep with the settings of its calls");
         Check.that(
                 isText(found.key()) && isText(found.fingerprint()),
                 "the record's key or fingerprint is not UTF-8; use idemctl resolve");
