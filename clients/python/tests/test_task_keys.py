@@ -7,7 +7,6 @@ from functools import partial
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
-import celery
 import pytest
 from support import never
 
@@ -82,6 +81,8 @@ def keys_of(template):
         ("{a}-{b}", (str(ID), "x-y")),
         ("{a}-{b}-{c}", (1234, DAY, ID)),
         ("{a}-{b:02}-{c:02}-{d}", (2027, 1, 9, 17)),
+        ("{a}-{b}-{c}-{d}", (2027, 10, 10, ID)),
+        ("{a}-{b}-{c}-{d}", ("2027", "01", "09", str(ID))),
         ("{a:%Y-%m}-{b}", (DAY, "x-y")),
         ("{a}:{b}", (NOON, 17)),
         ("{a}:{b}", (NOON.replace(tzinfo=None, microsecond=5), 17)),
@@ -107,9 +108,7 @@ def test_a_right_key_is_that_of_format(template, values):
         ("{a}:{b}/{c}", ("a", "b/c", "d"), "b"),
         ("{a}0{b}", (10, 1), "a"),
         ("{a}-{b}", ("-", "b"), "a"),
-        # These keys belong to (ID, 17) and (DAY, 17).
-        ("{a}-{b}", ("550e8400", "e29b-41d4-a716-446655440000-17"), "a"),
-        ("{a}-{b}", (2027, "01-09-17"), "a"),
+        ("{a}0{b}", (-10, 1), "a"),
     ],
 )
 def test_a_value_that_hides_the_end_of_its_field_is_refused(template, values, field):
@@ -118,8 +117,9 @@ def test_a_value_that_hides_the_end_of_its_field_is_refused(template, values, fi
 
 
 @pytest.mark.parametrize("template", ["{a}-{b}-{c}", "{a}--{b}-{c}", "{a}-1-{b}1{c}-"])
-def test_no_two_accepted_calls_share_a_key(template):
-    texts = ["1", "-", "-1", "1-", "1-1", "2027", "01", "09-1", "01-09", "01-09-1", str(DAY)]
+@pytest.mark.parametrize("beginning", ["2027", str(DAY)])
+def test_no_two_accepted_calls_share_a_key(template, beginning):
+    texts = ["1", "-", "-1", "1-", "1-1", "01", "09-1", "01-09", "01-09-1", beginning]
     key_of, owners = keys_of(template), {}
     for values in itertools.product(texts, repeat=3):
         try:
@@ -177,7 +177,10 @@ def test_a_key_function_keeps_the_key_of_a_refused_template():
         ("{order[id]}", lambda order: 1, "order"),
         ("{self.id}", lambda self: 1, "self"),
         ("{order}", lambda order, self: 1, "self"),
-        ("{order}", lambda self, order, cents: 1, "cents"),
+        ("{order}", lambda self, order, cents: 1, "self, cents"),
+        ("{order}", lambda cls, order: 1, "cls"),
+        ("{order:08}", lambda order: 1, "order"),
+        ("{day:%Y-%m}", lambda day: 1, "day"),
         (lambda order: order, lambda order: 1, "order"),
     ],
 )
@@ -200,23 +203,22 @@ def test_only_a_fingerprint_tells_the_amounts_apart():
         checked("1", 9000)
 
 
-def test_a_receiver_and_the_operation_need_no_fingerprint():
+def test_the_operation_and_a_bound_argument_need_no_fingerprint():
     once = executor()
-
-    class Shop:
-        @once.task("a{order}")
-        def pay(self, order):
-            return 1
-
-        @classmethod
-        @once.task("b{order}")
-        def refund(cls, order):
-            return 2
-
-    @celery.Celery(set_as_current=False).task(bind=True)
-    @once.task("c{order}", operation=True)
-    def ship(operation, self, order):
-        return 3
-
-    assert (Shop().pay(17), Shop.refund(17), ship(17)) == (1, 2, 3)
+    assert once.task("c{order}", operation=True)(lambda operation, order: 3)(17) == 3
     assert once.task("d{order}")(partial(lambda cents, order: cents, 4))(17) == 4
+
+
+def test_two_tasks_cannot_share_a_default_name():
+    def process_of(module):
+        def process(order):
+            return module
+
+        process.__module__ = module
+        return process
+
+    once = executor()
+    once.task(lambda order: f"charge:{order}", fingerprint=None)(process_of("charges"))
+    with pytest.raises(InvalidError, match=r"charges\..* and refunds\..* would share the name"):
+        once.task(lambda order: f"refund:{order}", fingerprint=None)(process_of("refunds"))
+    assert once.task(lambda order: f"refund:{order}", fingerprint=None, name="r")(process_of("refunds"))(1) == "refunds"

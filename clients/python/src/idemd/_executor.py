@@ -316,8 +316,10 @@ class Executor(BaseExecutor):
             if fingerprint is UNSET:
                 check_needs_no_fingerprint(template, signature)
             if template:
-                self._task_keys.claim(template, function)
+                self._task_keys.claim_keys(template, function)
             task_name = derived_name(key if isinstance(key, str) else _name_of(function)) if name is None else name
+            if name is None:
+                self._task_keys.claim_default_name(task_name, function)
 
             # The annotation may name a class that the module defines later, so the first call evaluates it.
             @cache

@@ -1,12 +1,13 @@
 """Builds a task's key from a template and the task's arguments.
 
 Nothing is escaped or normalized, because a changed key would run its work again. The template refuses a call instead,
-unless equal values give one key, and that key belongs to no other values.
+unless equal values give one key, and the key shows where each value ends.
 """
 
 import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC, date, datetime
+from functools import partial
 from inspect import Signature
 from string import Formatter
 from typing import Any, NamedTuple
@@ -75,7 +76,6 @@ class KeyTemplate:
                 f"the key {template!r} has a conversion whose text depends on the value's class, which a queue can "
                 f"change; remove it from a new task; {KEEP_KEYS}"
             )
-        self._reader = self._new_reader()
 
     @property
     def shape(self) -> str:
@@ -88,41 +88,31 @@ class KeyTemplate:
                     f"the key {self._template!r} names {field.name!r}, but the task's parameters are {signature}"
                 )
 
-    def reads(self, parameter: str) -> bool:
-        return any(field.parameter == parameter for field in self._fields)
-
     def has_whole(self, parameter: str) -> bool:
-        """`{order.id}` leaves out the rest of the order, such as its amount."""
-        return any(field.name == parameter for field in self._fields)
+        """`{order.id}` leaves out the rest of the order, and a format such as `{day:%Y}` can leave out a part too."""
+        return any(field.name == parameter and not field.spec for field in self._fields)
 
     def format(self, arguments: Mapping[str, Any]) -> str:
         texts = [_text_of(field, arguments) for field in self._fields]
-        key = self._literals[0] + "".join(text + after for text, after in zip(texts, self._literals[1:], strict=True))
-        if len(texts) > 1:
-            self._check_reading(key, texts)
-        return key
+        # The last field ends with the key.
+        for field, text, separator in zip(self._fields, texts, self._literals[1:-1], strict=False):
+            if not _shows_its_end(field, text, separator):
+                raise InvalidError(
+                    f"the key {self._template!r} does not show where this value of {field.name} ends, so other "
+                    f"arguments could have the same key; give a new task a separator that no value contains; {KEEP_KEYS}"
+                )
+        return self._literals[0] + "".join(text + after for text, after in zip(texts, self._literals[1:], strict=True))
 
-    def _new_reader(self) -> re.Pattern[str]:
-        """Splits a key into its fields. A field has a fixed form, or else ends at the first separator after it."""
-        pattern = re.escape(self._literals[0])
-        for field, literal in zip(self._fields[:-1], self._literals[1:-1], strict=True):
-            separator = re.escape(literal)
-            forms = [_time_form(field.spec)] if "%" in field.spec else [_UUID, _DATE, _NEGATIVE]
-            pattern += f"({'|'.join(forms)}|(?:(?!{separator}).)*){separator}"
-        return re.compile(f"{pattern}(.*){re.escape(self._literals[-1])}", re.DOTALL | re.ASCII)
 
-    def _check_reading(self, key: str, texts: list[str]) -> None:
-        """The reader finds one list of texts in a key. Since only that list passes, no two lists share a key."""
-        found = self._reader.fullmatch(key)
-        assert found, "the reader matches every key that has the template's literals"
-        if list(found.groups()) == texts:
-            return
-        fields = zip(self._fields, texts, found.groups(), strict=True)
-        name = next(field.name for field, text, read in fields if text != read)
-        raise InvalidError(
-            f"the key {self._template!r} does not show where this value of {name} ends, so other arguments could have "
-            f"the same key; give a new task a separator that no value contains; {KEEP_KEYS}"
-        )
+def _shows_its_end(field: _Field, text: str, separator: str) -> bool:
+    """A text must end at the first separator, or have a fixed form. Other fields do not matter, or a key that is right
+    would be refused on the day when its year, month and day first look like one date."""
+    if (text + separator).find(separator) == len(text):
+        return True
+    forms = [_time_form(field.spec)] if "%" in field.spec else [_UUID, _DATE]
+    if not separator[0].isdigit():
+        forms.append(_NEGATIVE)
+    return any(re.fullmatch(form, text, re.ASCII) for form in forms)
 
 
 def _time_form(spec: str) -> str:
@@ -168,11 +158,7 @@ def _plain(value: Id) -> Id | None:
 
 def check_needs_no_fingerprint(template: KeyTemplate | None, signature: Signature) -> None:
     """Raises `InvalidError` if two calls with different arguments can have one key. A key function has no template."""
-    parameters = list(signature.parameters)
-    # No message carries the receiver of a method, or the task that Celery binds. A key that reads it makes it data.
-    if parameters[:1] in (["self"], ["cls"]) and template and not template.reads(parameters[0]):
-        del parameters[0]
-    if omitted := [each for each in parameters if not (template and template.has_whole(each))]:
+    if omitted := [each for each in signature.parameters if not (template and template.has_whole(each))]:
         omits = "the key omits all or a part of" if template else "a key function may omit"
         raise InvalidError(
             f"{omits} {', '.join(omitted)}, so a call with other arguments would get the first call's result; "
@@ -182,14 +168,28 @@ def check_needs_no_fingerprint(template: KeyTemplate | None, signature: Signatur
 
 
 class TaskKeys:
-    """The key templates of one executor. Two tasks with one template would get each other's results."""
+    """What the tasks of one executor must not share."""
 
     def __init__(self) -> None:
-        self._tasks: dict[str, str] = {}
+        self._by_shape: dict[str, str] = {}
+        self._by_name: dict[str, str] = {}
 
-    def claim(self, template: KeyTemplate, function: Any) -> None:
-        name = f"{function.__module__}.{getattr(function, '__qualname__', type(function).__name__)}"
-        if (other := self._tasks.setdefault(template.shape, name)) != name:
+    def claim_keys(self, template: KeyTemplate, function: Any) -> None:
+        """Two tasks with one template would get each other's results."""
+        task = _full_name(function)
+        if (other := self._by_shape.setdefault(template.shape, task)) != task:
             raise InvalidError(
-                f"{other} and {name} would share keys; give the new task an executor with another prefix"
+                f"{other} and {task} would share keys; give the new task an executor with another prefix"
             )
+
+    def claim_default_name(self, name: str, function: Any) -> None:
+        """A sweep would ask one task's resolver about the operations of both."""
+        task = _full_name(function)
+        if (other := self._by_name.setdefault(name, task)) != task:
+            raise InvalidError(f"{other} and {task} would share the name {name!r}; pass name to one of them")
+
+
+def _full_name(function: Any) -> str:
+    if isinstance(function, partial):
+        return _full_name(function.func)
+    return f"{function.__module__}.{getattr(function, '__qualname__', type(function).__name__)}"
