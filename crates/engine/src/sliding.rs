@@ -1,9 +1,10 @@
 //! The limit on the memory of sliding records, which failed HTTP requests leave behind.
 //!
 //! Beyond the limit, BEGIN refuses the name that has the most of them, so a broken route stops no other route. A second
-//! broken route could then take as much again, and stop the workers too. All other names therefore share a margin of half
-//! the limit, of which each may have as much as is still free. The first takes half of it, the next a quarter, and a
-//! healthy route needs almost none.
+//! broken route could then take as much again, and stop the workers too. All other names therefore share a margin of an
+//! eighth of the limit, which leaves room for the index of these records and for the results in memory. Each name may have
+//! four times what is still free of that margin. At the limit, this admits every name but the largest, and after several
+//! broken routes it still admits a healthy one, which needs almost nothing.
 //!
 //! Only the decision of BEGIN reads the limit. A replica, a recovery, a merge and a slot move accept every record.
 
@@ -36,8 +37,8 @@ impl SlidingUsage<'_> {
     /// Whether BEGIN refuses a further record of a group that has `own_bytes`.
     pub(crate) fn refuses(self, own_bytes: u64, limit_bytes: u64) -> bool {
         let largest_bytes = self.largest.map_or(0, |(bytes, _)| bytes);
-        let free_bytes = (limit_bytes + limit_bytes / 2).saturating_sub(self.bytes);
-        self.bytes >= limit_bytes && own_bytes >= largest_bytes.min(free_bytes)
+        let free_bytes = (limit_bytes + limit_bytes / 8).saturating_sub(self.bytes);
+        self.bytes >= limit_bytes && own_bytes >= largest_bytes.min(free_bytes.saturating_mul(4))
     }
 }
 

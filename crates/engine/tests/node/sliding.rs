@@ -144,13 +144,18 @@ fn broken_routes_stop_no_other_route_and_no_worker() {
     let usage = world.node.keyspace().sliding_usage();
     assert!(((2 << 20)..(2 << 20) + 400).contains(&usage.bytes), "{usage:?}");
     assert_eq!(usage.largest.unwrap().1.name, b"first");
-    // The second broken route has half of the margin, and the third a quarter.
+    // The second broken route has four fifths of the margin, and the third four fifths of the rest.
     let counts = [("route", 100_000), ("other", 200_000)].map(|(name, at)| fill(&mut world, name, at));
     assert!(
-        counts[0].abs_diff(first / 4) < 3 && counts[1].abs_diff(first / 8) < 3,
+        counts[0].abs_diff(first / 10) < 3 && counts[1].abs_diff(first / 50) < 3,
         "{first} {counts:?}"
     );
     assert!(request(&mut world, "healthy", 300_000));
+    let used_bytes = world.node.keyspace().memory_bytes();
+    assert!(
+        used_bytes < 3 << 20,
+        "{used_bytes} bytes leave no quarter for results"
+    );
     check_in(
         &mut world,
         r#"
