@@ -104,6 +104,10 @@ fn a_program_is_asked_about_one_name_at_a_time() {
         "p:charge,shop POST /pay,order 17\np:old,,\n"
     );
     check(&resolve(""), 0, "found, 2 aborted");
+
+    abandon_labelled(&node, "p:any", "shop POST", "");
+    check(&resolve(""), 1, "can belong to any route");
+    check(&resolve("--name 'shop POST'"), 0, "found, 1 aborted");
 }
 
 #[test]

@@ -10,6 +10,13 @@ use crate::output::{counted, key_word};
 /// Clients choose the names, so each operation can have its own.
 const NAMES_SHOWN: usize = 10;
 
+/// The gateway and an adapter outside a router end a name with the request's method.
+fn covers_many_routes(name: &[u8]) -> bool {
+    [" POST", " PUT", " PATCH", " DELETE"]
+        .iter()
+        .any(|method| name.ends_with(method.as_bytes()))
+}
+
 /// Each name with its number of operations, the largest first. The empty name stands for the operations without one.
 pub(super) struct Names<'a>(Vec<(&'a [u8], u64)>);
 
@@ -24,9 +31,16 @@ impl<'a> Names<'a> {
         Names(names)
     }
 
-    /// Fails unless all operations have the same name. Those without a name can be of any kind, so the operator must choose them.
+    /// Fails unless all operations have the same name. Those without a name or a route's pattern can be of any kind,
+    /// so the operator must choose them.
     pub(super) fn require_one(&self) -> Result<()> {
         match self.0[..] {
+            [(name, _)] if covers_many_routes(name) => Err(Error::new(format!(
+                "the name {} has no route pattern, so its requests can belong to any route. A program that knows only \
+                 some of them would free the others. Nothing was changed. If it knows them all, add this flag:\n  {}",
+                key_word(name),
+                self.flags().join("\n  ")
+            ))),
             [] | [([_, ..], _)] => Ok(()),
             _ => Err(Error::new(format!(
                 "--ask handles one name at a time, because a program can only answer for the kind of operation that it knows. \
