@@ -56,10 +56,36 @@ pub struct Begin {
     pub ttl_ms: u64,
     pub hold_ms: Option<u64>,
     pub has_keep: bool,
+    pub is_sliding: bool,
     pub age_ms: Option<u64>,
     pub repeat_ms: Option<u64>,
     pub is_retryable: bool,
     pub has_fence: bool,
+    pub label: Label,
+}
+
+/// The arguments of NAME and NOTE. Each is one word, or empty to leave its option out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(missing_docs, reason = "the fields have the names of the options")]
+pub struct Label {
+    pub name: &'static str,
+    pub note: &'static str,
+}
+
+impl Label {
+    /// The end of a packed pending record.
+    pub(super) fn packed(self) -> Vec<u8> {
+        if self == Label::default() {
+            return Vec::new();
+        }
+        let name_bytes = u16::try_from(self.name.len()).expect("a name has at most 256 bytes");
+        [
+            &name_bytes.to_le_bytes(),
+            self.name.as_bytes(),
+            self.note.as_bytes(),
+        ]
+        .concat()
+    }
 }
 
 impl Begin {
@@ -96,12 +122,18 @@ impl Begin {
         }
         let flags = [
             ("KEEP", self.has_keep),
+            ("SLIDING", self.is_sliding),
             ("RETRYABLE", self.is_retryable),
             ("FENCE", self.has_fence),
         ];
         for (name, is_set) in flags {
             if is_set {
                 words.push(name.to_owned());
+            }
+        }
+        for (name, text) in [("NAME", self.label.name), ("NOTE", self.label.note)] {
+            if !text.is_empty() {
+                words.extend([name.to_owned(), text.to_owned()]);
             }
         }
         words

@@ -119,6 +119,10 @@ fn accept_inspection(record: &mut Record, reply: &Value, now: &mut Now<'_>) -> b
     let has_identity = text("state") == Some(record.state().as_bytes())
         && text("fingerprint") == Some(record.attempt.fingerprint.as_bytes())
         && text("owner") == Some(record.attempt.owner.as_bytes());
+    let label = record.label();
+    let has_label = [("name", label.name), ("note", label.note)]
+        .into_iter()
+        .all(|(field, own)| text(field).unwrap_or_default() == own.as_bytes());
     let has_deadline = ttl_ms > 0
         && accept_deadline(record, deadline_ms, now)
         && record
@@ -140,6 +144,7 @@ fn accept_inspection(record: &mut Record, reply: &Value, now: &mut Now<'_>) -> b
         (moment, shown) => moment.is_none() && shown.is_none(),
     };
     has_identity
+        && has_label
         && has_deadline
         && int("result_bytes") == i64::try_from(result_bytes).ok()
         && accept_time(hold, "hold_until_ms")
@@ -159,6 +164,7 @@ fn is_packed(record: &Record, bytes: &[u8]) -> bool {
         Phase::Pending(_) => (PackedState::Pending, 0),
         Phase::Released(_) => (PackedState::Released, 16),
     };
-    let head = packed_head(state, &record.attempt, tail_bytes);
-    bytes.starts_with(&head) && bytes.len() == head.len() + tail_bytes
+    let label = record.label().packed();
+    let head = packed_head(state, &record.attempt, tail_bytes + label.len());
+    bytes.starts_with(&head) && bytes.get(head.len() + tail_bytes..) == Some(&label)
 }

@@ -38,7 +38,7 @@ mod rules;
 mod time;
 mod workload;
 
-pub use command::{Action, Attempt, Begin, Command, FAR_FUTURE_MS, Payload};
+pub use command::{Action, Attempt, Begin, Command, FAR_FUTURE_MS, Label, Payload};
 pub use history::{Call, Outcome};
 pub use judge::violations;
 pub use time::Clocks;

@@ -1,6 +1,6 @@
 //! The model's state of one key.
 
-use super::command::{Attempt, Payload};
+use super::command::{Attempt, Label, Payload};
 use super::time::{Moment, Span};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -13,6 +13,7 @@ pub(super) struct Key {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(clippy::large_enum_variant, reason = "most keys have a record")]
 pub(super) enum Stored {
     #[default]
     Nothing,
@@ -42,6 +43,7 @@ pub(super) struct Pending {
     pub(super) source: Source,
     pub(super) hold: Option<Moment>,
     pub(super) kept: Option<Kept>,
+    pub(super) label: Label,
 }
 
 /// What has written a pending record.
@@ -60,6 +62,7 @@ pub(super) struct Kept {
     pub(super) origin: Origin,
     /// The record has replaced that of an earlier attempt, so even an early ABORT leaves a released one.
     pub(super) is_successor: bool,
+    pub(super) is_sliding: bool,
 }
 
 /// When an attempt was begun, and when its operation was created.
@@ -75,6 +78,14 @@ impl Record {
             Phase::Pending(pending) => Some(pending.kept?.origin),
             Phase::Completed(_) => None,
             Phase::Released(origin) => Some(*origin),
+        }
+    }
+
+    /// Only a pending record has a name or a note.
+    pub(super) fn label(&self) -> Label {
+        match &self.phase {
+            Phase::Pending(pending) => pending.label,
+            Phase::Completed(_) | Phase::Released(_) => Label::default(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! What each command does to its key, as `docs/reference/idem.md` and `commands.md` specify it.
 
 use super::command::{
-    Action, Attempt, Begin, Command, DISTANT_PAST_MS, FAR_FUTURE_MS, MERGED_TTL_MS, Payload,
+    Action, Attempt, Begin, Command, DISTANT_PAST_MS, FAR_FUTURE_MS, Label, MERGED_TTL_MS, Payload,
 };
 use super::expected::Expected;
 use super::record::{Kept, Key, Origin, Pending, Phase, Record, Source, Stored};
@@ -10,6 +10,8 @@ use super::workload::Keys;
 
 const AT_LIMIT: Expected = Expected::Error("OOM the key prefix");
 const FORGOTTEN_SUFFIX: &str = "-forgotten";
+const HOUR_MS: u64 = 3_600_000;
+const WEEK_MS: u64 = 7 * 24 * HOUR_MS;
 
 /// Changes `key` as a correct server would, and returns its reply.
 pub(super) fn execute(key: &mut Key, command: &Command, now: &mut Now<'_>) -> Expected {
@@ -118,11 +120,28 @@ fn grant(args: Begin, earlier: Option<Origin>, now: &Now<'_>) -> Pending {
             created: earlier.map_or(created, |earlier| earlier.created.earlier(created)),
         },
         is_successor: earlier.is_some(),
+        is_sliding: args.is_sliding,
     };
     Pending {
         source: Source::Grant,
         hold: args.hold_ms.map(|hold_ms| now.after(hold_ms)),
         kept: args.has_keep.then_some(kept),
+        label: args.label,
+    }
+}
+
+/// How long a sliding record with this TTL outlasts a retry, at least.
+fn idle_ms(ttl_ms: u64) -> u64 {
+    ttl_ms.max(WEEK_MS)
+}
+
+/// A retry moves a sliding deadline, once the spare hour of the old one is used up.
+fn postpone(pending: &Pending, deadline: &mut Option<Moment>, now: &mut Now<'_>) {
+    if let (Source::Grant, Some(kept), Some(deadline)) = (pending.source, pending.kept, deadline)
+        && kept.is_sliding
+        && now.has_reached(now.span.plus(idle_ms(kept.ttl_ms) - 1), deadline.span)
+    {
+        *deadline = now.after(idle_ms(kept.ttl_ms) + HOUR_MS);
     }
 }
 
@@ -130,7 +149,11 @@ fn store_grant(key: &mut Key, attempt: &Attempt, args: Begin, pending: Pending, 
     key.stored = Stored::Record(Record {
         attempt: attempt.clone(),
         phase: Phase::Pending(pending),
-        deadline: (!args.has_keep).then(|| now.after(args.ttl_ms)),
+        deadline: match (args.has_keep, args.is_sliding) {
+            (false, _) => Some(now.after(args.ttl_ms)),
+            (true, true) => Some(now.after(idle_ms(args.ttl_ms) + HOUR_MS)),
+            (true, false) => None,
+        },
     });
     Expected::Acquired(args)
 }
@@ -159,6 +182,7 @@ fn begin_again(
         Phase::Completed(result) => return Expected::Completed(result.clone()),
         Phase::Pending(pending) => pending,
     };
+    postpone(pending, &mut record.deadline, now);
     let is_retry = args.is_retryable && pending.source != Source::Doubt && record.attempt == *attempt;
     // Only these two kinds of BEGIN learn whether the hold has ended.
     let asks = is_retry || args.hold_ms.is_some();
@@ -352,7 +376,9 @@ fn merge(
                 created: long_ago,
             },
             is_successor,
+            is_sliding: false,
         }),
+        label: Label::default(),
     };
     *stored = Stored::Record(Record {
         attempt: offered.clone(),

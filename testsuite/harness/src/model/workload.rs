@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use super::command::{Action, Attempt, Begin, Command, FAR_FUTURE_MS, Payload};
+use super::command::{Action, Attempt, Begin, Command, FAR_FUTURE_MS, Label, Payload};
 use super::history::{Call, Outcome};
 use crate::rng::Rng;
 
@@ -208,14 +208,24 @@ fn begin(kind: Keys, retention_ms: u64, rng: &mut Rng) -> Begin {
             hold_ms: rng.chance(80).then_some(hold_ms),
             is_retryable: rng.chance(50),
             has_fence: rng.chance(50),
+            label: label(rng),
             ..Begin::plain(ttl_ms)
         },
         _ => Begin {
             // These ages are never in doubt, in doubt soon after a horizon, before every horizon, and beyond the retention.
             age_ms: rng.pick(&[None, None, Some(0), Some(5), Some(ttl_ms / 2), Some(ttl_ms)]),
             repeat_ms: rng.pick(&[None, None, Some(100), Some(retention_ms)]),
+            is_sliding: rng.chance(30),
+            label: label(rng),
             ..Begin::of_library(ttl_ms, hold_ms)
         },
+    }
+}
+
+fn label(rng: &mut Rng) -> Label {
+    Label {
+        name: rng.pick(&["", "charge", "mail"]),
+        note: rng.pick(&["", "order=17"]),
     }
 }
 
