@@ -1,9 +1,7 @@
 //! The name and the note of an unfinished operation. Any client can choose their bytes, so they are always shown escaped.
 
-use idem_client::redis::{RedisResult, Value};
 use serde::{Serialize, Serializer};
 
-use crate::operation::field;
 use crate::output::{escaped, key_word};
 
 const TRACE_MARK: &[u8] = b"trace=";
@@ -23,15 +21,6 @@ fn serialize_escaped<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok
 }
 
 impl Label {
-    /// Parses the reply to INSPECT, or an entry of IDEMSCAN.
-    pub(crate) fn parse(reply: &Value) -> RedisResult<Label> {
-        let part = |name| field::<Option<Vec<u8>>>(reply, name).map(Option::unwrap_or_default);
-        Ok(Label {
-            name: part("name")?,
-            note: part("note")?,
-        })
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.name.is_empty() && self.note.is_empty()
     }

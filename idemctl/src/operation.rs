@@ -151,13 +151,22 @@ pub(crate) fn field<T: FromRedisValue>(reply: &Value, name: &str) -> RedisResult
     Ok(T::from_redis_value_ref(value.unwrap_or(&Value::Nil))?)
 }
 
+/// Parses the reply to INSPECT, or an entry of IDEMSCAN.
+fn parse_label(reply: &Value) -> RedisResult<Label> {
+    let part = |name| field::<Option<Vec<u8>>>(reply, name).map(Option::unwrap_or_default);
+    Ok(Label {
+        name: part("name")?,
+        note: part("note")?,
+    })
+}
+
 impl Operation {
     /// Parses the reply to INSPECT, or an entry of IDEMSCAN.
     pub(crate) fn parse(source: &Rc<Source>, db: u8, key: Vec<u8>, reply: Value) -> RedisResult<Operation> {
         Ok(Operation {
             db,
             key,
-            label: Label::parse(&reply)?,
+            label: parse_label(&reply)?,
             record: Inspection::from_redis_value(reply)?,
             source: Rc::clone(source),
         })

@@ -19,6 +19,9 @@
 
 use crate::keyspace::EntryRef;
 
+/// The limit on sliding records without `maxmemory`.
+const SLIDING_BYTES_DEFAULT: u64 = 512 << 20;
+
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EvictionPolicy {
@@ -58,6 +61,14 @@ impl MemoryLimit {
     /// Whether `used` bytes are more than allowed.
     pub(crate) const fn is_exceeded_by(&self, used: u64) -> bool {
         self.bytes != 0 && used > self.bytes
+    }
+
+    /// The limit on the keys and values of sliding records.
+    pub const fn sliding_bytes_max(&self) -> u64 {
+        match self.bytes {
+            0 => SLIDING_BYTES_DEFAULT,
+            bytes => bytes / 2,
+        }
     }
 
     /// Whether `volatile-ttl` may evict this entry. Expired entries get no special treatment.

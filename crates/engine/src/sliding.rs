@@ -8,11 +8,6 @@
 //!
 //! Only the decision of BEGIN reads the limit. A replica, a recovery, a merge and a slot move accept every record.
 
-use crate::eviction::MemoryLimit;
-
-/// The limit without `maxmemory`.
-const LIMIT_BYTES_DEFAULT: u64 = 512 << 20;
-
 /// The records of one database that are refused together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SlidingGroup<'a> {
@@ -39,15 +34,5 @@ impl SlidingUsage<'_> {
         let largest_bytes = self.largest.map_or(0, |(bytes, _)| bytes);
         let free_bytes = (limit_bytes + limit_bytes / 8).saturating_sub(self.bytes);
         self.bytes >= limit_bytes && own_bytes >= largest_bytes.min(free_bytes.saturating_mul(4))
-    }
-}
-
-impl MemoryLimit {
-    /// The limit on [`SlidingUsage::bytes`].
-    pub const fn sliding_bytes_max(&self) -> u64 {
-        match self.bytes {
-            0 => LIMIT_BYTES_DEFAULT,
-            bytes => bytes / 2,
-        }
     }
 }

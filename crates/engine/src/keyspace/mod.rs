@@ -42,6 +42,7 @@ mod prefixes;
 mod ring;
 mod scan;
 mod sliding;
+mod sliding_counts;
 mod slot;
 mod slot_counts;
 mod table;

@@ -1,106 +1,24 @@
-//! Counts the memory of the sliding records of each name, as they enter and leave a database.
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+//! The memory of the sliding records in all databases.
 
 use super::Keyspace;
-use super::entry::EntryRef;
 use crate::sliding::{SlidingGroup, SlidingUsage};
-
-/// At least the memory of one name with its nodes in both trees.
-const NAME_BYTES: usize = 400;
-
-/// The sliding records of one database.
-#[derive(Debug, Default)]
-pub(super) struct SlidingCounts {
-    records: u64,
-    bytes: u64,
-    granted: BytesByName,
-    forgotten: BytesByName,
-}
-
-/// Has only the names with a record. Clients choose them, so no step may visit them all.
-#[derive(Debug, Default)]
-struct BytesByName {
-    bytes: BTreeMap<Arc<[u8]>, u64>,
-    ranking: BTreeSet<(u64, Arc<[u8]>)>,
-}
-
-impl BytesByName {
-    fn change(&mut self, name: &[u8], change: impl FnOnce(u64) -> u64) {
-        let (name, old_bytes) = self.bytes.remove_entry(name).unwrap_or_else(|| (name.into(), 0));
-        self.ranking.remove(&(old_bytes, Arc::clone(&name)));
-        let new_bytes = change(old_bytes);
-        if new_bytes > 0 {
-            self.ranking.insert((new_bytes, Arc::clone(&name)));
-            self.bytes.insert(name, new_bytes);
-        }
-    }
-
-    fn largest(&self, is_forgotten: bool) -> Option<(u64, SlidingGroup<'_>)> {
-        let (bytes, name) = self.ranking.last()?;
-        Some((*bytes, SlidingGroup { name, is_forgotten }))
-    }
-}
-
-impl SlidingCounts {
-    /// The memory of the counts themselves.
-    pub(super) fn memory_bytes(&self) -> usize {
-        (self.granted.bytes.len() + self.forgotten.bytes.len()) * NAME_BYTES
-    }
-
-    #[inline]
-    pub(super) fn add(&mut self, entry: EntryRef<'_>) {
-        if let Some(group) = entry.sliding_group() {
-            self.records += 1;
-            self.bytes += entry.memory_bytes();
-            self.names_mut(group)
-                .change(group.name, |bytes| bytes + entry.memory_bytes());
-        }
-    }
-
-    #[inline]
-    pub(super) fn remove(&mut self, entry: EntryRef<'_>) {
-        if let Some(group) = entry.sliding_group() {
-            self.records -= 1;
-            self.bytes -= entry.memory_bytes();
-            self.names_mut(group)
-                .change(group.name, |bytes| bytes - entry.memory_bytes());
-        }
-    }
-
-    fn names_mut(&mut self, group: SlidingGroup<'_>) -> &mut BytesByName {
-        match group.is_forgotten {
-            true => &mut self.forgotten,
-            false => &mut self.granted,
-        }
-    }
-}
 
 impl Keyspace {
     /// The sliding records of all databases. An expired one counts until a tick removes it.
     pub fn sliding_usage(&self) -> SlidingUsage<'_> {
         let mut usage = SlidingUsage::default();
         for (_, database) in self.existing() {
-            let counts = database.sliding_counts();
-            usage.records += counts.records;
-            usage.bytes += counts.bytes;
-            usage.largest = (usage.largest)
-                .max(counts.granted.largest(false))
-                .max(counts.forgotten.largest(true));
+            let own = database.sliding_counts().usage();
+            usage.records += own.records;
+            usage.bytes += own.bytes;
+            usage.largest = usage.largest.max(own.largest);
         }
         usage
     }
 
     /// The part of [`SlidingUsage::bytes`] that belongs to `group` in one database.
     pub(crate) fn sliding_bytes_of(&self, db: u8, group: SlidingGroup<'_>) -> u64 {
-        self.database(db).map_or(0, |database| {
-            let counts = database.sliding_counts();
-            let names = match group.is_forgotten {
-                true => &counts.forgotten,
-                false => &counts.granted,
-            };
-            names.bytes.get(group.name).copied().unwrap_or(0)
-        })
+        self.database(db)
+            .map_or(0, |database| database.sliding_counts().bytes_of(group))
     }
 }

@@ -8,7 +8,7 @@ use super::arena::Handle;
 use super::entry::{Content, Entries, EntryRef};
 use super::lazy_free::FlushedDatabase;
 use super::prefix_counts::{Counts, CountsByPrefix};
-use super::sliding::SlidingCounts;
+use super::sliding_counts::SlidingCounts;
 use super::slot::{Slot, upper};
 use super::slot_counts::SlotCounts;
 use super::table::{Ordered, Table};
