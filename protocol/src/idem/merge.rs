@@ -150,15 +150,15 @@ pub fn decide(existing: Existing<'_>, offer: IdemRecord<'_>) -> Merge {
 /// Whether the offer has a later deadline for the very attempt that the server has.
 ///
 /// COMPLETE passes on the deadline of a pending record, so such an offer also prolongs its result. The deadline of a kept
-/// record is not passed on, and means nothing to any other record.
+/// record is not passed on, and means nothing to any other record. Nor may a sliding record take a deadline that never passes.
 pub fn prolongs(existing: Existing<'_>, offer: Timed<'_>) -> bool {
     let Existing::Record(existing) = existing else {
         return false;
     };
     let (found, offered) = (existing.record, offer.record);
     let is_same_attempt = (found.fingerprint, found.owner) == (offered.fingerprint, offered.owner);
-    let is_comparable =
-        is_offered(found.state) && found.state.kept().is_some() == offered.state.kept().is_some();
+    let kind = |state: IdemState| (state.kept().is_some(), state.slides());
+    let is_comparable = is_offered(found.state) && kind(found.state) == kind(offered.state);
     // A missing deadline is the lowest, and IDEM refuses such a record.
     is_same_attempt && is_comparable && existing.deadline < offer.deadline
 }
