@@ -166,7 +166,7 @@ async function main(browser) {
   await open("shop:refund:2001", refunds);
   assert.match(await decide("2001"), /^completed/);
   assert.match(shell(runbook("> resolved.txt", { "--yes": "--yes --rate 1000", "--name charge": "--unnamed" })), / 68 aborted, 69 completed\n\[exit code 0]$/);
-  assert.match(shell(runbook("--derive NAME", { "payments:": "web:payments:", " --name 'shop POST /payments'": "", NAME: "charge --yes --rate 1000" })), / 29 aborted, 29 completed\n\[exit code 0]$/);
+  assert.match(shell(runbook("--derive NAME", { "payments:": "web:payments:", "POST /payments": "POST", NAME: "charge --yes --rate 1000" })), / 29 aborted, 29 completed\n\[exit code 0]$/);
 
   const results = Object.assign({}, ...(await Promise.all(workers.map((worker) => worker.finished))).map((message) => message.results));
   const orders = Object.keys(results);
