@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{
-    Begin, BeginOptions, Error, ErrorKind, IdempotentExecutor, Outcome, RedisStore, State, Store,
+    Begin, BeginOptions, Error, ErrorKind, IdempotentExecutor, Outcome, RedisStore, Resolution, State, Store,
 };
 use idem_harness::cluster::{Cluster, Traffic};
 use idem_harness::nodes::{Node, options, reserve_port};
@@ -175,6 +175,24 @@ async fn a_store_with_both_addresses_of_a_pair_finds_each_new_primary() {
     assert_eq!(pair.primary.ask("CONFIG SET sync-replicas 0"), "OK");
     pair.replica.wait_for("sync_replicas_missing", "1");
     assert_eq!([run("second", 3).await, run("third", 3).await], [2, 3]);
+}
+
+/// No error tells a process that only sweeps about the switch, because the old primary still answers reads.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn each_sweep_finds_the_primary_again() {
+    let mut pair = Pair::start(options());
+    let once = IdempotentExecutor::builder(store_for(&pair.addresses()), "once:");
+    let once = once.build().unwrap();
+    let sweep_reads = async |primary: &Node| {
+        let mut sweep = once.sweep("mail", async |_| Ok::<_, Infallible>(Resolution::<u32>::Unknown));
+        assert!(sweep.next().await.unwrap().is_none());
+        primary.ask("INFO commandstats").contains("cmdstat_idemscan")
+    };
+    assert!(sweep_reads(&pair.primary).await);
+    pair.promote();
+    assert_eq!(pair.primary.ask("CONFIG SET sync-replicas 0"), "OK");
+    pair.replica.wait_for("sync_replicas_missing", "1");
+    assert!(sweep_reads(&pair.primary).await);
 }
 
 /// A paused member holds the reply back until the primary is dead. A resend would wait for the next primary instead of failing.

@@ -19,7 +19,6 @@ list!(sweeps, Scene:
     a_sweep_reads_pages_and_outlasts_a_restart,
     a_sweep_follows_a_failover,
     a_sweep_follows_the_switch_of_a_pair,
-    a_sweep_begins_at_the_present_primary,
     a_sweep_visits_every_shard,
     a_sweep_only_completes,
     a_sweep_leaves_other_operations,
@@ -122,20 +121,6 @@ fn a_sweep_follows_the_switch_of_a_pair(scene: &mut Scene) {
     scene.use_pair(&pair);
     let once = fail_calls(scene, 3);
     completes_all(&once, 3, || pair.switch());
-}
-
-/// A former primary still answers IDEMSCAN, so no error tells a process that only sweeps to look for the new one.
-fn a_sweep_begins_at_the_present_primary(scene: &mut Scene) {
-    let mut pair = Pair::start(options());
-    scene.use_pair(&pair);
-    let once = scene.open(json!({}));
-    completes_all(&once, 0, || ());
-    pair.promote();
-    assert_eq!(pair.primary.ask("CONFIG SET sync-replicas 0"), "OK");
-    pair.replica.wait_for("sync_replicas_missing", "1");
-    scene.server = pair.primary.address;
-    scene.abandon_with("k", "dead", NAMED);
-    completes_all(&once, 1, || ());
 }
 
 fn a_sweep_visits_every_shard(scene: &mut Scene) {
