@@ -42,6 +42,7 @@ pub mod results;
 pub mod shard;
 pub mod slot;
 pub mod snapshot;
+pub mod text;
 pub mod time;
 pub mod wal;
 

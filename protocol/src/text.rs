@@ -1,0 +1,78 @@
+//! Turns the bytes of a file that a person has written into text. Every program reads such files through this module.
+//!
+//! Editors on Windows begin a file with a byte order mark, and PowerShell's `>` writes UTF-16. The mark selects the encoding, and
+//! is no part of the text. A file without a mark is UTF-8. Line endings stay as they are.
+
+use std::borrow::Cow;
+
+/// A file has bytes that are not valid in its encoding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} is not valid {encoding}; save the file as UTF-8")]
+pub struct NotText {
+    line: usize,
+    encoding: &'static str,
+}
+
+/// The text in `bytes`.
+///
+/// # Errors
+/// The bytes are not valid in their encoding. The error does not quote them, because they may be a secret.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if !is_malformed {
+        return Ok(text);
+    }
+    let lines_before = text
+        .lines()
+        .take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER));
+    Err(NotText {
+        line: lines_before.count() + 1,
+        encoding: encoding.name(),
+    })
+}
+
+/// The bytes of a certificate or key file, as a PEM parser expects them.
+///
+/// A parser skips all text outside its sections, so that text need not be valid. It would also skip a section that begins with a
+/// byte order mark, and a chain that was joined from several files has a mark before each of them.
+pub fn decode_pem(bytes: &[u8]) -> Vec<u8> {
+    let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
+    text.replace('\u{feff}', "").into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::{decode, decode_pem};
+
+    proptest! {
+        #[test]
+        fn a_byte_order_mark_changes_no_text(text in "[^\u{feff}]*") {
+            let marked = format!("\u{feff}{text}");
+            let little = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
+            let big = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_be_bytes));
+            for bytes in [text.as_bytes(), marked.as_bytes(), &little, &big] {
+                prop_assert_eq!(decode(bytes).unwrap(), &*text);
+                prop_assert_eq!(decode_pem(bytes), text.as_bytes());
+            }
+        }
+    }
+
+    #[test]
+    fn invalid_bytes_are_an_error_with_their_line() {
+        for (bytes, expected) in [
+            (&b"a\r\n# caf\xe9\r\nb"[..], "line 2 is not valid UTF-8"),
+            (b"\xff\xfea\0\n\0\n\0b", "line 3 is not valid UTF-16LE"),
+        ] {
+            let error = decode(bytes).unwrap_err().to_string();
+            assert_eq!(error, format!("{expected}; save the file as UTF-8"));
+        }
+    }
+
+    #[test]
+    fn a_joined_chain_loses_every_mark() {
+        let chain = b"\xef\xbb\xbffirst\n\xef\xbb\xbfsecond\nname: caf\xe9\n";
+        assert_eq!(decode_pem(chain), "first\nsecond\nname: caf\u{fffd}\n".as_bytes());
+    }
+}
