@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use idem_client::redis::Cmd;
+use idem_tool_client::deployment::Deployment;
+use idem_tool_client::dialer::{describe, is_denied};
+use idem_tool_client::survey::Survey;
 
-use crate::deployment::Deployment;
-use crate::dialer::{describe, is_denied};
 use crate::exit::{Error, Result};
 use crate::output::note;
-use crate::survey::Survey;
 
 /// The server answers a change of the voters within 30 seconds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(35);

@@ -4,13 +4,13 @@ use idem_client::Encryption;
 use idem_client::redis::{self, RedisResult};
 use idem_http_format::envelope::decode_response;
 use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_tool_client::primary::{Primary, Session};
 use serde::Serialize;
 
 use crate::choices::{Choice, Choices};
 use crate::exit::Result;
 use crate::operation::{Fields, Name, Operation, State, db_flag};
 use crate::output::{counted, duration, escaped, key_word, time, word};
-use crate::primary::{Primary, Session};
 
 /// The bytes of a result that the text shows.
 const SHOWN_BYTES_MAX: usize = 2000;
@@ -98,7 +98,7 @@ pub(crate) async fn describe(
 }
 
 async fn read(session: &mut Session, db: u8, key: &[u8]) -> RedisResult<Description> {
-    let operation = session.inspect(db, key).await?;
+    let operation = Operation::inspect(session, db, key).await?;
     let stored: Option<Vec<u8>> = match operation.as_ref().is_none_or(Operation::is_completed) {
         // BEGIN would also return the result, but it could acquire a key that has just expired.
         true => match session.query(db, redis::cmd("GET").arg(key)).await {

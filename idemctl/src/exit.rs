@@ -1,6 +1,7 @@
 //! Exit codes, and the errors that end a command.
 
-use std::fmt::{self, Display};
+use idem_tool_client::ErrorKind;
+pub(crate) use idem_tool_client::{Error, Result};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
@@ -18,50 +19,12 @@ impl Exit {
     }
 }
 
-#[derive(Debug)]
-pub(crate) struct Error {
-    pub(crate) exit: Exit,
-    message: String,
-}
-
-pub(crate) type Result<T> = std::result::Result<T, Error>;
-
-impl Error {
-    pub(crate) fn new(message: impl Into<String>) -> Error {
-        Error {
-            exit: Exit::Failed,
-            message: message.into(),
+impl From<ErrorKind> for Exit {
+    fn from(kind: ErrorKind) -> Exit {
+        match kind {
+            ErrorKind::Failed => Exit::Failed,
+            ErrorKind::Unresolved => Exit::Unresolved,
+            ErrorKind::WrongFlag => Exit::WrongFlag,
         }
-    }
-
-    pub(crate) fn unresolved(message: impl Into<String>) -> Error {
-        Error {
-            exit: Exit::Unresolved,
-            message: message.into(),
-        }
-    }
-
-    pub(crate) fn wrong_flag(message: impl Into<String>) -> Error {
-        Error {
-            exit: Exit::WrongFlag,
-            message: message.into(),
-        }
-    }
-
-    /// Appends a sentence.
-    pub(crate) fn and(mut self, sentence: impl Display) -> Error {
-        self.message = format!("{}. {sentence}", self.message.trim_end_matches('.'));
-        self
-    }
-
-    /// For `map_err`: puts `action` before another error.
-    pub(crate) fn context<E: Display>(action: impl Display) -> impl FnOnce(E) -> Error {
-        move |error| Error::new(format!("{action}: {error}"))
-    }
-}
-
-impl Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
     }
 }

@@ -2,10 +2,10 @@
 
 use idem_protocol::UnixMs;
 use idem_protocol::horizon::{self, HorizonCause, NotLowered};
+use idem_tool_client::survey::Info;
 use serde::Serialize;
 
 use crate::output::{Remark, duration, time};
-use crate::survey::Info;
 
 /// An older horizon is not shown. It matters only for operations with a longer retention than the default limit.
 pub(crate) const HORIZON_AGE_MS_MAX: u64 = 7 * 86_400_000;

@@ -1,10 +1,11 @@
 //! `idemctl` shows the state of running idemd servers, and resolves stuck operations. walctl reads their files.
 //!
+//! The crate `idem-tool-client` has the connections. Its survey asks every node, and its primary retries through a failover.
+//!
 //! ```text
-//! deployment ─▶ survey ──▶ health ─────────▶ status, console
-//! (connects)    (asks every  (problems and next steps; no I/O)
-//!                node)  └──▶ primary ──────▶ inspect, pending, resolve, replace, horizon, console
-//!                            (retries through a failover)
+//! survey ──▶ health ─────────▶ status, console
+//!    │       (problems and next steps; no I/O)
+//!    └─────▶ primary ────────▶ inspect, pending, resolve, replace, horizon, console
 //! ```
 //!
 //! # Invariants
@@ -12,9 +13,6 @@
 //! * idemctl is an ordinary client. COMPLETE and ABORT carry the owner token that idemctl has read, so the server
 //!   rejects an answer about an older attempt. A person's decision names its attempts too, by their owner or by a time.
 //! * Keys, results and all text from a server or a program are escaped before they are printed or served.
-//! * The password goes only to the given addresses, to their voters, to their primaries and to their shards. A replica can announce any
-//!   address, so idemctl never connects to one that it was not given.
-//! * Each connection for an operation or a change first checks the deployment id.
 //! * Data goes to stdout, everything else to stderr.
 //!
 //! # Deliberately absent
@@ -29,28 +27,22 @@ mod cluster;
 mod cmd;
 mod confirm;
 mod console;
-mod deployment;
 mod description;
-mod dialer;
 mod exit;
 mod health;
 mod horizon;
-mod identity;
 mod key_file;
 mod label;
 mod operation;
 mod output;
-mod port_forward;
-mod primary;
 mod result;
 mod scan;
 mod shards;
-mod survey;
-mod waiting;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
+use idem_tool_client::port_forward;
 
 use cli::{Cli, Command, NodesCommand};
 use exit::{Error, Exit, Result};
@@ -74,7 +66,7 @@ fn main() -> ExitCode {
     port_forward::close_all();
     let exit = result.unwrap_or_else(|error| {
         note(&error);
-        error.exit
+        error.kind.into()
     });
     ExitCode::from(exit as u8)
 }
@@ -88,8 +80,6 @@ async fn run(cli: Cli) -> Result<Exit> {
         )?;
         return Ok(Exit::Fine);
     }
-    // The redis crate builds its TLS settings from the default provider.
-    let _ = idem_transport::crypto_provider().install_default();
     match cli
         .command
         .ok_or_else(|| Error::wrong_flag("no command given; see idemctl --help"))?

@@ -9,6 +9,7 @@ use idem_http_format::hash::GATEWAY_NAME;
 use idem_protocol::Deadline;
 use idem_protocol::idem::keep::FORGOTTEN_SUFFIX;
 use idem_protocol::idem::owner::Worker;
+use idem_tool_client::primary::{Session, Source};
 use serde::Serialize;
 
 use crate::label::Label;
@@ -65,14 +66,6 @@ impl Rank<&[u8]> {
             db: self.db,
         }
     }
-}
-
-/// The server that has described an operation.
-#[derive(Debug)]
-pub(crate) struct Source {
-    pub(crate) address: String,
-    /// Its horizon in Unix milliseconds when idemctl connected, or 0.
-    pub(crate) horizon_ms: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -161,6 +154,14 @@ fn parse_label(reply: &Value) -> RedisResult<Label> {
 }
 
 impl Operation {
+    /// The operation under `key`, if it has a record.
+    pub(crate) async fn inspect(session: &mut Session, db: u8, key: &[u8]) -> RedisResult<Option<Operation>> {
+        match session.query(db, &idem(key, "INSPECT")).await? {
+            Value::Nil => Ok(None),
+            reply => Operation::parse(&session.source, db, key.to_vec(), reply).map(Some),
+        }
+    }
+
     /// Parses the reply to INSPECT, or an entry of IDEMSCAN.
     pub(crate) fn parse(source: &Rc<Source>, db: u8, key: Vec<u8>, reply: Value) -> RedisResult<Operation> {
         Ok(Operation {

@@ -4,8 +4,11 @@ use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
 use std::sync::LazyLock;
 
-use idem_cli::text::{Escaped, Time};
+use idem_cli::text::Time;
+pub(crate) use idem_cli::text::{duration, escaped, shell_word};
 use idem_protocol::Deadline;
+use idem_protocol::names::TOOL_NAME;
+use idem_tool_client::Tool;
 use indicatif::MultiProgress;
 use serde::Serialize;
 
@@ -49,6 +52,12 @@ pub(crate) fn note(message: impl Display) {
     let _ = BARS.suspend(|| io::stderr().write_all(format!("idemctl: {message}\n").as_bytes()));
 }
 
+/// This program, for its connections and their notes.
+pub(crate) const IDEMCTL: Tool = Tool {
+    name: TOOL_NAME,
+    note: |text| note(text),
+};
+
 /// Something that the operator should know, although it is not a problem.
 #[derive(Debug, Serialize)]
 pub(crate) struct Remark {
@@ -80,24 +89,9 @@ pub(crate) fn word(variant: impl Serialize) -> String {
     std::fmt::from_fn(|out| variant.serialize(out)).to_string()
 }
 
-/// Untrusted bytes as text without control characters and invisible characters.
-pub(crate) fn escaped(bytes: impl AsRef<[u8]>) -> String {
-    Escaped(bytes.as_ref()).to_string()
-}
-
 /// A figure that the server may not have reported.
 pub(crate) fn or_unknown(figure: Option<impl ToString>) -> String {
     figure.map_or("unknown".to_owned(), |figure| figure.to_string())
-}
-
-/// Quotes `text` as one word for a POSIX shell.
-pub(crate) fn shell_word(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-+:,./@".contains(letter);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
 }
 
 /// A key as an argument of idemctl. A client chooses the key, so it must not end its quotes or look like a flag.
@@ -129,23 +123,6 @@ pub(crate) fn table<const N: usize>(
             .map(|(cell, width)| format!("{cell:width$}  "));
         cells.collect::<String>().trim_end().to_owned()
     })
-}
-
-/// The two largest units, rounded down: `3d 4h`, `12m 5s`, `800ms`.
-pub(crate) fn duration(ms: u64) -> String {
-    let (s, m, h, d) = (
-        ms / 1000 % 60,
-        ms / 60_000 % 60,
-        ms / 3_600_000 % 24,
-        ms / 86_400_000,
-    );
-    match ms {
-        0..1000 => format!("{ms}ms"),
-        1000..60_000 => format!("{s}s"),
-        60_000..3_600_000 => format!("{m}m {s}s"),
-        3_600_000..86_400_000 => format!("{h}h {m}m"),
-        _ => format!("{d}d {h}h"),
-    }
 }
 
 /// Unix milliseconds as RFC 3339 in UTC.

@@ -16,12 +16,12 @@ use std::time::Duration;
 
 use idem_client::redis::{self, RedisResult, Value};
 use idem_protocol::shard::SlotSet;
+use idem_tool_client::primary::{Primary, Session};
+use idem_tool_client::survey::Info;
 
 use crate::exit::{Error, Result};
 use crate::operation::{Operation, field};
-use crate::primary::{Primary, Session};
 use crate::shards::{POLL_INTERVAL, Roster};
-use crate::survey::Info;
 
 /// The entries per step. Other clients wait for one step at a time, and each step costs a round trip.
 const STEP_ENTRIES: u32 = 2500;

@@ -137,6 +137,38 @@ pub fn now_ms() -> u64 {
     u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0)
 }
 
+/// Untrusted bytes as text without control characters and invisible characters.
+pub fn escaped(bytes: impl AsRef<[u8]>) -> String {
+    Escaped(bytes.as_ref()).to_string()
+}
+
+/// Quotes `text` as one word for a POSIX shell.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-+:,./@".contains(letter);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+/// The two largest units, rounded down: `3d 4h`, `12m 5s`, `800ms`.
+pub fn duration(ms: u64) -> String {
+    let (s, m, h, d) = (
+        ms / 1000 % 60,
+        ms / 60_000 % 60,
+        ms / 3_600_000 % 24,
+        ms / 86_400_000,
+    );
+    match ms {
+        0..1000 => format!("{ms}ms"),
+        1000..60_000 => format!("{s}s"),
+        60_000..3_600_000 => format!("{m}m {s}s"),
+        3_600_000..86_400_000 => format!("{h}h {m}m"),
+        _ => format!("{d}d {h}h"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

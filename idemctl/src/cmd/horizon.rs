@@ -4,16 +4,16 @@ use idem_cli::parse;
 use idem_cli::text::now_ms;
 use idem_client::redis::{self, Cmd, RedisResult};
 use idem_protocol::horizon::{HorizonCause, NotLowered};
+use idem_tool_client::deployment::{Deployment, Target};
+use idem_tool_client::primary::{Primary, Session};
+use idem_tool_client::survey::Info;
 use serde::Serialize;
 
 use crate::confirm::confirm;
-use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Exit, Result};
 use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};
-use crate::output::{Output, duration, note, table, time, to_json};
-use crate::primary::{Primary, Session};
+use crate::output::{IDEMCTL, Output, duration, note, table, time, to_json};
 use crate::shards::Roster;
-use crate::survey::Info;
 
 const HELP: &str = "\
 The horizon is the time before which the log may be incomplete. The server sets it at its first start, and after a restore, a \
@@ -126,7 +126,7 @@ fn past_time(text: &str) -> std::result::Result<u64, String> {
 }
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
-    let deployment = Deployment::new(&args.target)?;
+    let deployment = Deployment::new(&args.target, IDEMCTL)?;
     let arguments = deployment.given_arguments();
     let (mut shards, completeness) = find_shards(deployment.clone()).await?;
     let change = args.set.or(args.down_since.map(Change::DownSince));

@@ -1,14 +1,14 @@
 //! `idemctl inspect`: prints one operation.
 
 use idem_cli::parse::{self, Bytes};
+use idem_tool_client::deployment::{Deployment, Target};
+use idem_tool_client::primary::Primary;
 
-use crate::deployment::{Deployment, Target};
 use crate::description::describe;
 use crate::exit::{Error, Exit, Result};
 use crate::key_file::KeyFileFlag;
 use crate::operation::derive_name;
-use crate::output::Output;
-use crate::primary::Primary;
+use crate::output::{IDEMCTL, Output};
 
 const HELP: &str = "\
 The state is completed, pending (the hold has not ended), abandoned (the hold has ended without a result) or missing. A missing \
@@ -44,7 +44,7 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let encryption = args.key_file.read()?;
-    let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
+    let mut primary = Primary::find(Deployment::new(&args.target, IDEMCTL)?).await?;
     let mut description = describe(&mut primary, args.db, &args.operation.0, encryption.as_ref()).await?;
     description.derive_name = args.derive;
     let mut lines: Vec<_> = description

@@ -1,14 +1,14 @@
 //! `idemctl nodes add` and `idemctl nodes remove`.
 
 use idem_client::redis;
+use idem_tool_client::deployment::{Deployment, Target};
+use idem_tool_client::dialer::normalize;
+use idem_tool_client::survey::Survey;
 use serde_json::json;
 
 use crate::cluster::{change, cluster_with_primary};
-use crate::deployment::{Deployment, Target};
-use crate::dialer::normalize;
 use crate::exit::{Error, Exit, Result};
-use crate::output::Output;
-use crate::survey::Survey;
+use crate::output::{IDEMCTL, Output};
 
 const ADD_HELP: &str = "\
 The new node becomes a voter, which means that it takes part in the election of the primary. If the command is interrupted, run \
@@ -47,7 +47,7 @@ pub(crate) struct RemoveArgs {
 pub(crate) async fn add(args: AddArgs, out: Output) -> Result<Exit> {
     let (address, peer_port) = args.node.split_at(args.node.find('@').unwrap_or(args.node.len()));
     let address = normalize(address, "NODE")?;
-    let mut deployment = Deployment::new(&args.target)?;
+    let mut deployment = Deployment::new(&args.target, IDEMCTL)?;
     let survey = cluster_with_primary(&mut deployment, Some(&address)).await?;
     if !survey.voters.iter().any(|voter| voter.address == address) {
         let mut command = redis::cmd("NODES");
@@ -79,7 +79,7 @@ pub(crate) async fn add(args: AddArgs, out: Output) -> Result<Exit> {
 }
 
 pub(crate) async fn remove(args: RemoveArgs, out: Output) -> Result<Exit> {
-    let mut deployment = Deployment::new(&args.target)?;
+    let mut deployment = Deployment::new(&args.target, IDEMCTL)?;
     let survey = cluster_with_primary(&mut deployment, Some(&args.node)).await?;
     let voter = survey.voter(&args.node)?;
     let (primary, info) = survey.require_primary()?;

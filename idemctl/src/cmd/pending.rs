@@ -1,12 +1,12 @@
 //! `idemctl pending`: lists unfinished operations.
 
 use idem_cli::parse::{self, Bytes};
+use idem_tool_client::deployment::{Deployment, Target};
+use idem_tool_client::primary::Primary;
 
-use crate::deployment::{Deployment, Target};
 use crate::exit::{Exit, Result};
 use crate::operation::{Operation, db_flag};
-use crate::output::{Output, counted, duration, key_word, note, table, to_json, word};
-use crate::primary::Primary;
+use crate::output::{IDEMCTL, Output, counted, duration, key_word, note, table, to_json, word};
 use crate::scan::{Query, scan};
 
 const HELP: &str = "\
@@ -56,7 +56,11 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         ages_ms: None,
         limit: args.limit,
     };
-    let found = scan(&mut Primary::find(Deployment::new(&args.target)?).await?, &query).await?;
+    let found = scan(
+        &mut Primary::find(Deployment::new(&args.target, IDEMCTL)?).await?,
+        &query,
+    )
+    .await?;
     if out.is_json {
         out.lines(
             found

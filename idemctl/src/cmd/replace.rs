@@ -14,16 +14,16 @@ use idem_client::Encryption;
 use idem_client::internal::{OwnerKind, OwnerMarks, ring_mark};
 use idem_client::redis::{self, RedisResult, Value};
 use idem_protocol::idem::{IdemRecord, IdemState, Label, TOKEN_BYTES_MAX};
+use idem_tool_client::deployment::{Deployment, Target};
+use idem_tool_client::primary::{Primary, Session};
 use serde::Serialize;
 
 use crate::confirm::confirm;
-use crate::deployment::{Deployment, Target};
 use crate::description::rows_of_result;
 use crate::exit::{Error, Exit, Result};
 use crate::key_file::KeyFileFlag;
 use crate::operation::{Attempt, Name, db_flag};
-use crate::output::{Output, escaped, key_word, note, time};
-use crate::primary::{Primary, Session};
+use crate::output::{IDEMCTL, Output, escaped, key_word, note, time};
 use crate::result;
 
 const HELP: &str = "\
@@ -103,7 +103,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     }
     let encryption = args.key_file.read()?;
     let bytes = result::read(&args.completed)?;
-    let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
+    let mut primary = Primary::find(Deployment::new(&args.target, IDEMCTL)?).await?;
 
     let deadline_ms: i64 = primary.query(db, redis::cmd("PEXPIRETIME").arg(key)).await?;
     let stored = primary

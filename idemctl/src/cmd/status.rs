@@ -3,13 +3,13 @@
 use std::fmt::{self, Display};
 use std::time::Instant;
 
+use idem_tool_client::deployment::{Deployment, POLL_INTERVAL, Target};
 use tokio::time::sleep;
 
 use super::status_progress::Progress;
-use crate::deployment::{Deployment, POLL_INTERVAL, Target};
 use crate::exit::{Exit, Result};
 use crate::health::{Kind, NodeRow, PrefixRow, Problem, Severity, ShardRow, Status, running_and_abandoned};
-use crate::output::{Output, counted, size, table, word};
+use crate::output::{IDEMCTL, Output, counted, size, table, word};
 
 const HELP: &str = "\
 status prints a row for each node, counts the operations, and then lists each problem with its cause and what to do next. An \
@@ -48,7 +48,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
-    let mut deployment = Deployment::new(&args.target)?;
+    let mut deployment = Deployment::new(&args.target, IDEMCTL)?;
     let mut wait = deployment.wait(deployment.timeout);
     let mut progress = Progress::default();
     loop {

@@ -4,18 +4,18 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use idem_protocol::escape::unescape;
+use idem_tool_client::deployment::Deployment;
+use idem_tool_client::primary::Primary;
+use idem_tool_client::survey::{Info, Survey};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use super::listing;
-use crate::deployment::Deployment;
 use crate::description::describe;
 use crate::exit::{Error, Result};
 use crate::health::{Operations, Status};
 use crate::operation::derive_name;
 use crate::output::escaped;
-use crate::primary::Primary;
-use crate::survey::{Info, Survey};
 
 /// The page asks again soon, so a request waits only briefly for a primary.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -31,7 +31,8 @@ impl Api {
     /// Fails if no node answers, so that a wrong address or password shows in the terminal.
     pub(super) async fn new(mut deployment: Deployment) -> Result<Api> {
         let survey = deployment.reach().await?;
-        deployment.is_quiet = true;
+        // The page shows the reason for a wait.
+        deployment.note = |_| {};
         deployment.timeout.get_or_insert(PATIENCE);
         Ok(Api {
             last: RefCell::new((deployment, survey)),

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::escape::unescape;
+use idem_tool_client::primary::Primary;
 use serde_json::{Value, json};
 
 use super::counts::Counts;
 use crate::exit::{Error, Result};
 use crate::operation::{Operation, Rank};
 use crate::output::escaped;
-use crate::primary::Primary;
 use crate::scan::{Collector, Query, collect};
 
 const PAGE_OPERATIONS: usize = 50;

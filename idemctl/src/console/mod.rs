@@ -13,14 +13,14 @@ use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper::{Request, Response, StatusCode};
 use idem_http_server::{Service, Settings, line, response, serve};
+use idem_tool_client::deployment::{Deployment, Target};
 use serde_json::json;
 use tokio::net::TcpListener;
 
 use self::api::Api;
 use self::guard::Guard;
-use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Exit, Result};
-use crate::output::{Output, note};
+use crate::output::{IDEMCTL, Output, note};
 
 const HELP: &str = "\
 The page shows the nodes, the problems and the abandoned operations, with their workers and the commands that resolve them. \
@@ -69,7 +69,7 @@ pub(crate) struct Args {
 
 /// Returns only after an error at the start.
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
-    let api = Api::new(Deployment::new(&args.target)?).await?;
+    let api = Api::new(Deployment::new(&args.target, IDEMCTL)?).await?;
     let listening = || {
         Error::context(format!(
             "choose another --port, because idemctl cannot listen on port {}",

@@ -3,10 +3,11 @@
 //! A backup confirms its state to the primary, which reports the oldest of its backups until it stops. After a failover, the former
 //! primary's figure only grows, so the lowest one counts. A node that has seen fewer backups than another may be missing the stopped one.
 
+use idem_tool_client::survey::{Info, Survey};
+
 use super::Severity::{Notice, Warning};
 use super::problem::{Kind, Problem, problem};
 use crate::output::duration;
-use crate::survey::{Info, Survey};
 
 /// The alert `IdemBackupStale` in `packaging/monitoring/alerts.yml` fires at this age.
 const NOTICE_AGE_MS: u64 = 300_000;

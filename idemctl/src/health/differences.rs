@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use idem_tool_client::survey::{Info, Node, Survey};
+
 use super::Severity::{Notice, Warning};
 use super::problem::{Kind, Problem, problem};
-use crate::survey::{Info, Node, Survey};
 
 type Answered<'a> = (&'a Node, &'a Info);
 

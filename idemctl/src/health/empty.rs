@@ -3,9 +3,10 @@
 //! Each node only reports `forming` or `electing`, as it would behind a firewall. The way on depends on which nodes still
 //! have data, so this rule looks at all of them.
 
+use idem_tool_client::survey::{Info, Node, Survey};
+
 use super::Severity::{Critical, Warning};
 use super::problem::{Kind, Problem, problem};
-use crate::survey::{Info, Node, Survey};
 
 const MOUNT: &str = "If their data still exists, stop them, mount their volumes, and start them again.";
 

@@ -3,11 +3,11 @@
 //! A busy service always has some, and they expire by themselves. They are therefore a notice until their memory nears its limit.
 
 use idem_protocol::escape::unescape;
+use idem_tool_client::survey::Info;
 
 use super::Severity::{Critical, Notice, Warning};
 use super::problem::{Kind, Problem, problem};
 use crate::output::{counted, key_word, size};
-use crate::survey::Info;
 
 pub(super) fn find(primary: &Info, arguments: &str) -> Option<Problem> {
     of_limit(primary, arguments).or_else(|| of_waiting(primary, arguments))

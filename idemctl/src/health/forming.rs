@@ -3,8 +3,9 @@
 //! The nodes of a new cluster start one after the other. Meanwhile it has no primary, and its other nodes are down or loading.
 //! Each of those problems has advice for a cluster that has broken, and here the operator only needs to start the rest.
 
+use idem_tool_client::survey::{Node, Survey};
+
 use super::problem::{Kind, Problem};
-use crate::survey::{Node, Survey};
 
 /// Gives the problem `no-primary` the one next step, and marks the problems that it explains.
 pub(super) fn explain(survey: &Survey, problems: &mut [Problem]) {

@@ -3,10 +3,11 @@
 //! A full node also fails its snapshots, falls behind and loses its link, and its primary then refuses work. Each of those has
 //! advice of its own, but only space helps. A primary with room refuses BEGIN too if it needs the acks of a full node.
 
+use idem_tool_client::survey::Survey;
+
 use super::Severity::Critical;
 use super::problem::{Kind, Problem, problem};
 use super::resources::ADD_SPACE;
-use crate::survey::Survey;
 
 /// The problems that end by themselves when their node has space again.
 const CONSEQUENCES: [Kind; 8] = [

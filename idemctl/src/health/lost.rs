@@ -7,12 +7,12 @@
 //! `IdemOperationsDestroyed` fires, so that a cron job reports it to those who run no Prometheus.
 
 use idem_protocol::horizon::HorizonCause;
+use idem_tool_client::survey::{Info, Survey};
 
 use super::problem::Severity::{Critical, Notice};
 use super::problem::{Kind, Problem, Severity, problem};
 use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};
 use crate::output::{counted, duration};
-use crate::survey::{Info, Survey};
 
 /// The window of the alert in `packaging/monitoring/alerts.yml`.
 const ALERT_MS: u64 = 600_000;

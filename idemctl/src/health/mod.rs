@@ -17,6 +17,7 @@ mod shards;
 mod tests;
 mod unknown;
 
+use idem_tool_client::survey::{Info, Node, Survey};
 use serde::Serialize;
 
 pub(crate) use self::differences::{between_nodes, discovery_obstacle};
@@ -24,7 +25,6 @@ pub(crate) use self::prefixes::PrefixRow;
 pub(crate) use self::problem::{Kind, Problem, Severity};
 use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};
 use crate::output::{Remark, word};
-use crate::survey::{Info, Node, Survey};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use idem_cli::info::Prefix;
+use idem_tool_client::survey::Info;
 use serde::Serialize;
 
 use super::problem::{Kind, Problem, Severity, problem};
 use crate::output::{counted, shell_word};
-use crate::survey::Info;
 
 const USED_PERCENT_MAX: u64 = 85;
 /// The server's name for the keys without a listed prefix.

@@ -5,6 +5,7 @@
 use idem_cli::info::Replica;
 use idem_cli::text::now_ms;
 use idem_protocol::clock;
+use idem_tool_client::survey::{Failure, FailureKind, Info, Node, Survey, UnreachablePrimary};
 
 use super::Severity::{Critical, Notice, Warning};
 use super::differences::after_restart;
@@ -13,7 +14,6 @@ use super::pair::{self, LAG_MS_MAX};
 use super::problem::{Kind, Problem, problem};
 use super::resources::{of_health, of_resources};
 use crate::output::{counted, duration, shell_word};
-use crate::survey::{Failure, FailureKind, Info, Node, Survey, UnreachablePrimary};
 
 /// An abandoned operation without KEEP that has less time left is critical.
 const TIME_LEFT_MS_MIN: u64 = 3_600_000;

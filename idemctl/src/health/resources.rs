@@ -1,11 +1,11 @@
 //! The problems of a node's disk, memory and other limits. The thresholds are those of `packaging/monitoring/alerts.yml`.
 
 use idem_protocol::option_limits::{MAX_TTL_MS_MIN, MAXMEMORY_MIN};
+use idem_tool_client::survey::Info;
 
 use super::Severity::{Critical, Notice, Warning};
 use super::problem::{Kind, Problem, problem};
 use crate::output::{duration, size};
-use crate::survey::Info;
 
 const WRITE_WAIT_MS_MAX: u64 = 5000;
 const ACK_DELAY_MS_MAX: u64 = 200;

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use idem_protocol::shard::{MoveStep, ShardId, SlotSet};
+use idem_tool_client::deployment::Deployment;
+use idem_tool_client::dialer::describe;
+use idem_tool_client::survey::{FailureKind, Survey, Unreachable};
 
 use super::Severity::{Critical, Notice, Warning};
 use super::problem::{Kind, problem};
 use super::problems::of_failure;
 use super::{NodeRow, Problem, Role, ShardRow, Status, differences};
-use crate::deployment::Deployment;
-use crate::dialer::describe;
 use crate::horizon::Horizon;
 use crate::output::{counted, shell_word, word};
 use crate::shards::{Roster, addresses, ask};
-use crate::survey::{FailureKind, Survey, Unreachable};
 
 /// A sign of life from a shard. Such a shard must not get the advice to adopt its slots.
 enum Sighting<'a> {

@@ -2,9 +2,10 @@
 //!
 //! Every other rule skips a field that is unknown, so without this one, such a node would look healthy.
 
+use idem_tool_client::survey::Info;
+
 use super::Severity::Warning;
 use super::problem::{Kind, Problem, problem};
-use crate::survey::Info;
 
 pub(super) fn of_node(info: &Info) -> Option<Problem> {
     let fields = Some(info.unknown_fields()).filter(|fields| !fields.is_empty())?;

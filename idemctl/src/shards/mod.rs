@@ -12,11 +12,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use idem_client::redis::Cmd;
 use idem_protocol::shard::{Layout, ShardEntry, ShardId, SlotSet};
+use idem_tool_client::deployment::Deployment;
+use idem_tool_client::dialer::{describe, is_denied, is_refused};
 use tokio::time::sleep;
 
 pub(crate) use self::state::{NoPrimary, ShardState, addresses, ask, find_primary};
-use crate::deployment::Deployment;
-use crate::dialer::{describe, is_denied, is_refused};
 use crate::exit::{Error, Result};
 
 /// The server answers a change within five seconds.

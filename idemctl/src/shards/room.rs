@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use idem_protocol::shard::ShardId;
+use idem_tool_client::deployment::Deployment;
+use idem_tool_client::dialer::CONNECT_TIMEOUT;
+use idem_tool_client::survey::Info;
 use indicatif::HumanBytes;
 
 use super::plan::Planned;
 use super::{Roster, addresses};
-use crate::deployment::Deployment;
-use crate::dialer::CONNECT_TIMEOUT;
 use crate::exit::{Error, Result};
 use crate::output::note;
-use crate::survey::Info;
 
 /// A target keeps twice its reserve free, and the reserve grows by twice the memory in use.
 const DISK_PER_MEMORY_BYTE: u64 = 4;

@@ -6,13 +6,13 @@ use std::fmt;
 use idem_client::internal::Search;
 use idem_client::redis::{self, ErrorKind, FromRedisValue, RedisResult, Value};
 use idem_protocol::shard::{Layout, Move, Ownership, ShardEntry, ShardId, SlotSet};
+use idem_tool_client::deployment::Deployment;
+use idem_tool_client::dialer::{CONNECT_TIMEOUT, describe, is_denied, is_refused, join};
+use idem_tool_client::identity::is_foreign;
+use idem_tool_client::survey::UnreachablePrimary;
 
-use crate::deployment::Deployment;
-use crate::dialer::{CONNECT_TIMEOUT, describe, is_denied, is_refused, join};
 use crate::exit::Error;
-use crate::identity::is_foreign;
 use crate::output::escaped;
-use crate::survey::UnreachablePrimary;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardState {

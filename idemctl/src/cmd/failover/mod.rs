@@ -3,15 +3,15 @@
 mod pair;
 
 use idem_client::redis;
-use idem_transport::Address;
+use idem_protocol::Address;
+use idem_tool_client::deployment::{Deployment, Target};
+use idem_tool_client::survey::Survey;
 use serde_json::json;
 
 use crate::cluster::{change, cluster_with_primary, one_cluster};
-use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Exit, Result};
 use crate::health::between_nodes;
-use crate::output::{Output, note, or_unknown};
-use crate::survey::Survey;
+use crate::output::{IDEMCTL, Output, note, or_unknown};
 
 const HELP: &str = "\
 Use this command before planned work on the primary's machine. In a cluster, it needs no flag.
@@ -37,7 +37,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
-    let mut deployment = Deployment::new(&args.target)?;
+    let mut deployment = Deployment::new(&args.target, IDEMCTL)?;
     if is_outside_cluster(&mut deployment).await? {
         return match (&args.to, args.force) {
             (Some(to), false) => pair::switch(&mut deployment, to, out).await,

@@ -46,16 +46,16 @@ use std::time::Duration;
 
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{self, Cmd, RedisError, RedisResult};
-use idem_transport::Address;
+use idem_protocol::Address;
+use idem_tool_client::deployment::Deployment;
+use idem_tool_client::dialer::{describe, is_denied, is_refused, normalize};
+use idem_tool_client::survey::Info;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::deployment::Deployment;
-use crate::dialer::{describe, is_denied, is_refused, normalize};
 use crate::exit::{Error, Exit, Result};
 use crate::health::discovery_obstacle;
 use crate::output::{Output, note, or_unknown};
-use crate::survey::Info;
 
 /// If idemctl dies during the pause, A's writes wait this long.
 const PAUSE: Duration = Duration::from_secs(3);

@@ -2,13 +2,13 @@
 
 use idem_client::Encryption;
 use idem_client::redis::Cmd;
+use idem_tool_client::primary::Primary;
 use serde::Serialize;
 
 use crate::description::describe;
 use crate::exit::Result;
 use crate::operation::{Name, Operation, State, db_flag};
 use crate::output::{Output, duration, key_word, to_json, word};
-use crate::primary::Primary;
 use crate::result;
 
 const REPLACED: &str = "replaced";
@@ -184,7 +184,7 @@ pub(super) async fn prepare(
 
 pub(super) async fn inspect(primary: &mut Primary, db: u8, key: &[u8]) -> Result<Option<Operation>> {
     primary
-        .retry(async |session| session.inspect(db, key).await)
+        .retry(async |session| Operation::inspect(session, db, key).await)
         .await
 }
 

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use clap::ArgGroup;
 use idem_cli::parse::{self, Bytes};
 use idem_client::RETENTION_CEILING;
+use idem_tool_client::deployment::Target;
 
 use super::cutoff;
-use crate::deployment::Target;
 use crate::exit::{Error, Result};
 use crate::key_file::KeyFileFlag;
 use crate::operation::derive_name;

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use idem_client::Encryption;
 use idem_client::redis::{self, Pipeline};
+use idem_tool_client::primary::{Primary, Session};
 
 use super::action::{Action, Outcome, Prepared, apply, prepare};
 use crate::exit::Result;
 use crate::operation::Operation;
-use crate::primary::{Primary, Session};
 
 pub(super) struct Applier<'a> {
     /// Follows a redirect to any shard.

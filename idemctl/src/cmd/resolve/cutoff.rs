@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 
 use idem_cli::text::now_ms;
 use idem_client::redis::{self, RedisResult};
+use idem_tool_client::primary::{Primary, Session};
+use idem_tool_client::survey::Info;
 
 use crate::exit::{Error, Result};
 use crate::output::{counted, note, time};
-use crate::primary::{Primary, Session};
 use crate::scan::Found;
-use crate::survey::Info;
 
 /// September 2001. A smaller number counts seconds by mistake.
 const TIME_MS_MIN: u64 = 1_000_000_000_000;

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
+use idem_tool_client::deployment::Deployment;
+use idem_tool_client::primary::Primary;
 use tokio::time::{Instant, timeout_at};
 
 use super::action::{Action, Decision, Outcome};
@@ -15,11 +17,9 @@ use super::evidence::{ADVICE, Evidence, UNPROVEN};
 use super::names::Names;
 use super::preview::preview;
 use crate::confirm::confirm;
-use crate::deployment::Deployment;
 use crate::exit::{Error, Exit, Result};
 use crate::operation::Operation;
-use crate::output::{Output, counted, duration, key_word, note};
-use crate::primary::Primary;
+use crate::output::{IDEMCTL, Output, counted, duration, key_word, note};
 use crate::result;
 use crate::scan::{Found, Query, scan};
 
@@ -54,7 +54,7 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
     };
     let encryption = args.key_file.read()?;
     let result = args.completed.as_deref().map(result::read).transpose()?;
-    let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
+    let mut primary = Primary::find(Deployment::new(&args.target, IDEMCTL)?).await?;
     let mut found = scan(&mut primary, &query).await?;
     explain_exclusions(&mut primary, &query, &found).await?;
     if let Some(time_ms) = args.abandoned_before {

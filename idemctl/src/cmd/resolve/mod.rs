@@ -43,14 +43,15 @@ mod stream;
 use std::io::IsTerminal;
 use std::path::Path;
 
+use idem_tool_client::deployment::Deployment;
+use idem_tool_client::primary::Primary;
+
 use self::action::{Action, Outcome, apply, inspect};
 pub(crate) use self::args::Args;
 use self::many::resolve_many;
-use crate::deployment::Deployment;
 use crate::exit::{Error, Exit, Result};
 use crate::operation::{Operation, State};
-use crate::output::{Output, note};
-use crate::primary::Primary;
+use crate::output::{IDEMCTL, Output, note};
 use crate::result;
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
@@ -76,7 +77,7 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
         .map(|path| read_input(args, path))
         .transpose()?;
     let db = args.db.unwrap_or(0);
-    let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
+    let mut primary = Primary::find(Deployment::new(&args.target, IDEMCTL)?).await?;
     let outcome = match inspect(&mut primary, db, key).await? {
         None => Outcome::unresolved("missing", "the key has no record; check its prefix and --db"),
         Some(now)

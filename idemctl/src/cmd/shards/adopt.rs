@@ -18,12 +18,12 @@
 use futures_util::future::join_all;
 use idem_client::redis;
 use idem_protocol::shard::ShardId;
+use idem_tool_client::deployment::{Connection, Deployment};
+use idem_tool_client::dialer::{describe, is_denied, normalize};
 
 use super::steps::{advise_adoption, print_shards, wait_for_links, with_layout};
-use crate::deployment::{Connection, Deployment};
-use crate::dialer::{describe, is_denied, normalize};
 use crate::exit::{Error, Result};
-use crate::output::{Output, note};
+use crate::output::{IDEMCTL, Output, note};
 use crate::shards::adoption::{self, Pair};
 use crate::shards::{Roster, ShardState, addresses, ask, change, history, wait_for_primary};
 
@@ -62,7 +62,11 @@ pub(super) async fn run(args: Args, out: Output) -> Result<()> {
             "give --replaces once for each NEW, or not at all",
         ));
     }
-    let deployment = Deployment::at(args.to.as_ref().unwrap_or(&args.new[0]), &args.connection)?;
+    let deployment = Deployment::at(
+        args.to.as_ref().unwrap_or(&args.new[0]),
+        &args.connection,
+        IDEMCTL,
+    )?;
     let mut news = Vec::new();
     for address in &args.new {
         news.push(wait_for_primary(&deployment.unpinned(), &[normalize(address, "NEW")?], None).await?);

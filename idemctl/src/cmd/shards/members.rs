@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use idem_protocol::shard::{Layout, MoveStep, SHARDS_MAX, Standing};
+use idem_tool_client::deployment::{Connection, Deployment, Target};
+use idem_tool_client::dialer::normalize;
 
 use super::steps::{advise_adoption, print_shards, wait_for_links, with_layout};
-use crate::deployment::{Connection, Deployment, Target};
-use crate::dialer::normalize;
 use crate::exit::{Error, Result};
-use crate::output::{Output, counted, note};
+use crate::output::{IDEMCTL, Output, counted, note};
 use crate::shards::{Roster, change, history, wait_for_primary};
 
 /// The other shards still redirect to that address, so a new deployment there would grant their keys again.
@@ -67,7 +67,7 @@ pub(crate) struct RemoveArgs {
 }
 
 pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
-    let deployment = Deployment::at(&args.addr.join(","), &args.connection)?;
+    let deployment = Deployment::at(&args.addr.join(","), &args.connection, IDEMCTL)?;
     let mut states = Vec::new();
     for address in deployment.seeds() {
         states.push(wait_for_primary(&deployment.unpinned(), std::slice::from_ref(address), None).await?);
@@ -125,7 +125,7 @@ pub(super) async fn create(args: CreateArgs, out: Output) -> Result<()> {
 }
 
 pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
-    let deployment = Deployment::at(&args.to, &args.connection)?;
+    let deployment = Deployment::at(&args.to, &args.connection, IDEMCTL)?;
     let new = wait_for_primary(&deployment.unpinned(), &[normalize(&args.new, "NEW")?], None).await?;
     let mut roster = Roster::find(&deployment).await?;
     let problem = match &new.record {
@@ -181,7 +181,7 @@ pub(super) async fn add(args: AddArgs, out: Output) -> Result<()> {
 }
 
 pub(super) async fn remove(args: RemoveArgs, out: Output) -> Result<()> {
-    let deployment = Deployment::new(&args.target)?;
+    let deployment = Deployment::new(&args.target, IDEMCTL)?;
     let mut roster = Roster::find(&deployment).await?;
     let id = roster.named(&args.shard, &[])?;
     // A shard that is down could know of a slot that has moved to this one.

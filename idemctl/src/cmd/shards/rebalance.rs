@@ -5,14 +5,14 @@ use std::time::Duration;
 use idem_client::redis;
 use idem_protocol::shard::{MoveStep, ShardId};
 use idem_protocol::slot::SLOT_COUNT;
+use idem_tool_client::deployment::{Deployment, Target};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::steps::print_shards;
-use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Result};
-use crate::output::{BARS, Output, counted, note};
+use crate::output::{BARS, IDEMCTL, Output, counted, note};
 use crate::shards::plan::{self, Planned};
 use crate::shards::{POLL_INTERVAL, Roster, room, send};
 
@@ -52,7 +52,7 @@ pub(crate) struct Args {
 }
 
 pub(super) async fn run(args: Args, out: Output) -> Result<()> {
-    let deployment = Deployment::new(&args.target)?;
+    let deployment = Deployment::new(&args.target, IDEMCTL)?;
     let mut roster = Roster::find(&deployment).await?;
     let drained: Vec<ShardId> = args
         .drain

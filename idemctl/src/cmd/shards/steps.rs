@@ -2,9 +2,9 @@
 
 use idem_client::redis::{self, Cmd};
 use idem_protocol::shard::{Layout, ShardId};
+use idem_tool_client::deployment::Deployment;
 use serde_json::json;
 
-use crate::deployment::Deployment;
 use crate::exit::{Error, Result};
 use crate::output::{Output, table, to_json};
 use crate::shards::{Roster, retry};

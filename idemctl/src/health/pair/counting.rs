@@ -1,11 +1,12 @@
 //! The problems of a primary whose replies wait for more or for fewer replicas than it has.
 
+use idem_tool_client::survey::{Info, Survey};
+
 use super::logs::Server;
 use super::steps::redis_cli;
 use crate::health::Severity::{Critical, Warning};
 use crate::health::problem::{Kind, Problem, problem};
 use crate::output::counted;
-use crate::survey::{Info, Survey};
 
 /// The list of commands never has this step, because an operator may paste all of them.
 const BECOME_SINGLE: &str = "make this a single server: see that the replica never starts again, give the clients this server's address, \

@@ -5,9 +5,9 @@
 
 use idem_protocol::wal::{EpochReason, Record};
 use idem_protocol::{Epoch, Lsn, NodeId};
+use idem_tool_client::survey::{Info, Node};
 
 use super::steps::OldLog;
-use crate::survey::{Info, Node};
 
 /// A server that has answered, and has loaded its log.
 #[derive(Clone, Copy)]

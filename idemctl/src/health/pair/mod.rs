@@ -16,13 +16,14 @@ mod logs;
 mod roles;
 mod steps;
 
+use idem_tool_client::survey::{Info, Node, Survey};
+
 use self::logs::Server;
 pub(super) use self::roles::{of_no_primary, of_several_primaries, of_silent_server};
 use self::steps::{FOLLOW_OTHER_STEPS, OldLog, Steps};
 use super::Severity::{Critical, Warning};
 use super::problem::{Kind, Problem, problem};
 use crate::output::duration;
-use crate::survey::{Info, Node, Survey};
 
 pub(super) const LAG_MS_MAX: u64 = 5000;
 

@@ -1,11 +1,12 @@
 //! Chooses the server that stays or becomes the primary, by the rules of the [parent module](super).
 
+use idem_tool_client::survey::{Info, Node, Survey};
+
 use super::logs::Server;
 use super::steps::{FOLLOW_OTHER_STEPS, OldLog, Steps};
 use crate::health::Severity::Critical;
 use crate::health::problem::{Kind, Problem};
 use crate::output::shell_word;
-use crate::survey::{Info, Node, Survey};
 
 /// The replica that a promotion should choose, and the other ones.
 struct Candidates<'a> {

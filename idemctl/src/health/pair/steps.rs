@@ -1,8 +1,9 @@
 //! The wording and the order of the steps that change the roles of a pair.
 
+use idem_tool_client::survey::Info;
+
 use crate::health::problem::{Kind, Problem, Severity, problem};
 use crate::output::shell_word;
-use crate::survey::Info;
 
 /// The step of a problem that the steps of another one end.
 pub(super) const FOLLOW_OTHER_STEPS: &str = "Keep its directory, and follow the other steps of this report.";

@@ -1,7 +1,8 @@
 //! Builds the status of up to three imaginary nodes.
 
+use idem_tool_client::survey::{Answer, Failure, FailureKind, Info, Survey, Voter};
+
 use crate::health::Status;
-use crate::survey::{Answer, Failure, FailureKind, Info, Survey, Voter};
 
 /// A healthy node. It has the fields of both roles.
 pub(super) const SERVER: &str = "server_name:idemd idemd_version:0.4.0 server_time_usec:1800000000000000 clock_offset_ms:0 loading:0 \

@@ -5,37 +5,45 @@ use std::time::Duration;
 
 use idem_client::internal::redirect;
 use idem_client::redis::aio::MultiplexedConnection;
-use idem_client::redis::{self, Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, RedisResult, Value};
+use idem_client::redis::{self, Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, RedisResult};
 use tokio::time::Instant;
 
 use crate::deployment::Deployment;
 use crate::dialer::{describe, is_denied, join};
-use crate::exit::{Error, Result};
+use crate::error::{Error, Result};
 use crate::identity::is_foreign;
-use crate::operation::{Operation, Source, idem};
 use crate::survey::{Info, Survey};
 
 /// Longer than a failover, so that a slow reply is rarely given up.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-pub(crate) struct Session {
+/// The server that a session talks to.
+#[derive(Debug)]
+pub struct Source {
+    /// The address that the tool has dialed.
+    pub address: String,
+    /// Its horizon in Unix milliseconds when the connection began, or 0.
+    pub horizon_ms: u64,
+}
+
+/// One connection, with its selected database.
+pub struct Session {
     connection: MultiplexedConnection,
     db: u8,
-    pub(crate) source: Rc<Source>,
+    /// The server at the other end.
+    pub source: Rc<Source>,
 }
 
 impl Session {
-    pub(crate) async fn query<T: FromRedisValue>(&mut self, db: u8, command: &Cmd) -> RedisResult<T> {
+    /// Sends one command to the database `db`.
+    pub async fn query<T: FromRedisValue>(&mut self, db: u8, command: &Cmd) -> RedisResult<T> {
         self.select(db).await?;
         command.query_async(&mut self.connection).await
     }
 
-    pub(crate) async fn query_pipeline<T: FromRedisValue>(
-        &mut self,
-        db: u8,
-        pipeline: &Pipeline,
-    ) -> RedisResult<T> {
+    /// Sends several commands to the database `db`.
+    pub async fn query_pipeline<T: FromRedisValue>(&mut self, db: u8, pipeline: &Pipeline) -> RedisResult<T> {
         self.select(db).await?;
         pipeline.query_async(&mut self.connection).await
     }
@@ -50,18 +58,12 @@ impl Session {
         }
         Ok(())
     }
-
-    /// The operation under `key`, if it has a record.
-    pub(crate) async fn inspect(&mut self, db: u8, key: &[u8]) -> RedisResult<Option<Operation>> {
-        match self.query(db, &idem(key, "INSPECT")).await? {
-            Value::Nil => Ok(None),
-            reply => Operation::parse(&self.source, db, key.to_vec(), reply).map(Some),
-        }
-    }
 }
 
-pub(crate) struct Primary {
-    pub(crate) deployment: Deployment,
+/// Whichever node is the primary at the moment.
+pub struct Primary {
+    /// The servers among which the primary is.
+    pub deployment: Deployment,
     /// The address of the primary, while it is known.
     address: Option<String>,
     session: Option<Session>,
@@ -69,14 +71,14 @@ pub(crate) struct Primary {
 
 impl Primary {
     /// Waits for a primary, but fails at once if all nodes refuse the connection.
-    pub(crate) async fn find(mut deployment: Deployment) -> Result<Primary> {
+    pub async fn find(mut deployment: Deployment) -> Result<Primary> {
         let survey = deployment.reach().await?;
         let address = survey.primary().map(|(node, _)| node.dialed.clone());
         Ok(Primary::at(deployment, address))
     }
 
     /// Begins with `address`, which a recent survey has named.
-    pub(crate) fn at(deployment: Deployment, address: Option<String>) -> Primary {
+    pub fn at(deployment: Deployment, address: Option<String>) -> Primary {
         Primary {
             deployment,
             address,
@@ -84,7 +86,8 @@ impl Primary {
         }
     }
 
-    pub(crate) async fn is_shard(&mut self) -> Result<bool> {
+    /// Whether the primary serves only some of the slots.
+    pub async fn is_shard(&mut self) -> Result<bool> {
         let text: String = self.query(0, redis::cmd("INFO").arg("cluster")).await?;
         let is_shard = Info::parse(&text).cluster_enabled;
         is_shard.ok_or_else(|| {
@@ -93,15 +96,12 @@ impl Primary {
     }
 
     /// Sends a command that is safe to repeat.
-    pub(crate) async fn query<T: FromRedisValue>(&mut self, db: u8, command: &Cmd) -> Result<T> {
+    pub async fn query<T: FromRedisValue>(&mut self, db: u8, command: &Cmd) -> Result<T> {
         self.retry(async |session| session.query(db, command).await).await
     }
 
     /// Runs `work` on one connection. After a failover or a lost connection, runs all of it again on the next one.
-    pub(crate) async fn retry<T>(
-        &mut self,
-        mut work: impl AsyncFnMut(&mut Session) -> RedisResult<T>,
-    ) -> Result<T> {
+    pub async fn retry<T>(&mut self, mut work: impl AsyncFnMut(&mut Session) -> RedisResult<T>) -> Result<T> {
         let mut failing_since = None;
         let mut wait = self.deployment.wait(None);
         loop {

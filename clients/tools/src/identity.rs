@@ -1,4 +1,4 @@
-//! An address is not an identity. idemctl pins one deployment id, and refuses the nodes of any other.
+//! An address is not an identity. A tool pins one deployment id, and refuses the nodes of any other.
 
 use idem_client::DeploymentId;
 use idem_client::redis::{ErrorKind, RedisError, RedisResult};
@@ -8,7 +8,7 @@ const FOREIGN: ErrorKind = ErrorKind::MasterNameNotFoundBySentinel;
 
 /// Clones share the pin.
 #[derive(Clone)]
-pub(crate) struct Identity(Option<idem_client::Identity>);
+pub struct Identity(Option<idem_client::Identity>);
 
 impl Identity {
     /// Admits every node, and pins nothing.
@@ -20,18 +20,19 @@ impl Identity {
         ))
     }
 
-    pub(crate) fn get(&self) -> Option<DeploymentId> {
+    /// The pinned id.
+    pub fn get(&self) -> Option<DeploymentId> {
         self.0.as_ref()?.get()
     }
 
     /// Pins the first id, and fails for any other. A loading node and a new shard have none yet.
-    pub(crate) fn admit(&self, id: Option<DeploymentId>) -> RedisResult<()> {
+    pub fn admit(&self, id: Option<DeploymentId>) -> RedisResult<()> {
         let accepted = self.0.as_ref().zip(id).map_or(Ok(()), |(pin, id)| pin.accept(id));
         accepted.map_err(|error| (FOREIGN, "another deployment", error.to_string()).into())
     }
 }
 
 /// Whether `error` comes from [`Identity::admit`].
-pub(crate) fn is_foreign(error: &RedisError) -> bool {
+pub fn is_foreign(error: &RedisError) -> bool {
     error.kind() == FOREIGN
 }

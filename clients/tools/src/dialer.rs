@@ -3,28 +3,29 @@
 use std::time::Duration;
 
 use idem_cli::ConnectArgs;
+use idem_cli::text::escaped;
 use idem_client::internal::{diagnose, is_at_maxclients, read_certificates, tls_problem};
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{
     AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, FromRedisValue, IntoConnectionInfo,
     RedisConnectionInfo, RedisError, RedisResult, TlsCertificates, cmd,
 };
-use idem_protocol::names::TOOL_NAME;
-use idem_transport::Address;
+use idem_protocol::Address;
 
-use crate::exit::{Error, Result};
+use crate::error::{Error, Result};
 use crate::identity::is_foreign;
-use crate::output::escaped;
 use crate::port_forward::{self, Pod};
 
 /// The description of an error whose detail comes from kubectl.
 const NO_TUNNEL: &str = "no port forward";
 const PORT_DEFAULT: u16 = 6379;
 /// A silent node delays each survey by this long.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The login and the TLS settings of all connections.
 #[derive(Clone)]
-pub(crate) struct Dialer {
+pub struct Dialer {
+    name: &'static str,
     login: RedisConnectionInfo,
     tls: Option<TlsCertificates>,
     forwards_ports: bool,
@@ -32,7 +33,14 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     /// Reads the password and the certificates, and checks that they fit `addresses`.
-    pub(crate) fn new(args: &ConnectArgs, forwards_ports: bool, addresses: &[String]) -> Result<Dialer> {
+    pub(crate) fn new(
+        name: &'static str,
+        args: &ConnectArgs,
+        forwards_ports: bool,
+        addresses: &[String],
+    ) -> Result<Dialer> {
+        // The redis crate builds its TLS settings from the default provider.
+        let _ = idem_transport::crypto_provider().install_default();
         let mut login = RedisConnectionInfo::default().set_skip_set_lib_name();
         let password = args.password().map_err(Error::new)?;
         if !password.is_empty() {
@@ -45,6 +53,7 @@ impl Dialer {
             .tls
             .then(|| read_certificates([&args.cacert, &args.cert, &args.key]));
         let dialer = Dialer {
+            name,
             login,
             tls: tls.transpose().map_err(Error::new)?,
             forwards_ports,
@@ -61,7 +70,7 @@ impl Dialer {
     }
 
     /// Connects and sends `first`, which must be safe to repeat. Only the first reply shows that the server accepts this client.
-    pub(crate) async fn open<T: FromRedisValue>(
+    pub async fn open<T: FromRedisValue>(
         &self,
         address: &str,
         response_timeout: Duration,
@@ -109,9 +118,9 @@ impl Dialer {
             let mut connection = client
                 .get_multiplexed_async_connection_with_config(&config)
                 .await?;
-            // The server logs each write of a connection with this name. Unlike CLIENT SETNAME, HELLO needs no rule.
+            // The server logs each write of a connection with idemctl's name. Unlike CLIENT SETNAME, HELLO needs no rule.
             cmd("HELLO")
-                .arg(&["2", "SETNAME", TOOL_NAME])
+                .arg(&["2", "SETNAME", self.name])
                 .exec_async(&mut connection)
                 .await?;
             let reply = first.query_async(&mut connection).await?;
@@ -151,13 +160,14 @@ fn parse(text: &str) -> Option<Address> {
         .filter(|address: &Address| address.to_string() == text)
 }
 
-pub(crate) fn join(host: &str, port: u16) -> String {
+/// The usual spelling of an address.
+pub fn join(host: &str, port: u16) -> String {
     let host = host.to_owned();
     Address { host, port }.to_string()
 }
 
 /// Adds the default port. The error does not quote the text, which could be a URL with a password.
-pub(crate) fn normalize(address: &str, argument: &str) -> Result<String> {
+pub fn normalize(address: &str, argument: &str) -> Result<String> {
     if parse(address).is_some() {
         return Ok(address.to_owned());
     }
@@ -172,19 +182,19 @@ pub(crate) fn normalize(address: &str, argument: &str) -> Result<String> {
 }
 
 /// Whether TLS, the login or the user's rules caused the error. The node runs then, and a retry does not help.
-pub(crate) fn is_denied(error: &RedisError) -> bool {
+pub fn is_denied(error: &RedisError) -> bool {
     tls_problem(error, "").is_some()
         || error.kind() == ErrorKind::AuthenticationFailed
         || matches!(error.code(), Some("NOAUTH" | "WRONGPASS" | "NOPERM"))
 }
 
 /// Whether the node has judged the command and refused it for good. A refusal that can end has a code of its own.
-pub(crate) fn is_refused(error: &RedisError) -> bool {
+pub fn is_refused(error: &RedisError) -> bool {
     error.code() == Some("ERR") && !is_at_maxclients(error)
 }
 
 /// The error as safe text, with advice where it is known.
-pub(crate) fn describe(error: &RedisError) -> String {
+pub fn describe(error: &RedisError) -> String {
     if let Some(problem) = tls_problem(error, "pass --tls and --cacert") {
         return escaped(problem);
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use idem_cli::PASSWORD_VARIABLE;
 use idem_client::redis::RedisFuture;
 use idem_client::redis::io::AsyncDNSResolver;
-use idem_transport::Address;
+use idem_protocol::Address;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -22,7 +22,7 @@ use tokio::time::timeout;
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 const STDERR_BYTES_MAX: u64 = 4096;
 
-/// `None` once idemctl exits, so that no child starts after the others have ended.
+/// `None` once the tool exits, so that no child starts after the others have ended.
 static FORWARDS: Mutex<Option<BTreeMap<Pod, Forward>>> = Mutex::new(Some(BTreeMap::new()));
 
 /// A port of a pod.
@@ -188,7 +188,7 @@ fn last_line(stderr: impl Read) -> String {
     }
 }
 
-/// Makes the signals that end idemctl end its children too.
+/// Makes the signals that end the tool end its children too.
 pub(crate) fn close_all_on_signals() -> io::Result<()> {
     static HANDLERS: Once = Once::new();
     let kinds = [
@@ -202,8 +202,8 @@ pub(crate) fn close_all_on_signals() -> io::Result<()> {
     result
 }
 
-/// Kills all children, before idemctl exits.
-pub(crate) fn close_all() {
+/// Kills all children, before the tool exits.
+pub fn close_all() {
     *forwards() = None;
 }
 

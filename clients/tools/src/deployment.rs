@@ -4,25 +4,27 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use idem_cli::manual::CONNECTION;
+use idem_cli::text::shell_word;
 use idem_cli::{ConnectArgs, parse};
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{self, RedisResult};
 use idem_protocol::ClusterId;
 
 use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, normalize};
-use crate::exit::{Error, Result};
+use crate::error::{Error, Result};
 use crate::identity::{Identity, is_foreign};
-use crate::output::shell_word;
 use crate::survey::{self, FailureKind, Info, Survey, Unreachable};
+use crate::tool::Tool;
 use crate::waiting::Wait;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The pause between two surveys.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The arguments of every command.
 #[derive(Debug, clap::Args)]
 #[command(about = None, long_about = None)]
-pub(crate) struct Target {
+pub struct Target {
     /// Any node as HOST:PORT, or several nodes separated by commas.
     addr: String,
     #[command(flatten)]
@@ -32,7 +34,7 @@ pub(crate) struct Target {
 /// The flags of every command.
 #[derive(Debug, clap::Args)]
 #[command(about = None, long_about = None)]
-pub(crate) struct Connection {
+pub struct Connection {
     /// Give up after this long, such as 90s or 5m. The default is 15s, but no limit for `status --wait` and `nodes add`.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, help_heading = CONNECTION)]
     timeout: Option<u64>,
@@ -53,37 +55,39 @@ fn deployment_id(text: &str) -> std::result::Result<ClusterId, &'static str> {
 
 /// One server, a primary with its replicas, or a cluster.
 #[derive(Clone)]
-pub(crate) struct Deployment {
+pub struct Deployment {
     /// The addresses in ADDR.
     seeds: Vec<String>,
     /// The nodes of the last survey. They let a long command continue after its seed has died.
     known: Vec<String>,
-    pub(crate) dialer: Dialer,
-    pub(crate) identity: Identity,
+    /// Opens a connection without a check of the deployment id.
+    pub dialer: Dialer,
+    /// The deployment id that all nodes must have.
+    pub identity: Identity,
     /// The connection flags, for the commands that idemctl suggests.
     flags: String,
     /// `--timeout`.
-    pub(crate) timeout: Option<Duration>,
-    /// The console shows the reason for a wait on its page, and not on stderr.
-    pub(crate) is_quiet: bool,
+    pub timeout: Option<Duration>,
+    /// Prints the reason for a wait.
+    pub note: fn(&str),
 }
 
 impl Deployment {
     /// Validates the arguments and reads the files. Opens no connection.
-    pub(crate) fn new(target: &Target) -> Result<Deployment> {
-        Deployment::at(&target.addr, &target.connection)
+    pub fn new(target: &Target, tool: Tool) -> Result<Deployment> {
+        Deployment::at(&target.addr, &target.connection, tool)
     }
 
     /// Like [`Deployment::new`], for a command that has its ADDR elsewhere.
-    pub(crate) fn at(addr: &str, target: &Connection) -> Result<Deployment> {
+    pub fn at(addr: &str, target: &Connection, tool: Tool) -> Result<Deployment> {
         let seeds = addr.split(',').map(|address| normalize(address, "ADDR"));
         let seeds: Vec<String> = seeds.collect::<Result<_>>()?;
         Ok(Deployment {
-            dialer: Dialer::new(&target.connect, target.port_forward, &seeds)?,
+            dialer: Dialer::new(tool.name, &target.connect, target.port_forward, &seeds)?,
             seeds,
             known: Vec::new(),
             identity: Identity::new(target.deployment),
-            is_quiet: false,
+            note: tool.note,
             flags: flags(&target.connect)
                 + if target.port_forward {
                     " --port-forward"
@@ -99,7 +103,7 @@ impl Deployment {
     }
 
     /// Another shard of this deployment.
-    pub(crate) fn of_shard(&self, seeds: Vec<String>) -> Deployment {
+    pub fn of_shard(&self, seeds: Vec<String>) -> Deployment {
         Deployment {
             seeds,
             known: Vec::new(),
@@ -108,7 +112,7 @@ impl Deployment {
     }
 
     /// For a first look at a shard that may belong elsewhere. The caller checks its record.
-    pub(crate) fn unpinned(&self) -> Deployment {
+    pub fn unpinned(&self) -> Deployment {
         Deployment {
             identity: Identity::ANY,
             ..self.clone()
@@ -116,7 +120,7 @@ impl Deployment {
     }
 
     /// Connects, and checks the deployment id. Also returns the node's INFO.
-    pub(crate) async fn connect(
+    pub async fn connect(
         &self,
         address: &str,
         response_timeout: Duration,
@@ -131,7 +135,7 @@ impl Deployment {
     }
 
     /// Fails if ADDR names several deployments. The first answer must not decide which one a command changes.
-    pub(crate) async fn require_one(&self) -> Result<()> {
+    pub async fn require_one(&self) -> Result<()> {
         if self.seeds.len() == 1 || self.identity.get().is_some() {
             return Ok(());
         }
@@ -151,22 +155,23 @@ impl Deployment {
             })
     }
 
-    pub(crate) fn wait(&self, limit: Option<Duration>) -> Wait {
-        Wait::new(limit, self.is_quiet)
+    /// Begins a wait that ends after `limit`.
+    pub fn wait(&self, limit: Option<Duration>) -> Wait {
+        Wait::new(limit, self.note)
     }
 
     /// The addresses in ADDR.
-    pub(crate) fn seeds(&self) -> &[String] {
+    pub fn seeds(&self) -> &[String] {
         &self.seeds
     }
 
     /// The limit for finding a primary and for a change.
-    pub(crate) fn patience(&self) -> Duration {
+    pub fn patience(&self) -> Duration {
         self.timeout.unwrap_or(TIMEOUT_DEFAULT)
     }
 
     /// Asks every node for its state. At least one node of the result has answered.
-    pub(crate) async fn survey(&mut self) -> std::result::Result<Survey, Unreachable> {
+    pub async fn survey(&mut self) -> std::result::Result<Survey, Unreachable> {
         let survey = survey::take(
             &self.dialer,
             &self.identity,
@@ -186,13 +191,13 @@ impl Deployment {
     }
 
     /// Like [`Deployment::reach_any`], but fails if ADDR names several deployments.
-    pub(crate) async fn reach(&mut self) -> Result<Survey> {
+    pub async fn reach(&mut self) -> Result<Survey> {
         self.require_one().await?;
         self.reach_any().await
     }
 
     /// Like [`Deployment::survey`], but waits for a slow node. A refused connection or login fails at once.
-    pub(crate) async fn reach_any(&mut self) -> Result<Survey> {
+    pub async fn reach_any(&mut self) -> Result<Survey> {
         let mut wait = self.wait(Some(self.patience()));
         loop {
             match self.survey().await {
@@ -203,7 +208,7 @@ impl Deployment {
     }
 
     /// Repeats the survey until `check` accepts one, or returns its last objection after `limit`.
-    pub(crate) async fn wait_for<T>(
+    pub async fn wait_for<T>(
         &mut self,
         limit: Option<Duration>,
         mut check: impl FnMut(Survey) -> Result<T>,
@@ -224,7 +229,7 @@ impl Deployment {
     }
 
     /// ADDR and the connection flags, for a command that the operator can copy.
-    pub(crate) fn arguments(&self, survey: &Survey) -> String {
+    pub fn arguments(&self, survey: &Survey) -> String {
         let answering = || survey.nodes.iter().filter(|node| node.info.is_ok());
         let address = match answering().next() {
             Some(other) if !answering().any(|node| self.seeds.contains(&node.dialed)) => other.dialed.clone(),
@@ -234,7 +239,7 @@ impl Deployment {
     }
 
     /// ADDR and the connection flags as the operator has given them.
-    pub(crate) fn given_arguments(&self) -> String {
+    pub fn given_arguments(&self) -> String {
         shell_word(&self.seeds.join(",")) + &self.flags
     }
 }

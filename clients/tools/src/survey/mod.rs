@@ -9,34 +9,41 @@ use std::fmt;
 use idem_client::internal::is_at_maxclients;
 use idem_client::redis::RedisError;
 
-pub(crate) use self::info::{Info, Voter};
+pub use self::info::{Info, Voter};
 pub(crate) use self::take::take;
 use crate::dialer::{describe, is_denied};
-use crate::exit::{Error, Result};
+use crate::error::{Error, Result};
 use crate::identity::is_foreign;
 use crate::port_forward::Pod;
 
 /// The answer from one address.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
-    pub(crate) address: String,
-    pub(crate) info: std::result::Result<Info, Failure>,
-    pub(crate) voters: Vec<Voter>,
+pub struct Answer {
+    /// The address that was dialed.
+    pub address: String,
+    /// The reply to INFO.
+    pub info: std::result::Result<Info, Failure>,
+    /// The reply to NODES. Empty outside a cluster.
+    pub voters: Vec<Voter>,
 }
 
 /// The reason why an address has given no usable answer.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure {
-    pub(crate) kind: FailureKind,
-    pub(crate) text: String,
+pub struct Failure {
+    /// What the failure says about the node.
+    pub kind: FailureKind,
+    /// The cause and the next step, for the operator.
+    pub text: String,
 }
 
+/// What a failure says about a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FailureKind {
+pub enum FailureKind {
     /// The connection was refused or lost.
     Down,
     /// The node may only be busy.
     TimedOut,
+    /// The node runs, but takes no further client.
     AtMaxclients,
     /// TLS or the login has failed, or the server is not idemd.
     Unverified,
@@ -62,15 +69,16 @@ impl From<RedisError> for Failure {
 
 /// No node has answered. The list has each address with its failure.
 #[derive(Debug)]
-pub(crate) struct Unreachable(pub(crate) Vec<(String, Failure)>);
+pub struct Unreachable(pub Vec<(String, Failure)>);
 
 impl Unreachable {
-    pub(crate) fn has(&self, kind: FailureKind) -> bool {
+    /// Whether any address has a failure of this kind.
+    pub fn has(&self, kind: FailureKind) -> bool {
         self.0.iter().any(|(_, failure)| failure.kind == kind)
     }
 
     /// Whether waiting cannot help.
-    pub(crate) fn is_permanent(&self) -> bool {
+    pub fn is_permanent(&self) -> bool {
         self.has(FailureKind::Unverified)
             || self
                 .0
@@ -92,16 +100,19 @@ impl From<Unreachable> for Error {
     }
 }
 
-/// A primary that runs, but gives idemctl no answer.
+/// A primary that runs, but gives the tool no answer.
 #[derive(Clone, Debug)]
-pub(crate) struct UnreachablePrimary {
-    pub(crate) address: String,
-    pub(crate) follower: String,
+pub struct UnreachablePrimary {
+    /// The primary's address.
+    pub address: String,
+    /// The address of a node that hears it.
+    pub follower: String,
     reason: String,
 }
 
 impl UnreachablePrimary {
-    pub(crate) fn advice(&self) -> &'static str {
+    /// The next step for the operator.
+    pub fn advice(&self) -> &'static str {
         match Pod::at(&self.address) {
             Some(_) => {
                 "Promote no other node. Outside Kubernetes, pass --port-forward, and check that kubectl reaches the pod."
@@ -127,40 +138,43 @@ impl fmt::Display for UnreachablePrimary {
     }
 }
 
+/// One process, or an address at which none has answered.
 #[derive(Clone, Debug)]
-pub(crate) struct Node {
+pub struct Node {
     /// The address that the cluster uses, or else `dialed`.
-    pub(crate) address: String,
-    /// The address that idemctl has used.
-    pub(crate) dialed: String,
-    pub(crate) info: std::result::Result<Info, Failure>,
+    pub address: String,
+    /// The address that the tool has used.
+    pub dialed: String,
+    /// The reply to INFO.
+    pub info: std::result::Result<Info, Failure>,
     /// The node's entry in [`Survey::voters`].
-    pub(crate) voter: Option<Voter>,
+    pub voter: Option<Voter>,
 }
 
 impl Node {
     /// Whether no server has answered at all, not even with a refusal.
-    pub(crate) fn is_silent(&self) -> bool {
+    pub fn is_silent(&self) -> bool {
         let kind = self.info.as_ref().err().map(|failure| failure.kind);
         matches!(kind, Some(FailureKind::Down | FailureKind::TimedOut))
     }
 }
 
+/// The nodes of one server, pair, cluster or shard, as they have answered.
 #[derive(Clone, Debug)]
-pub(crate) struct Survey {
+pub struct Survey {
     /// Sorted by address.
-    pub(crate) nodes: Vec<Node>,
+    pub nodes: Vec<Node>,
     /// The voters according to the best informed node. Empty outside a cluster.
-    pub(crate) voters: Vec<Voter>,
+    pub voters: Vec<Voter>,
     /// The `cluster-name` of the first cluster node that has answered.
-    pub(crate) cluster: Option<String>,
+    pub cluster: Option<String>,
     /// The other shards that ADDR names.
-    pub(crate) other_shards: Vec<Survey>,
+    pub other_shards: Vec<Survey>,
 }
 
 impl Survey {
     /// The answers of the given addresses must come first.
-    pub(crate) fn new(answers: Vec<Answer>) -> Survey {
+    pub fn new(answers: Vec<Answer>) -> Survey {
         let answered = || {
             answers
                 .iter()
@@ -219,19 +233,20 @@ impl Survey {
         }
     }
 
-    pub(crate) fn answering(&self) -> impl Iterator<Item = (&Node, &Info)> {
+    /// The nodes that have answered.
+    pub fn answering(&self) -> impl Iterator<Item = (&Node, &Info)> {
         self.nodes
             .iter()
             .filter_map(|node| Some((node, node.info.as_ref().ok()?)))
     }
 
     /// This survey, and those of the other shards in ADDR.
-    pub(crate) fn shards(&self) -> impl Iterator<Item = &Survey> {
+    pub fn shards(&self) -> impl Iterator<Item = &Survey> {
         [self].into_iter().chain(&self.other_shards)
     }
 
     /// If the nodes are a shard: the address of the node that knows the most about it.
-    pub(crate) fn shard_node(&self) -> Option<&str> {
+    pub fn shard_node(&self) -> Option<&str> {
         let nodes = self.primary().into_iter().chain(self.answering());
         let mut nodes = nodes.filter(|(node, _)| !node.voter.as_ref().is_some_and(|voter| voter.is_witness));
         nodes
@@ -240,7 +255,7 @@ impl Survey {
     }
 
     /// The nodes that act as primaries. Of the nodes of one cluster, only the one with the highest epoch counts.
-    pub(crate) fn primaries(&self) -> Vec<(&Node, &Info)> {
+    pub fn primaries(&self) -> Vec<(&Node, &Info)> {
         let serving = || self.answering().filter(|(_, info)| info.is_serving());
         let is_replaced = |old: &Info| {
             serving().any(|(_, new)| {
@@ -253,12 +268,12 @@ impl Survey {
     }
 
     /// The primary, if there is exactly one.
-    pub(crate) fn primary(&self) -> Option<(&Node, &Info)> {
+    pub fn primary(&self) -> Option<(&Node, &Info)> {
         <[_; 1]>::try_from(self.primaries()).ok().map(|[primary]| primary)
     }
 
     /// If no node answers as a primary: the one that another node hears.
-    pub(crate) fn unreachable_primary(&self) -> Option<UnreachablePrimary> {
+    pub fn unreachable_primary(&self) -> Option<UnreachablePrimary> {
         if !self.primaries().is_empty() {
             return None;
         }
@@ -274,7 +289,7 @@ impl Survey {
     }
 
     /// Like [`Survey::primary`], with an error for the operator.
-    pub(crate) fn require_primary(&self) -> Result<(&Node, &Info)> {
+    pub fn require_primary(&self) -> Result<(&Node, &Info)> {
         if let Some(primary) = self.unreachable_primary() {
             return Err(Error::new(primary.to_string()).and(primary.advice()));
         }
@@ -288,7 +303,7 @@ impl Survey {
     }
 
     /// The voter with this address, or whose id begins with `name`.
-    pub(crate) fn voter(&self, name: &str) -> Result<&Voter> {
+    pub fn voter(&self, name: &str) -> Result<&Voter> {
         let is_named =
             |voter: &&Voter| voter.address == name || (name.len() >= 8 && voter.id.starts_with(name));
         match self.voters.iter().filter(is_named).collect::<Vec<_>>()[..] {
