@@ -60,6 +60,7 @@ fn main() -> ExitCode {
     let _flush = is_fetch.then(|| idem_stderr::start(|message| note!("{message}")));
     let mut out = Output::new(cli.json);
     let result = run(&cli, &mut out);
+    idem_tool_client::port_forward::close_all();
     progress::finish();
     let flushed = out.flush();
     let exit = result

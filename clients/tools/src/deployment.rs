@@ -38,7 +38,7 @@ pub struct Connection {
     /// Give up after this long, such as 90s or 5m. The default is 15s, but no limit for `status --wait` and `nodes add`.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms, help_heading = CONNECTION)]
     timeout: Option<u64>,
-    /// Refuse the nodes of any other deployment. `idemctl status` prints the id. The default is the first id that idemctl sees.
+    /// Refuse the nodes of any other deployment. `idemctl status` prints the id. The default is the first id that a node reports.
     #[arg(long, value_name = "ID", value_parser = deployment_id, help_heading = CONNECTION)]
     deployment: Option<ClusterId>,
     /// Reach each address of the form POD.SERVICE.NAMESPACE.svc:PORT through `kubectl port-forward`, with kubectl's current context.
@@ -80,7 +80,7 @@ impl Deployment {
 
     /// Like [`Deployment::new`], for a command that has its ADDR elsewhere.
     pub fn at(addr: &str, target: &Connection, tool: Tool) -> Result<Deployment> {
-        let seeds = addr.split(',').map(|address| normalize(address, "ADDR"));
+        let seeds = addr.split(',').map(|address| normalize(address.trim(), "ADDR"));
         let seeds: Vec<String> = seeds.collect::<Result<_>>()?;
         Ok(Deployment {
             dialer: Dialer::new(tool.name, &target.connect, target.port_forward, &seeds)?,

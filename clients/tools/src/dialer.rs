@@ -193,6 +193,22 @@ pub fn is_refused(error: &RedisError) -> bool {
     error.code() == Some("ERR") && !is_at_maxclients(error)
 }
 
+/// Whether the same command can succeed at the next primary, or at another shard.
+pub fn may_end_with_failover(error: &RedisError) -> bool {
+    (error.is_io_error() && !is_denied(error))
+        // The next survey may find the primary elsewhere.
+        || is_foreign(error)
+        || error.is_connection_dropped()
+        // The connection has ended within a reply.
+        || error.kind() == ErrorKind::Parse
+        || matches!(error.code(), Some("READONLY" | "NOREPLICAS" | "LOADING" | "MOVED" | "CLUSTERDOWN"))
+}
+
+/// Whether the node's memory or disk is too full for the command.
+pub fn is_full(error: &RedisError) -> bool {
+    matches!(error.code(), Some("OOM" | "MISCONF"))
+}
+
 /// The error as safe text, with advice where it is known.
 pub fn describe(error: &RedisError) -> String {
     if let Some(problem) = tls_problem(error, "pass --tls and --cacert") {
@@ -205,13 +221,13 @@ pub fn describe(error: &RedisError) -> String {
             format!("{detail}; close idle clients, or raise maxclients")
         }
         (Some("NOPERM"), Some(detail)) => escaped(format!(
-            "NOPERM {detail}; log in as a user with the rules of `operator` in security.md"
+            "NOPERM {detail}; log in as a user with the rules of `operator` in security.md, or of `editor` for `idemctl replace`"
         )),
         (Some("NOAUTH"), _) => {
             "the server needs a login; pass --user, and set REDISCLI_AUTH or pass --password-file".into()
         }
         _ if error.kind() == ErrorKind::AuthenticationFailed => {
-            "the server rejects the user or the password; check the password, and --user, whose default is `default`".into()
+            "the server rejects the user or the password (WRONGPASS); check the password, and --user, whose default is `default`".into()
         }
         _ if error.kind() == ErrorKind::Parse => {
             "the reply is incomplete or not RESP; check the port and --tls".into()

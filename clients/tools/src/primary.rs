@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use idem_client::internal::redirect;
 use idem_client::redis::aio::MultiplexedConnection;
-use idem_client::redis::{self, Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, RedisResult};
+use idem_client::redis::{self, Cmd, FromRedisValue, Pipeline, RedisResult};
 use tokio::time::Instant;
 
 use crate::deployment::Deployment;
-use crate::dialer::{describe, is_denied, join};
+use crate::dialer::{describe, join, may_end_with_failover};
 use crate::error::{Error, Result};
-use crate::identity::is_foreign;
 use crate::survey::{Info, Survey};
 
 /// Longer than a failover, so that a slow reply is rarely given up.
@@ -33,9 +32,35 @@ pub struct Session {
     db: u8,
     /// The server at the other end.
     pub source: Rc<Source>,
+    /// The server's state when the connection began.
+    pub info: Info,
 }
 
 impl Session {
+    /// Connects, and checks the deployment id. Each command or pipeline fails after `response_timeout`.
+    pub async fn open(
+        deployment: &Deployment,
+        address: &str,
+        response_timeout: Duration,
+    ) -> RedisResult<Session> {
+        let (connection, info) = deployment.connect(address, response_timeout).await?;
+        // The node could get another id while the connection lasts.
+        if deployment.identity.get().is_some() && info.deployment_id.is_none() {
+            return Err(std::io::Error::other("the node has no deployment id yet").into());
+        }
+        let source = Rc::new(Source {
+            address: address.to_owned(),
+            // An unknown horizon may be later than any operation.
+            horizon_ms: info.idem_horizon_ms.unwrap_or(u64::MAX),
+        });
+        Ok(Session {
+            connection,
+            db: 0,
+            source,
+            info,
+        })
+    }
+
     /// Sends one command to the database `db`.
     pub async fn query<T: FromRedisValue>(&mut self, db: u8, command: &Cmd) -> RedisResult<T> {
         self.select(db).await?;
@@ -48,7 +73,8 @@ impl Session {
         pipeline.query_async(&mut self.connection).await
     }
 
-    async fn select(&mut self, db: u8) -> RedisResult<()> {
+    /// Waits for the reply, because the commands after a failed SELECT would run in another database.
+    pub async fn select(&mut self, db: u8) -> RedisResult<()> {
         if self.db != db {
             redis::cmd("SELECT")
                 .arg(u32::from(db))
@@ -143,34 +169,10 @@ impl Primary {
     ) -> RedisResult<T> {
         let session = match &mut self.session {
             Some(session) => session,
-            None => {
-                let (connection, info) = self.deployment.connect(address, RESPONSE_TIMEOUT).await?;
-                // The node could get another id while the connection lasts.
-                if self.deployment.identity.get().is_some() && info.deployment_id.is_none() {
-                    return Err(std::io::Error::other("the node has no deployment id yet").into());
-                }
-                let source = Rc::new(Source {
-                    address: address.to_owned(),
-                    // An unknown horizon may be later than any operation.
-                    horizon_ms: info.idem_horizon_ms.unwrap_or(u64::MAX),
-                });
-                self.session.insert(Session {
-                    connection,
-                    db: 0,
-                    source,
-                })
-            }
+            None => self
+                .session
+                .insert(Session::open(&self.deployment, address, RESPONSE_TIMEOUT).await?),
         };
         work(session).await
     }
-}
-
-fn may_end_with_failover(error: &RedisError) -> bool {
-    (error.is_io_error() && !is_denied(error))
-        // The next survey may find the primary elsewhere.
-        || is_foreign(error)
-        || error.is_connection_dropped()
-        // The connection has ended within a reply.
-        || error.kind() == ErrorKind::Parse
-        || matches!(error.code(), Some("READONLY" | "NOREPLICAS" | "LOADING" | "MOVED" | "CLUSTERDOWN"))
 }

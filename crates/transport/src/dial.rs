@@ -107,43 +107,16 @@ impl Dialer {
             timeout,
             is_cancelled,
         };
-        self.open(address, wait, |stream| {
-            match &self.peer {
-                Some((_, auth)) => prove(stream, auth.handshake(Some(address))?, wait)?,
-                None => self.begin_link(stream, wait)?,
-            }
-            stream.socket().set_nonblocking(true)
-        })
-    }
-
-    /// Opens a blocking connection for ordinary commands, and logs in. Each step, read and write fails after `timeout`.
-    ///
-    /// # Errors
-    /// `PermissionDenied` if the node refuses the login, and `InvalidData` if TLS fails.
-    pub fn open_client(&self, address: &Address, timeout: Duration) -> io::Result<Stream> {
-        let wait = Wait {
-            timeout,
-            is_cancelled: &|| false,
-        };
-        self.open(address, wait, |stream| {
-            self.log_in(stream, wait)
-                .map_err(|error| without_quotes(&error))?;
-            stream.socket().set_read_timeout(Some(timeout))
-        })
-    }
-
-    fn open(
-        &self,
-        address: &Address,
-        wait: Wait<'_>,
-        greet: impl FnOnce(&mut Stream) -> io::Result<()>,
-    ) -> io::Result<Stream> {
         let host = &address.host;
         let (socket, reached) = self
             .connect(address, wait)
             .inspect_err(|_| self.names.failed(host, None))?;
         let opened = self.secure(socket, address, wait).and_then(|mut stream| {
-            greet(&mut stream)?;
+            match &self.peer {
+                Some((_, auth)) => prove(&mut stream, auth.handshake(Some(address))?, wait)?,
+                None => self.begin_link(&mut stream, wait)?,
+            }
+            stream.socket().set_nonblocking(true)?;
             Ok(stream)
         });
         match opened {

@@ -118,7 +118,7 @@ fn of_unreachable_primary(primary: &UnreachablePrimary) -> Problem {
     problem(
         Warning,
         Kind::PrimaryUnreachable,
-        format!("{primary}."),
+        format!("idemctl {primary}."),
         primary.advice(),
     )
     .on(vec![primary.address.clone()])

@@ -122,7 +122,7 @@ fn a_primary_that_rejects_only_idemctl_is_not_missing() {
     let cluster = Cluster::with_witness(&site.with_users(options()));
     let primary = cluster.primary();
     cluster[primary].ask("ACL SETUSER operator off");
-    let expected = format!("idemctl cannot reach the primary {}", cluster[primary].address);
+    let expected = format!("cannot reach the primary {}", cluster[primary].address);
     let idemctl = |command: &str, other: usize| {
         let line = format!(
             "idemctl {command} {} --user operator --timeout 1s",
@@ -158,7 +158,7 @@ fn a_shard_whose_primary_rejects_only_idemctl_is_not_down() {
         check(
             &output,
             2,
-            &format!("idemctl cannot reach the primary {}", primary.address),
+            &format!("cannot reach the primary {}", primary.address),
         );
         assert!(!output.stdout.contains("critical"), "{output:?}");
     }

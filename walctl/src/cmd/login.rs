@@ -1,4 +1,4 @@
-//! The login of the commands that connect to a server.
+//! The login of `walctl fetch`, whose links are those of a replica.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,14 +9,6 @@ use idem_transport::{ClientAuth, Dialer, Login, Tls, TlsFiles};
 
 use crate::terminal::exit::{Error, Result};
 use crate::terminal::output::note;
-
-/// Reads the password and the certificates.
-pub(crate) fn dialer(args: &ConnectArgs) -> Result<Dialer> {
-    Ok(Dialer::new(
-        load_tls(args)?,
-        read_login(args).map_err(Error::failed)?,
-    ))
-}
 
 fn read_login(args: &ConnectArgs) -> Result<Login, String> {
     Ok(Login {

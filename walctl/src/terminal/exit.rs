@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use idem_tool_client::ErrorKind;
 use idem_wal::recovery::Verdict;
 
 /// The exit codes. Scripts depend on these numbers.
@@ -68,6 +69,15 @@ impl Error {
         match self {
             Error::Failed(exit, _) => *exit,
             Error::Overtaken => Exit::Failed,
+        }
+    }
+}
+
+impl From<idem_tool_client::Error> for Error {
+    fn from(error: idem_tool_client::Error) -> Error {
+        match error.kind {
+            ErrorKind::WrongFlag => Error::wrong_flag(error.to_string()),
+            ErrorKind::Failed | ErrorKind::Unresolved => Error::failed(error.to_string()),
         }
     }
 }

@@ -118,7 +118,7 @@ impl UnreachablePrimary {
                 "Promote no other node. Outside Kubernetes, pass --port-forward, and check that kubectl reaches the pod."
             }
             None => {
-                "Promote no other node. Run idemctl on a machine that reaches this address, and check the login."
+                "Promote no other node. Run this command on a machine that reaches this address, and check the login."
             }
         }
     }
@@ -133,7 +133,7 @@ impl fmt::Display for UnreachablePrimary {
         } = self;
         write!(
             out,
-            "idemctl cannot reach the primary {address}, although {follower} follows it: {reason}"
+            "cannot reach the primary {address}, although {follower} follows it: {reason}"
         )
     }
 }

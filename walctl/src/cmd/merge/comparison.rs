@@ -5,12 +5,12 @@
 use std::collections::HashSet;
 use std::fmt;
 
+use idem_client::redis::{FromRedisValue, Value};
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::idem::merge::{self, Existing, Merge, Shift, Timed};
-use idem_protocol::resp::value::Value;
 
-use super::connection::Connection;
+use super::connection::{Connection, bytes_of};
 use super::corrections::is_correction;
 use super::offers::{BATCH_BYTES_MAX, BATCH_OFFERS_MAX, Counts, Offer, Offers, each_batch_while};
 use super::target::Target;
@@ -135,12 +135,14 @@ pub(super) fn each_existing<T, R>(
 
 /// Reads the replies to GET and PEXPIRETIME.
 fn existing<'a>(value: &'a Value, deadline: &Value) -> Existing<'a> {
-    match value.as_bytes().map(IdemRecord::decode_stored) {
-        _ if matches!(value, Value::Error(_)) => Existing::Other,
+    match bytes_of(value).map(IdemRecord::decode_stored) {
+        _ if matches!(value, Value::ServerError(_)) => Existing::Other,
         None => Existing::Nothing,
         Some(Err(_)) => Existing::Other,
         Some(Ok(record)) => {
-            let deadline_ms = deadline.as_int().and_then(|ms| u64::try_from(ms).ok());
+            let deadline_ms = i64::from_redis_value_ref(deadline)
+                .ok()
+                .and_then(|ms| u64::try_from(ms).ok());
             Existing::Record(Timed {
                 record,
                 deadline: deadline_ms.map_or(Deadline::NONE, Deadline::at),

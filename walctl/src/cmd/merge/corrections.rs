@@ -17,6 +17,7 @@ use idem_cli::text::Escaped;
 use idem_protocol::idem::IdemRecord;
 
 use super::audit::dated_name;
+use super::connection::bytes_of;
 use super::offers::Offer;
 use super::target::Target;
 use crate::terminal::exit::{Context, Result};
@@ -47,9 +48,7 @@ impl Corrections {
             return;
         }
         let compared = target.read_each(offers, Offer::place, &["GET"], |offer, replies, _| {
-            let found = replies[0]
-                .as_bytes()
-                .and_then(|bytes| IdemRecord::decode_stored(bytes).ok());
+            let found = bytes_of(&replies[0]).and_then(|bytes| IdemRecord::decode_stored(bytes).ok());
             found
                 .is_some_and(|found| is_correction(found, offer.record()))
                 .then(|| (offer.db, offer.key.clone()))

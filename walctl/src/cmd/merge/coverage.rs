@@ -28,7 +28,7 @@
 
 use idem_cli::info::{Info, Recovery};
 use idem_cli::text::Time;
-use idem_protocol::{Address, Lsn, UnixMs};
+use idem_protocol::{Lsn, UnixMs};
 
 use super::omissions::{Omission, Reason};
 use super::preview::Preview;
@@ -191,7 +191,7 @@ fn gap_of_recovery(source: &Preview<'_>, recovery: &Recovery) -> Option<Omission
     })
 }
 
-fn other_recovery(address: &Address, info: &Info) -> Option<Omission> {
+fn other_recovery(address: &str, info: &Info) -> Option<Omission> {
     info.wal_recovery.flatten()?;
     (!info.is_recovery_settled()).then(|| {
         let detail = format!(
@@ -259,7 +259,7 @@ fn outside_prefix(source: &Preview<'_>, primaries: &Primaries) -> Option<Omissio
     })
 }
 
-fn unknown_fields(address: &Address, info: &Info) -> Option<Omission> {
+fn unknown_fields(address: &str, info: &Info) -> Option<Omission> {
     let fields = Some(server_log::unknown_fields(info)).filter(|fields| !fields.is_empty())?;
     let detail = format!(
         "{address} does not report {}, so its losses are unknown",
@@ -283,7 +283,7 @@ fn latest_own_log<'s, 'a>(sources: &'s [Preview<'a>], info: &Info) -> Option<&'s
 /// The primary knows of deletions that are not undone, and `own` does not have all of them.
 fn known_deletion(
     own: Option<&Preview<'_>>,
-    address: &Address,
+    address: &str,
     info: &Info,
     selection: Selection<'_>,
 ) -> Option<Omission> {
@@ -305,7 +305,7 @@ fn known_deletion(
 fn forgotten_deletions(
     sources: &[Preview<'_>],
     own: Option<&Preview<'_>>,
-    address: &Address,
+    address: &str,
     info: &Info,
     selection: Selection<'_>,
 ) -> Option<Omission> {
@@ -326,7 +326,7 @@ fn forgotten_deletions(
     })
 }
 
-fn deletion_not_in_source(address: &Address, detail: String) -> Omission {
+fn deletion_not_in_source(address: &str, detail: String) -> Omission {
     let next = format!(
         "Merge the data directory of {address}, or a backup that reaches further back, with --undelete-since and a time before the \
          first deletion. If the deletions were intended or are undone, add --no-undelete instead."

@@ -84,10 +84,10 @@ mod target;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use idem_cli::ConnectArgs;
-use idem_cli::manual::CONNECTION;
 use idem_cli::text::Time;
-use idem_protocol::{Address, DeploymentId, UnixMs};
+use idem_protocol::{DeploymentId, UnixMs};
+use idem_tool_client::Tool;
+use idem_tool_client::deployment::{Connection, Deployment};
 
 use self::audit::{Audit, Listing};
 use self::corrections::Corrections;
@@ -129,14 +129,21 @@ Examples:
   walctl merge /var/lib/idemd --to 10.0.0.1:6379 --undelete-since 2026-01-31T14:05:00Z
   walctl merge /var/lib/idemd.old --to 10.0.0.1:6379 --original";
 
+const TIMEOUT_HELP: &str = "Give up after this long without a primary, such as 90s or 5m. The default is 60s";
+
+const WALCTL: Tool = Tool {
+    name: "walctl",
+    note: |text| note!("{text}"),
+};
+
 #[derive(Debug, clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = HELP, mut_arg("timeout", |flag| flag.help(TIMEOUT_HELP)))]
 pub(crate) struct Args {
     /// A data directory, a backup, or a log in diverged/.
     source: PathBuf,
-    /// Nodes of the server, the cluster or any shard, as HOST:PORT with commas.
+    /// Any node as HOST:PORT, or several nodes separated by commas.
     #[arg(long, value_name = "ADDR", required = true, value_delimiter = ',')]
-    to: Vec<Address>,
+    to: Vec<String>,
     /// State that SOURCE is the directory on which the lost primary last ran, and not an older copy or an earlier primary.
     #[arg(long)]
     original: bool,
@@ -161,11 +168,12 @@ pub(crate) struct Args {
     /// Do not ask.
     #[arg(long)]
     yes: bool,
-    #[command(flatten, next_help_heading = CONNECTION)]
-    connect: ConnectArgs,
+    #[command(flatten)]
+    connection: Connection,
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let deployment = Deployment::at(&args.to.join(","), &args.connection, WALCTL)?;
     let selection = Selection {
         prefix: args.prefix.as_ref().map_or(&[][..], |prefix| &prefix.0),
         undelete_since: args.undelete_since,
@@ -176,8 +184,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let mut skipped = Vec::new();
     let opened = sources::open(&args.source, selection, &mut skipped)?;
     // A restore to the moment before a flush needs its lsn while the servers are stopped.
-    let mut target =
-        Target::find(&args.to, &args.connect).map_err(|error| opened[0].flush_refusal().unwrap_or(error))?;
+    let mut target = Target::find(deployment).map_err(|error| opened[0].flush_refusal().unwrap_or(error))?;
     opened[0].refuse_missing_flush(&mut target)?;
     let mut sources = sources::preview(opened, selection, &mut target, &mut skipped)?;
     let slots = BTreeSet::from_iter(

@@ -1,6 +1,7 @@
 //! What a merge will do with one source.
 
 use idem_cli::text::Time;
+use idem_client::redis;
 use idem_protocol::UnixMs;
 
 use super::audit::Listing;
@@ -120,7 +121,7 @@ impl<'a> Preview<'a> {
         };
         target.each_primary(&self.counts.slots, |primary| {
             let time = primary.shift_from(self.offers.clock_offset_ms()).event(horizon);
-            primary.call(&["HORIZON", "RAISE", &time.to_string()]).map(drop)
+            primary.call(redis::cmd("HORIZON").arg("RAISE").arg(time.to_string()))
         })
     }
 }

@@ -1,11 +1,11 @@
 //! Sends batches of offers, and acts on the replies. An offer stays in its batch until a reply has settled it.
 
 use idem_cli::text::Escaped;
+use idem_client::redis::{self, Cmd, Value};
 use idem_protocol::idem::merge::{Shift, Timed};
-use idem_protocol::resp::value::Value;
 
 use super::audit::{Attempt, Audit, Finding};
-use super::connection::{Failure, put_command};
+use super::connection::{Failure, bytes_of};
 use super::corrections::Corrections;
 use super::offers::Offer;
 use super::target::Target;
@@ -77,10 +77,10 @@ impl<'a> Sender<'a> {
         let reply = request.reply.take().expect("each request has been answered");
         let words = Vec::from_iter(
             reply
-                .as_items()
+                .as_sequence()
                 .unwrap_or_default()
                 .iter()
-                .filter_map(Value::as_bytes),
+                .filter_map(bytes_of),
         );
         let Offer { db, key, .. } = &request.offer;
         let record = request.offer.record();
@@ -139,18 +139,16 @@ fn exchange(
     let groups = target.group(unanswered, |request| request.offer.place())?;
     let mut first_failure = None;
     for ((primary, db), requests) in groups {
+        let bytes_max = target.argument_bytes_max;
         let connection = target.connection(&primary)?;
-        connection.select(db)?;
         let shift = connection.shift_from(source_offset_ms);
-        let mut commands = Vec::new();
-        requests
-            .iter()
-            .for_each(|request| request.put(shift, &mut commands));
-        let replies = connection.exchange(&commands, requests.len())?;
+        let commands = requests.iter().map(|request| request.command(shift, bytes_max));
+        let commands: Vec<Cmd> = commands.collect::<Result<_, _>>()?;
+        let replies = connection.exchange(db, commands.into_iter())?;
         for (request, reply) in requests.into_iter().zip(replies) {
             match reply {
-                Value::Error(error) => {
-                    _ = first_failure.get_or_insert_with(|| Failure::of_reply(&primary, &error))
+                Value::ServerError(error) => {
+                    _ = first_failure.get_or_insert_with(|| Failure::at(&primary, &error.into()))
                 }
                 reply => request.reply = Some(reply),
             }
@@ -160,16 +158,27 @@ fn exchange(
 }
 
 impl Request {
-    /// Appends the command, with the times of the target's clock.
-    fn put(&self, shift: Shift, out: &mut Vec<u8>) {
+    /// The command, with the times of the target's clock.
+    ///
+    /// Fails for an argument above `bytes_max`. The server would close the connection, which looks like a failover.
+    fn command(&self, shift: Shift, bytes_max: Option<u64>) -> Result<Cmd, Failure> {
         let Timed { record, deadline } = self.offer.shifted(shift);
         let mut packed = Vec::new();
         record.encode(&mut packed);
-        let deadline = deadline.to_string();
-        let words = [b"IDEMMERGE", &*self.offer.key, deadline.as_bytes(), &packed];
+        let key = &*self.offer.key;
+        let bytes = packed.len().max(key.len()) as u64;
+        if let Some(bytes_max) = bytes_max.filter(|max| bytes > *max) {
+            return Err(Failure::Rejected(format!(
+                "the record of {} needs {bytes} bytes, but the servers' proto-max-bulk-len is {bytes_max}; raise it, and run the command again",
+                Escaped(key)
+            )));
+        }
+        let mut command = redis::cmd("IDEMMERGE");
+        command.arg(key).arg(deadline.to_string()).arg(packed);
         let own_owner = self.offer.restores_deadline(shift).then_some(record.owner);
-        let owner = self.supersedes.as_deref().or(own_owner);
-        let option = owner.into_iter().flat_map(|owner| [&b"SUPERSEDE"[..], owner]);
-        put_command(out, words.into_iter().chain(option));
+        if let Some(owner) = self.supersedes.as_deref().or(own_owner) {
+            command.arg("SUPERSEDE").arg(owner);
+        }
+        Ok(command)
     }
 }

@@ -1,69 +1,66 @@
-//! The servers of a merge: finds the primary of each slot, and finds it again after a failover or a move.
+//! The servers of a merge: sends each key to the primary of its slot, also after a failover or a move.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use idem_cli::ConnectArgs;
 use idem_cli::info::Info;
-use idem_protocol::resp::value::Value;
+use idem_client::redis::{self, FromRedisValue, Value};
 use idem_protocol::slot::{SLOT_COUNT, slot};
-use idem_protocol::{Address, DeploymentId, UnixMs};
-use idem_transport::Dialer;
+use idem_protocol::{DeploymentId, UnixMs};
+use idem_tool_client::deployment::{Deployment, POLL_INTERVAL};
+use idem_tool_client::dialer::join;
+use tokio::runtime::Runtime;
 
-use super::connection::{Connection, Failure, put_command};
+use super::connection::{Connection, Failure};
 use super::offers::SystemTime;
-use crate::cmd::login;
-use crate::terminal::exit::{Error, Result};
+use crate::terminal::exit::{Context, Error, Result};
 use crate::terminal::output::note;
 
-/// A failover takes seconds. After this time without a primary, an operator must look.
-const UNAVAILABLE_FOR_MAX: Duration = Duration::from_secs(60);
-const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// The default of `--timeout`. It is longer than idemctl's, because a merge can have run for hours when a failover comes.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 /// A full server counts each refused command as an error, so these retries are rarer.
 const RETRY_FULL_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) struct Target {
-    dialer: Dialer,
-    /// The given addresses, and those that nodes have named. The next search begins with the first one.
-    known: Vec<Address>,
-    /// An address can lead to another deployment after a failover, so all connections must have the first one's id.
-    deployment: Option<DeploymentId>,
+    runtime: &'static Runtime,
+    deployment: Deployment,
     /// The primary of each slot. Empty if a search is due.
-    owners: Vec<Option<Address>>,
-    connections: BTreeMap<Address, Connection>,
-    unavailable_since: Option<Instant>,
-    /// The reasons for waiting that were printed since the last progress.
-    noted: BTreeSet<String>,
+    owners: Vec<Option<String>>,
+    connections: BTreeMap<String, Connection>,
+    /// The servers' `proto-max-bulk-len`.
+    pub(super) argument_bytes_max: Option<u64>,
 }
 
 /// The primaries of all slots, as they were at one moment.
 pub(super) struct Primaries {
-    pub(super) answering: BTreeMap<Address, Info>,
+    pub(super) answering: BTreeMap<String, Info>,
     /// The others own no slot with an offer.
-    pub(super) silent: BTreeSet<Address>,
+    pub(super) silent: BTreeSet<String>,
 }
 
 impl Target {
-    /// Waits for a primary, but fails at once if no node accepts a connection.
-    pub(super) fn find(addresses: &[Address], login: &ConnectArgs) -> Result<Target> {
+    /// Waits for a primary, but fails at once if all nodes refuse the connection.
+    pub(super) fn find(mut deployment: Deployment) -> Result<Target> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        // Dropping a runtime would wait for a name lookup that hangs.
+        let runtime = Box::leak(Box::new(runtime.context("starting the runtime")?));
+        deployment.timeout.get_or_insert(TIMEOUT_DEFAULT);
+        runtime
+            .block_on(deployment.reach())
+            .map_err(|error| error.and("Nothing was changed. Check --to"))?;
         let mut target = Target {
-            dialer: login::dialer(login)?,
-            known: addresses.to_vec(),
-            deployment: None,
+            runtime,
+            deployment,
             owners: Vec::new(),
             connections: BTreeMap::new(),
-            unavailable_since: None,
-            noted: BTreeSet::new(),
+            argument_bytes_max: None,
         };
-        if let Err(Failure::Down(text)) = target.search() {
-            return Err(Error::failed(format!("{text}; nothing was changed. Check --to")));
-        }
         target.retry(Target::search_if_due)?;
         Ok(target)
     }
 
     pub(super) fn deployment(&self) -> DeploymentId {
-        self.deployment.expect("a target has been found")
+        self.deployment.identity.get().expect("a target has been found")
     }
 
     pub(super) fn system_time(&mut self) -> Result<SystemTime> {
@@ -76,12 +73,7 @@ impl Target {
                 .values_mut()
                 .next()
                 .expect("a search leaves its connection");
-            let reply = connection.call(&["TIME"])?;
-            let [seconds, microseconds] =
-                [0, 1].map(|index| reply.as_items().and_then(|items| number(items.get(index)?)));
-            let (seconds, microseconds) = seconds
-                .zip(microseconds)
-                .ok_or_else(|| unexpected(connection, "TIME"))?;
+            let (seconds, microseconds): (u64, u64) = connection.call(&redis::cmd("TIME"))?;
             let offset_ms = connection.clock_offset_ms;
             let server_ms = seconds.saturating_mul(1000).saturating_add(microseconds / 1000);
             Ok(SystemTime {
@@ -95,14 +87,14 @@ impl Target {
     pub(super) fn survey(&mut self, slots: &BTreeSet<u16>) -> Result<Primaries> {
         let mut answering = BTreeMap::new();
         self.each_primary(slots, |primary| {
-            answering.insert(primary.address.clone(), primary.info.clone());
+            answering.insert(primary.address().to_owned(), primary.info().clone());
             Ok(())
         })?;
         self.retry(Target::search_if_due)?;
         let mut silent = BTreeSet::new();
         for address in BTreeSet::from_iter(self.owners.iter().flatten().cloned()) {
             match self.connection(&address) {
-                Ok(primary) => _ = answering.insert(address, primary.info.clone()),
+                Ok(primary) => _ = answering.insert(address, primary.info().clone()),
                 Err(_) => _ = silent.insert(address),
             }
         }
@@ -129,7 +121,7 @@ impl Target {
     }
 
     /// The primary of `slot`, as far as this tool knows.
-    fn owner(&mut self, slot: u16) -> Result<&Address, Failure> {
+    fn owner(&mut self, slot: u16) -> Result<&String, Failure> {
         self.search_if_due()?;
         self.owners[usize::from(slot)]
             .as_ref()
@@ -141,7 +133,7 @@ impl Target {
         &mut self,
         items: impl Iterator<Item = T>,
         place: impl Fn(&T) -> (u8, &[u8]),
-    ) -> Result<BTreeMap<(Address, u8), Vec<T>>, Failure> {
+    ) -> Result<BTreeMap<(String, u8), Vec<T>>, Failure> {
         let mut groups: BTreeMap<_, Vec<T>> = BTreeMap::new();
         for item in items {
             let (db, key) = place(&item);
@@ -165,20 +157,16 @@ impl Target {
             let mut judged = Vec::new();
             for ((primary, db), items) in target.group(items.iter(), |item| place(item))? {
                 let connection = target.connection(&primary)?;
-                connection.select(db)?;
-                let mut request = Vec::new();
-                for item in &items {
-                    for name in commands {
-                        put_command(&mut request, [name.as_bytes(), place(item).1].into_iter());
-                    }
-                }
-                let replies = connection.exchange(&request, commands.len() * items.len())?;
+                let reads = items.iter().flat_map(|item| {
+                    let key = place(item).1;
+                    commands.iter().map(move |name| redis::cmd(name).arg(key).take())
+                });
+                let replies = connection.exchange(db, reads)?;
                 for reply in &replies {
-                    if let Value::Error(error) = reply
-                        && !error.starts_with("WRONGTYPE")
-                        && !error.starts_with("IOERR")
+                    if let Value::ServerError(error) = reply
+                        && !matches!(error.code(), "WRONGTYPE" | "IOERR")
                     {
-                        return Err(Failure::of_reply(&primary, error));
+                        return Err(Failure::at(&primary, &error.clone().into()));
                     }
                 }
                 let answered = items.into_iter().zip(replies.chunks(commands.len()));
@@ -188,11 +176,10 @@ impl Target {
         })
     }
 
-    pub(super) fn connection(&mut self, address: &Address) -> Result<&mut Connection, Failure> {
+    pub(super) fn connection(&mut self, address: &str) -> Result<&mut Connection, Failure> {
         if !self.connections.contains_key(address) {
-            let connection = Connection::open(&self.dialer, address)?;
-            self.check_deployment(&connection)?;
-            self.connections.insert(address.clone(), connection);
+            let connection = Connection::open(self.runtime, &self.deployment, address)?;
+            self.connections.insert(address.to_owned(), connection);
         }
         Ok(self
             .connections
@@ -205,36 +192,26 @@ impl Target {
         &mut self,
         mut attempt: impl FnMut(&mut Target) -> Result<T, Failure>,
     ) -> Result<T> {
+        let mut wait = None;
+        let mut noted = BTreeSet::new();
         loop {
-            let (text, pause) = match attempt(self) {
-                Ok(value) => {
-                    self.unavailable_since = None;
-                    self.noted.clear();
-                    return Ok(value);
-                }
+            match attempt(self) {
+                Ok(value) => return Ok(value),
                 Err(Failure::Rejected(text)) => return Err(Error::failed(text)),
                 Err(Failure::Full(text)) => {
-                    self.unavailable_since = None;
-                    (format!("waiting for space or memory on {text}"), RETRY_FULL_AFTER)
-                }
-                Err(Failure::Down(text) | Failure::Unavailable(text)) => {
-                    if self.unavailable_since.get_or_insert_with(Instant::now).elapsed()
-                        >= UNAVAILABLE_FOR_MAX
-                    {
-                        return Err(Error::failed(format!(
-                            "{text}; no primary has answered for {UNAVAILABLE_FOR_MAX:?}. Check `idemctl status`, and run the command again"
-                        )));
+                    wait = None;
+                    if noted.insert(text.clone()) {
+                        note!("waiting for space or memory on {text}");
                     }
-                    // The first node may be cut off, and still believe that it is the primary.
-                    self.known.rotate_left(1);
-                    self.forget();
-                    (format!("waiting for a primary: {text}"), RETRY_AFTER)
+                    std::thread::sleep(RETRY_FULL_AFTER);
                 }
-            };
-            if self.noted.insert(text.clone()) {
-                note!("{text}");
+                Err(Failure::Unavailable(text)) => {
+                    wait.get_or_insert_with(|| self.deployment.wait(self.deployment.timeout))
+                        .tolerate(idem_tool_client::Error::new(text))?;
+                    self.forget();
+                    std::thread::sleep(POLL_INTERVAL);
+                }
             }
-            std::thread::sleep(pause);
         }
     }
 
@@ -250,110 +227,83 @@ impl Target {
         Ok(())
     }
 
-    /// Asks the known nodes until one is the primary, or knows the primaries of the shards.
+    /// Finds the primary, or a node that knows the primaries of the shards.
     fn search(&mut self) -> Result<(), Failure> {
-        let mut best: Option<Failure> = None;
-        let mut index = 0;
-        // A node can name further ones.
-        while let Some(address) = self.known.get(index).cloned() {
-            index += 1;
-            let failure = match self.ask(&address) {
-                Ok(()) => return Ok(()),
-                Err(failure) => failure,
-            };
-            // A node that answers says more than one that is down, and one node alone may have a wrong password.
-            let rank = |failure: &Failure| match failure {
-                Failure::Down(_) => 0,
-                Failure::Rejected(_) => 1,
-                Failure::Unavailable(_) | Failure::Full(_) => 2,
-            };
-            if best.as_ref().is_none_or(|best| rank(&failure) > rank(best)) {
-                best = Some(failure);
+        let survey = self.runtime.block_on(self.deployment.survey()).map_err(|no| {
+            let is_permanent = no.is_permanent();
+            let text = idem_tool_client::Error::from(no).to_string();
+            match is_permanent {
+                true => Failure::Rejected(text),
+                false => Failure::Unavailable(text),
             }
-        }
-        Err(best.expect("an address is required"))
-    }
-
-    fn ask(&mut self, address: &Address) -> Result<(), Failure> {
-        let mut connection = Connection::open(&self.dialer, address)?;
-        let deployment = self.check_deployment(&connection)?;
-        if connection.info.is_cluster_node() {
-            let nodes = connection.call(&["NODES"])?;
-            for node in nodes.as_items().unwrap_or_default() {
-                self.learn(
-                    node.entry(b"address")
-                        .and_then(text)
-                        .and_then(|address| address.parse().ok()),
-                );
+        })?;
+        self.argument_bytes_max = survey
+            .answering()
+            .filter_map(|(_, info)| info.data_option("proto-max-bulk-len"))
+            .max();
+        let address = match survey.shard_node() {
+            Some(address) => address,
+            None => {
+                let primary = survey.require_primary();
+                &primary
+                    .map_err(|error| Failure::Unavailable(error.to_string()))?
+                    .0
+                    .dialed
             }
-        }
-        let owners = if connection.info.cluster_enabled == Some(true) {
-            let ranges = connection.call(&["CLUSTER", "SLOTS"])?;
-            self.read_slots(&ranges)
-                .ok_or_else(|| unexpected(&connection, "CLUSTER SLOTS"))?
-        } else if connection.info.has_role("master") {
-            vec![Some(address.clone()); usize::from(SLOT_COUNT)]
-        } else {
-            self.learn(connection.info.primary());
-            return Err(Failure::Unavailable(format!("{address} is not the primary")));
         };
-        self.deployment = Some(deployment);
-        self.owners = owners;
-        self.connections.insert(address.clone(), connection);
+        let info = self.connection(address)?.info();
+        if info.deployment_id.is_none() {
+            return Err(Failure::Unavailable(format!(
+                "{address} is loading, or has not joined its deployment"
+            )));
+        }
+        self.owners = match info.cluster_enabled {
+            Some(true) => self.read_owners(address)?,
+            _ => vec![Some(address.to_owned()); usize::from(SLOT_COUNT)],
+        };
         Ok(())
     }
 
-    fn check_deployment(&self, connection: &Connection) -> Result<DeploymentId, Failure> {
-        let address = &connection.address;
-        let Some(found) = connection.info.deployment_id else {
-            return Err(Failure::Unavailable(format!(
-                "{address} is loading, or has not joined its cluster"
-            )));
-        };
-        match self.deployment {
-            Some(expected) if expected != found => Err(Failure::Unavailable(format!(
-                "{address} belongs to the deployment {found}, not to {expected}"
-            ))),
-            _ => Ok(found),
-        }
-    }
-
-    /// Each range has its first and last slot, and then its nodes, with the primary first.
-    fn read_slots(&mut self, ranges: &Value) -> Option<Vec<Option<Address>>> {
-        let address = |node: &Value| match node.as_items()? {
-            [host, port, ..] => Address::new(text(host)?, &port.as_int()?.to_string()).ok(),
-            _ => None,
-        };
+    /// Asks a node of a shard for the primary of each slot.
+    fn read_owners(&mut self, address: &str) -> Result<Vec<Option<String>>, Failure> {
+        let ranges: Vec<Value> = self
+            .connection(address)?
+            .call(redis::cmd("CLUSTER").arg("SLOTS"))?;
+        let unexpected =
+            || Failure::Rejected(format!("{address} has sent an unexpected reply to CLUSTER SLOTS"));
         let mut owners = vec![None; usize::from(SLOT_COUNT)];
-        for range in ranges.as_items()? {
-            let [first, last, nodes @ ..] = range.as_items()? else {
-                return None;
-            };
-            let slots = usize::try_from(first.as_int()?).ok()?..=usize::try_from(last.as_int()?).ok()?;
-            owners.get_mut(slots)?.fill(nodes.first().and_then(address));
-            nodes.iter().for_each(|node| self.learn(address(node)));
+        let mut seeds = self.deployment.seeds().to_vec();
+        for range in &ranges {
+            let (first, last, nodes) = parse_range(range).ok_or_else(unexpected)?;
+            let slots = owners.get_mut(first..=last).ok_or_else(unexpected)?;
+            slots.fill(nodes.first().cloned());
+            for node in nodes {
+                if !seeds.contains(&node) {
+                    seeds.push(node);
+                }
+            }
         }
-        Some(owners)
-    }
-
-    fn learn(&mut self, address: Option<Address>) {
-        if let Some(address) = address.filter(|address| !self.known.contains(address)) {
-            self.known.push(address);
-        }
+        // The shard of `--to` may leave the deployment during the merge.
+        self.deployment = self.deployment.of_shard(seeds);
+        Ok(owners)
     }
 }
 
-pub(super) fn unexpected(connection: &Connection, command: &str) -> Failure {
-    Failure::Rejected(format!(
-        "{} has sent an unexpected reply to {command}",
-        connection.address
+/// A range has its first and last slot, and then its nodes, with the primary first.
+fn parse_range(range: &Value) -> Option<(usize, usize, Vec<String>)> {
+    fn parse<T: FromRedisValue>(value: &Value) -> Option<T> {
+        T::from_redis_value_ref(value).ok()
+    }
+    let address = |node: &Value| match node.as_sequence()? {
+        [host, port, ..] => Some(join(&parse::<String>(host)?, parse(port)?)),
+        _ => None,
+    };
+    let [first, last, nodes @ ..] = range.as_sequence()? else {
+        return None;
+    };
+    Some((
+        parse(first)?,
+        parse(last)?,
+        nodes.iter().map(address).collect::<Option<_>>()?,
     ))
-}
-
-fn text(value: &Value) -> Option<&str> {
-    str::from_utf8(value.as_bytes()?).ok()
-}
-
-fn number(value: &Value) -> Option<u64> {
-    text(value)?.parse().ok()
 }
