@@ -38,6 +38,7 @@ mod output;
 mod result;
 mod scan;
 mod shards;
+mod suggest;
 
 use std::process::ExitCode;
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use idem_cli::manual::CONNECTION;
-use idem_cli::text::shell_word;
 use idem_cli::{ConnectArgs, parse};
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{self, RedisResult};
@@ -32,7 +31,7 @@ pub struct Target {
 }
 
 /// The flags of every command.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 #[command(about = None, long_about = None)]
 pub struct Connection {
     /// Give up after this long, such as 90s or 5m. The default is 15s, but no limit for `status --wait` and `nodes add`.
@@ -40,12 +39,13 @@ pub struct Connection {
     timeout: Option<u64>,
     /// Refuse the nodes of any other deployment. `idemctl status` prints the id. The default is the first id that a node reports.
     #[arg(long, value_name = "ID", value_parser = deployment_id, help_heading = CONNECTION)]
-    deployment: Option<ClusterId>,
+    pub deployment: Option<ClusterId>,
     /// Reach each address of the form POD.SERVICE.NAMESPACE.svc:PORT through `kubectl port-forward`, with kubectl's current context.
     #[arg(long, help_heading = CONNECTION)]
-    port_forward: bool,
+    pub port_forward: bool,
+    /// The login and the TLS files.
     #[command(flatten, next_help_heading = CONNECTION)]
-    connect: ConnectArgs,
+    pub connect: ConnectArgs,
 }
 
 fn deployment_id(text: &str) -> std::result::Result<ClusterId, &'static str> {
@@ -64,8 +64,7 @@ pub struct Deployment {
     pub dialer: Dialer,
     /// The deployment id that all nodes must have.
     pub identity: Identity,
-    /// The connection flags, for the commands that idemctl suggests.
-    flags: String,
+    flags: Connection,
     /// `--timeout`.
     pub timeout: Option<Duration>,
     /// Prints the reason for a wait.
@@ -88,16 +87,7 @@ impl Deployment {
             known: Vec::new(),
             identity: Identity::new(target.deployment),
             note: tool.note,
-            flags: flags(&target.connect)
-                + if target.port_forward {
-                    " --port-forward"
-                } else {
-                    ""
-                }
-                + &target
-                    .deployment
-                    .map(|id| format!(" --deployment {id}"))
-                    .unwrap_or_default(),
+            flags: target.clone(),
             timeout: target.timeout.map(Duration::from_millis),
         })
     }
@@ -165,6 +155,11 @@ impl Deployment {
         &self.seeds
     }
 
+    /// The flags as the operator has given them.
+    pub fn flags(&self) -> &Connection {
+        &self.flags
+    }
+
     /// The limit for finding a primary and for a change.
     pub fn patience(&self) -> Duration {
         self.timeout.unwrap_or(TIMEOUT_DEFAULT)
@@ -227,41 +222,4 @@ impl Deployment {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-
-    /// ADDR and the connection flags, for a command that the operator can copy.
-    pub fn arguments(&self, survey: &Survey) -> String {
-        let answering = || survey.nodes.iter().filter(|node| node.info.is_ok());
-        let address = match answering().next() {
-            Some(other) if !answering().any(|node| self.seeds.contains(&node.dialed)) => other.dialed.clone(),
-            _ => self.seeds.join(","),
-        };
-        shell_word(&address) + &self.flags
-    }
-
-    /// ADDR and the connection flags as the operator has given them.
-    pub fn given_arguments(&self) -> String {
-        shell_word(&self.seeds.join(",")) + &self.flags
-    }
-}
-
-fn flags(args: &ConnectArgs) -> String {
-    let mut flags = args
-        .user
-        .iter()
-        .map(|user| format!(" --user {}", shell_word(user)))
-        .collect::<String>();
-    flags += if args.tls { " --tls" } else { "" };
-    let files = [
-        ("password-file", &args.password_file),
-        ("cacert", &args.cacert),
-        ("cert", &args.cert),
-        ("key", &args.key),
-    ];
-    for (flag, path) in files {
-        // The operator may paste the command in another directory.
-        if let Some(path) = path.as_ref().and_then(|path| std::path::absolute(path).ok()) {
-            flags += &format!(" --{flag} {}", shell_word(&path.to_string_lossy()));
-        }
-    }
-    flags
 }

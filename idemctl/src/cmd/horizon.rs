@@ -14,6 +14,7 @@ use crate::exit::{Error, Exit, Result};
 use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};
 use crate::output::{IDEMCTL, Output, duration, note, table, time, to_json};
 use crate::shards::Roster;
+use crate::suggest::{Commands, Rights};
 
 const HELP: &str = "\
 The horizon is the time before which the log may be incomplete. The server sets it at its first start, and after a restore, a \
@@ -127,7 +128,7 @@ fn past_time(text: &str) -> std::result::Result<u64, String> {
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let deployment = Deployment::new(&args.target, IDEMCTL)?;
-    let arguments = deployment.given_arguments();
+    let arguments = Commands::new(deployment.seeds(), deployment.flags()).arguments(Rights::Administer);
     let (mut shards, completeness) = find_shards(deployment.clone()).await?;
     let change = args.set.or(args.down_since.map(Change::DownSince));
     let Some(change) = change.or(args.clear.then_some(Change::Clear)) else {

@@ -9,6 +9,7 @@ use crate::exit::{Error, Exit, Result};
 use crate::key_file::KeyFileFlag;
 use crate::operation::derive_name;
 use crate::output::{IDEMCTL, Output};
+use crate::suggest::{Commands, Rights};
 
 const HELP: &str = "\
 The state is completed, pending (the hold has not ended), abandoned (the hold has ended without a result) or missing. A missing \
@@ -52,7 +53,8 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         .into_iter()
         .map(|(name, value)| format!("{name:11}  {value}"))
         .collect();
-    let choices = description.choices(&primary.deployment.given_arguments());
+    let commands = Commands::new(primary.deployment.seeds(), primary.deployment.flags());
+    let choices = description.choices(&commands.arguments(Rights::Resolve));
     lines.extend(choices.iter().map(|choices| format!("\n{choices}")));
     out.print(&description.json(choices), lines.join("\n"))?;
     // JSON has no field for the reason.

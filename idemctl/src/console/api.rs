@@ -16,6 +16,7 @@ use crate::exit::{Error, Result};
 use crate::health::{Operations, Status};
 use crate::operation::derive_name;
 use crate::output::escaped;
+use crate::suggest::{Commands, Rights};
 
 /// The page asks again soon, so a request waits only briefly for a primary.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -76,7 +77,7 @@ impl Api {
         let address = survey.primary().map(|(node, _)| node.dialed.clone());
         (
             Primary::at(deployment.clone(), address),
-            deployment.arguments(survey),
+            Commands::of(deployment, survey).arguments(Rights::Resolve),
         )
     }
 

@@ -8,12 +8,13 @@ use idem_tool_client::survey::Info;
 use super::Severity::{Critical, Notice, Warning};
 use super::problem::{Kind, Problem, problem};
 use crate::output::{counted, key_word, size};
+use crate::suggest::{Commands, Rights};
 
-pub(super) fn find(primary: &Info, arguments: &str) -> Option<Problem> {
-    of_limit(primary, arguments).or_else(|| of_waiting(primary, arguments))
+pub(super) fn find(primary: &Info, commands: &Commands) -> Option<Problem> {
+    of_limit(primary, commands).or_else(|| of_waiting(primary, commands))
 }
 
-fn of_waiting(primary: &Info, arguments: &str) -> Option<Problem> {
+fn of_waiting(primary: &Info, commands: &Commands) -> Option<Problem> {
     let count = primary
         .idem_abandoned_sliding_records
         .filter(|count| *count > 0)?;
@@ -23,10 +24,13 @@ fn of_waiting(primary: &Info, arguments: &str) -> Option<Problem> {
     );
     let next = "Each expires once its retries have ended. To learn whether one has taken effect, inspect it, and ask the provider.";
     let waiting = problem(Notice, Kind::FailedRequests, cause, next);
-    Some(waiting.with_command(format!("idemctl pending {arguments} --abandoned")))
+    Some(waiting.with_command(format!(
+        "idemctl pending {} --abandoned",
+        commands.arguments(Rights::Resolve)
+    )))
 }
 
-fn of_limit(primary: &Info, arguments: &str) -> Option<Problem> {
+fn of_limit(primary: &Info, commands: &Commands) -> Option<Problem> {
     let bytes = primary.idem_sliding_bytes.filter(|bytes| *bytes > 0)?;
     let limit_bytes = primary.idem_sliding_limit_bytes?;
     let (severity, consequence) = if bytes >= limit_bytes {
@@ -52,7 +56,8 @@ fn of_limit(primary: &Info, arguments: &str) -> Option<Problem> {
     let next = "Repair that route, and resolve its failed requests. To gain time, raise maxmemory, half of which is the limit.";
     Some(
         problem(severity, Kind::FailedRequests, cause, next).with_command(format!(
-            "idemctl resolve {arguments} --prefix PREFIX {flag} --ask PROGRAM --derive NAME --dry-run"
+            "idemctl resolve {} --prefix PREFIX {flag} --ask PROGRAM --derive NAME --dry-run",
+            commands.arguments(Rights::Resolve)
         )),
     )
 }

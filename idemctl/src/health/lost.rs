@@ -13,21 +13,19 @@ use super::problem::Severity::{Critical, Notice};
 use super::problem::{Kind, Problem, Severity, problem};
 use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};
 use crate::output::{counted, duration};
+use crate::suggest::Commands;
 
 /// The window of the alert in `packaging/monitoring/alerts.yml`.
 const ALERT_MS: u64 = 600_000;
 
-pub(super) fn find(survey: &Survey) -> Vec<Problem> {
+pub(super) fn find(survey: &Survey, commands: &Commands) -> Vec<Problem> {
     // A former primary still remembers its deletions.
     let latest = survey
         .answering()
         .filter_map(|(_, info)| Deletion::of(info))
         .reduce(Deletion::latest);
     let primary = survey.primary();
-    let merge = format!(
-        "walctl merge SOURCE --to {}",
-        primary.map_or("PRIMARY", |(node, _)| &node.address)
-    );
+    let merge = commands.merge("SOURCE", None);
     let horizon = primary
         .and_then(|(_, info)| Horizon::of(info))
         .filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX);

@@ -25,6 +25,7 @@ pub(crate) use self::prefixes::PrefixRow;
 pub(crate) use self::problem::{Kind, Problem, Severity};
 use crate::horizon::{HORIZON_AGE_MS_MAX, Horizon};
 use crate::output::{Remark, word};
+use crate::suggest::{Commands, Rights};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {
@@ -46,9 +47,8 @@ pub(crate) struct Status {
     pub(crate) horizon: Option<Horizon>,
     /// The most severe first.
     pub(crate) problems: Vec<Problem>,
-    /// ADDR and the connection flags, for the suggested commands.
     #[serde(skip)]
-    arguments: String,
+    commands: Commands,
     /// With shards, this can differ from `horizon`. It can have any age.
     #[serde(skip)]
     horizon_to_explain: Option<Horizon>,
@@ -157,9 +157,8 @@ pub(crate) fn running_and_abandoned(pending: u64, abandoned: u64) -> (u64, u64) 
 }
 
 impl Status {
-    /// `arguments` are ADDR and the connection flags, for the suggested commands.
-    fn of(survey: &Survey, arguments: &str) -> Status {
-        let problems = problems::find(survey, arguments);
+    fn of(survey: &Survey, commands: Commands) -> Status {
+        let problems = problems::find(survey, &commands);
         let primary = survey.primary();
         let mut nodes: Vec<NodeRow> = survey.nodes.iter().map(|node| row(node, &problems)).collect();
         for replica in primary.iter().flat_map(|(_, info)| info.replicas()) {
@@ -195,7 +194,7 @@ impl Status {
                 .and_then(|(_, info)| Horizon::of(info))
                 .filter(|horizon| horizon.age_ms < HORIZON_AGE_MS_MAX),
             problems,
-            arguments: arguments.to_owned(),
+            commands,
             is_asynchronous: primary.is_some_and(|(_, info)| info.is_asynchronous()),
             horizon_to_explain: primary.and_then(|(_, info)| Horizon::of(info)),
         }
@@ -208,15 +207,17 @@ impl Status {
             .filter(|horizon| {
                 !horizon.is_of_new_deployment() || self.nodes.iter().all(|node| node.state == "ok")
             })
-            .map(|horizon| horizon.remark(&self.arguments));
-        self.lone_primary().into_iter().chain(horizon).collect()
+            .map(|horizon| horizon.remark(&self.commands.arguments(Rights::Administer)));
+        let mut remarks = Vec::from_iter(self.lone_primary().into_iter().chain(horizon));
+        let of_remarks = remarks.iter().flat_map(|remark| &remark.command);
+        let of_problems = self.problems.iter().flat_map(|problem| &problem.commands);
+        remarks.extend(self.commands.remark(of_remarks.chain(of_problems)));
+        remarks
     }
 
     /// A primary with `sync-replicas 0` does not remember its replicas, so it looks like a single server when they are dead.
     fn lone_primary(&self) -> Option<Remark> {
         let is_lone = self.cluster.is_none() && self.shards.is_empty() && self.nodes.len() == 1;
-        let flags_at = self.arguments.find(" --").unwrap_or(self.arguments.len());
-        let (address, flags) = self.arguments.split_at(flags_at);
         (is_lone && self.is_asynchronous).then(|| Remark {
             title: "Replicas: none".to_owned(),
             lines: vec![
@@ -224,7 +225,7 @@ impl Status {
                 "idemctl checks only the addresses that it is given, so to notice a dead replica, add its address:"
                     .to_owned(),
             ],
-            command: Some(format!("idemctl status {address},REPLICA{flags}")),
+            command: Some(self.commands.status_with("REPLICA")),
         })
     }
 

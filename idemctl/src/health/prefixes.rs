@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::problem::{Kind, Problem, Severity, problem};
 use crate::output::{counted, shell_word};
+use crate::suggest::{Commands, Rights};
 
 const USED_PERCENT_MAX: u64 = 85;
 /// The server's name for the keys without a listed prefix.
@@ -82,13 +83,13 @@ pub(super) fn add_shard(sums: &mut Vec<PrefixRow>, shard: Vec<PrefixRow>) {
 }
 
 /// One problem for each count of a prefix that is at its limit, or near it.
-pub(super) fn of_limits(primary: &Info, arguments: &str) -> Vec<Problem> {
+pub(super) fn of_limits(primary: &Info, commands: &Commands) -> Vec<Problem> {
     let of_prefix = |prefix: Prefix| {
         let counts = [
             (prefix.pending_operations, PENDING),
             (prefix.forgotten_operations, FORGOTTEN),
         ];
-        counts.map(|(used, kind)| of_limit(&prefix, used, kind, arguments))
+        counts.map(|(used, kind)| of_limit(&prefix, used, kind, commands))
     };
     primary.prefixes().flat_map(of_prefix).flatten().collect()
 }
@@ -97,7 +98,7 @@ fn of_limit(
     prefix: &Prefix,
     used: u64,
     [counted_as, refused]: [&str; 2],
-    arguments: &str,
+    commands: &Commands,
 ) -> Option<Problem> {
     let max = Some(prefix.pending_limit).filter(|max| *max > 0)?;
     let severity = if used >= max {
@@ -113,7 +114,7 @@ fn of_limit(
         counted(used, counted_as)
     );
     let next = "Ask its team to resolve them, or raise the limit in key-prefixes with CONFIG SET.";
-    let mut command = format!("idemctl pending {arguments}");
+    let mut command = format!("idemctl pending {}", commands.arguments(Rights::Resolve));
     if prefix.name != OTHER_KEYS {
         command += &format!(" --prefix={}", shell_word(&prefix.name));
     }

@@ -14,15 +14,16 @@ use super::pair::{self, LAG_MS_MAX};
 use super::problem::{Kind, Problem, problem};
 use super::resources::{of_health, of_resources};
 use crate::output::{counted, duration, shell_word};
+use crate::suggest::{Commands, Rights};
 
 /// An abandoned operation without KEEP that has less time left is critical.
 const TIME_LEFT_MS_MIN: u64 = 3_600_000;
 
 /// All problems, the most severe first. Nodes with the same problem share an entry.
-pub(super) fn find(survey: &Survey, arguments: &str) -> Vec<Problem> {
-    let mut problems = of_deployment(survey, arguments);
+pub(super) fn find(survey: &Survey, commands: &Commands) -> Vec<Problem> {
+    let mut problems = of_deployment(survey, commands);
     for node in &survey.nodes {
-        for mut new in of_node(node, survey, arguments) {
+        for mut new in of_node(node, survey, commands) {
             let is_same = |old: &&mut Problem| {
                 (old.kind, &old.cause, &old.next, &old.commands)
                     == (new.kind, &new.cause, &new.next, &new.commands)
@@ -44,13 +45,13 @@ pub(super) fn find(survey: &Survey, arguments: &str) -> Vec<Problem> {
     problems
 }
 
-fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
-    let losses = super::lost::find(survey);
+fn of_deployment(survey: &Survey, commands: &Commands) -> Vec<Problem> {
+    let losses = super::lost::find(survey, commands);
     let mut problems = match &survey.primaries()[..] {
         [(_, primary)] => {
-            let mut problems = of_operations(primary, !losses.is_empty(), arguments);
-            problems.extend(super::failed_requests::find(primary, arguments));
-            problems.extend(super::prefixes::of_limits(primary, arguments));
+            let mut problems = of_operations(primary, !losses.is_empty(), commands);
+            problems.extend(super::failed_requests::find(primary, commands));
+            problems.extend(super::prefixes::of_limits(primary, commands));
             problems.extend(
                 primary
                     .replicas()
@@ -81,10 +82,10 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
                 let next = "Fix the problems of the nodes. A primary needs a majority of the voters, including a member. If those are lost for good, see repair.md.";
                 problem(Critical, Kind::NoPrimary, cause, next)
             } else {
-                pair::of_no_primary(survey, arguments, cause)
+                pair::of_no_primary(survey, commands, cause)
             }]
         }
-        several if survey.cluster.is_none() => vec![pair::of_several_primaries(several)],
+        several if survey.cluster.is_none() => vec![pair::of_several_primaries(several, commands)],
         several => {
             let addresses: Vec<&str> = several.iter().map(|(node, _)| &*node.address).collect();
             let cause = format!(
@@ -108,7 +109,10 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
             cause,
             "Start a node with an empty directory, and add it.",
         );
-        problems.push(few.with_command(format!("idemctl nodes add {arguments} HOST:PORT")));
+        problems.push(few.with_command(format!(
+            "idemctl nodes add {} HOST:PORT",
+            commands.arguments(Rights::Administer)
+        )));
     }
     problems
 }
@@ -142,8 +146,8 @@ fn of_other_replica(replica: Replica, survey: &Survey) -> Option<Problem> {
     })
 }
 
-fn of_operations(primary: &Info, may_lack_records: bool, arguments: &str) -> Vec<Problem> {
-    let mut problems = Vec::from_iter(of_abandoned(primary, may_lack_records, arguments));
+fn of_operations(primary: &Info, may_lack_records: bool, commands: &Commands) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(of_abandoned(primary, may_lack_records, commands));
     if let Some(expired @ 1..) = primary.idem_expired_pending_records {
         let cause = format!(
             "{} expired without a result since the primary's start.",
@@ -159,7 +163,7 @@ fn of_operations(primary: &Info, may_lack_records: bool, arguments: &str) -> Vec
     problems
 }
 
-fn of_abandoned(primary: &Info, may_lack_records: bool, arguments: &str) -> Option<Problem> {
+fn of_abandoned(primary: &Info, may_lack_records: bool, commands: &Commands) -> Option<Problem> {
     let failed_requests = primary.idem_abandoned_sliding_records.unwrap_or(0);
     let abandoned = primary
         .idem_abandoned_records?
@@ -201,9 +205,13 @@ fn of_abandoned(primary: &Info, may_lack_records: bool, arguments: &str) -> Opti
     };
     Some(
         problem(severity, Kind::Abandoned, cause, &next)
-            .with_command(format!("idemctl pending {arguments} --abandoned"))
             .with_command(format!(
-                "idemctl resolve {arguments} --prefix PREFIX --ask PROGRAM --dry-run"
+                "idemctl pending {} --abandoned",
+                commands.arguments(Rights::Resolve)
+            ))
+            .with_command(format!(
+                "idemctl resolve {} --prefix PREFIX --ask PROGRAM --dry-run",
+                commands.arguments(Rights::Resolve)
             )),
     )
 }
@@ -245,7 +253,7 @@ pub(super) fn of_failure(failure: &Failure, is_heard: bool, can_rejoin: bool) ->
     problem(Warning, kind, format!("{cause}: {}.", failure.text), next)
 }
 
-fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
+fn of_node(node: &Node, survey: &Survey, commands: &Commands) -> Vec<Problem> {
     let reported = node
         .voter
         .as_ref()
@@ -267,7 +275,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
             if failed.kind == Kind::Foreign && survey.cluster.is_none() {
                 failed.next = format!("{OTHER_LOG_ADVICE} If they are no pair: {}", failed.next);
             } else if failed.kind == Kind::Down && survey.cluster.is_none() && survey.shard_node().is_none() {
-                failed = pair::of_silent_server(failed, &node.address, survey);
+                failed = pair::of_silent_server(failed, &node.address, survey, commands);
             }
             return vec![failed];
         }
@@ -286,7 +294,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
             reported
                 .filter(|health| *health == "unreadable")
                 .and_then(of_health)
-                .or_else(|| pair::of_first_copy(info, survey))
+                .or_else(|| pair::of_first_copy(info, survey, commands))
                 .unwrap_or_else(loading),
         ];
     }
@@ -306,7 +314,7 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
         )];
     }
     let removal = of_removal(node, survey);
-    let state = of_state(node, info, arguments);
+    let state = of_state(node, info, commands);
     // A removed node with a working link is not catching up.
     let is_waiting = removal.is_some() && info.master_link_error.is_none();
     let mut problems = Vec::from_iter(state.filter(|state| !(is_waiting && state.kind == Kind::Syncing)));
@@ -318,8 +326,8 @@ fn of_node(node: &Node, survey: &Survey, arguments: &str) -> Vec<Problem> {
     problems.extend(removal);
     problems.extend(health.and_then(of_health));
     problems.extend(of_clock(node, survey));
-    problems.extend(pair::of_primary((node, info), survey));
-    problems.extend(pair::of_replica((node, info), survey));
+    problems.extend(pair::of_primary((node, info), survey, commands));
+    problems.extend(pair::of_replica((node, info), survey, commands));
     problems.extend(after_restart(info));
     for problem in of_resources(info) {
         if !problems.iter().any(|known| known.kind == problem.kind) {
@@ -407,7 +415,7 @@ fn of_removal(node: &Node, survey: &Survey) -> Option<Problem> {
 }
 
 /// The problem that `cluster_state` names.
-fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
+fn of_state(node: &Node, info: &Info, commands: &Commands) -> Option<Problem> {
     let address = shell_word(&node.address);
     Some(match info.cluster_state.as_deref()? {
         "forming" => problem(
@@ -422,7 +430,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
             "This member has restarted, and no other member has proven that its log is complete.",
             "Start another member. Force a failover only if all others are lost for good: it loses writes if this directory is an old copy. That needs a majority; else see repair.md.",
         )
-        .with_command(format!("idemctl failover {arguments} --force --to {address}")),
+        .with_command(format!("idemctl failover {} --force --to {address}", commands.arguments(Rights::Administer))),
         "electing" => problem(
             Warning,
             Kind::Electing,
@@ -436,7 +444,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
             let link = error.map(|error| format!(" Its link is down: {error}."));
             let cause = format!("The node is copying or catching up.{}", link.unwrap_or_default());
             problem(Warning, Kind::Syncing, cause, "Wait, and stop no other node meanwhile.")
-                .with_command(format!("idemctl status {arguments} --wait --nodes-only"))
+                .with_command(format!("idemctl status {} --wait --nodes-only", commands.arguments(Rights::Read)))
         }
         "conflict" => problem(
             Critical,

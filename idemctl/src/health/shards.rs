@@ -15,6 +15,7 @@ use super::{NodeRow, Problem, Role, ShardRow, Status, differences};
 use crate::horizon::Horizon;
 use crate::output::{counted, shell_word, word};
 use crate::shards::{Roster, addresses, ask};
+use crate::suggest::{Commands, Rights};
 
 /// A sign of life from a shard. Such a shard must not get the advice to adopt its slots.
 enum Sighting<'a> {
@@ -27,7 +28,7 @@ enum Sighting<'a> {
 impl Status {
     /// The status of the whole deployment. Also returns the surveys of the other shards.
     pub(crate) async fn gather(survey: &Survey, deployment: &Deployment) -> (Status, Vec<Survey>) {
-        let mut status = Status::of(survey, &deployment.arguments(survey));
+        let mut status = Status::of(survey, Commands::of(deployment, survey));
         let others = status.add_shards(survey, deployment).await;
         status.add_problems(differences::between_nodes(&Vec::from_iter(
             [survey].into_iter().chain(&others),
@@ -55,7 +56,7 @@ impl Status {
             // An empty shard can have the address of a dead one.
             let is_own = |survey: &Survey| survey.answering().any(|(_, info)| info.shard_id == Some(id));
             let survey = shard.survey().await.and_then(|survey| match is_own(&survey) {
-                true => Ok((Status::of(&survey, &shard.arguments(&survey)), survey)),
+                true => Ok((Status::of(&survey, Commands::of(&shard, &survey)), survey)),
                 false => Err(Unreachable(Vec::new())),
             });
             (id, addresses(entry), survey)
@@ -99,7 +100,7 @@ impl Status {
         self.add_problems(ownership_problems(&roster).into_iter().chain(shard_problems(
             &roster,
             &sightings,
-            &deployment.of_shard(vec![address.to_owned()]).arguments(survey),
+            &Commands::of(&deployment.of_shard(vec![address.to_owned()]), survey),
         )));
         self.shards
             .extend(roster.rows().into_iter().map(|(id, state, slots)| ShardRow {
@@ -243,11 +244,11 @@ fn ownership_problems(roster: &Roster) -> Vec<Problem> {
         .collect()
 }
 
-/// `arguments` are those of a living shard.
+/// `commands` are those for a living shard.
 fn shard_problems(
     roster: &Roster,
     sightings: &BTreeMap<ShardId, Sighting<'_>>,
-    arguments: &str,
+    commands: &Commands,
 ) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (id, state) in &roster.shards {
@@ -286,6 +287,7 @@ fn shard_problems(
                     cause,
                     next,
                 );
+                let arguments = commands.arguments(Rights::Administer);
                 down.commands.extend(
                     new.map(|new| format!("idemctl shards add {} --to {arguments}", shell_word(new))),
                 );

@@ -99,6 +99,9 @@ fn the_four_programs_use_the_same_sentences() {
         let mut fetch = Command::new(binaries::walctl());
         fetch.args(["fetch", &address, "--into"]).arg(dir.join("fetched"));
         check(&run(fetch.args(&tool_flags)), 1, sentence);
+        let mut merge = Command::new(binaries::walctl());
+        merge.args(["merge", "--to", &address]).arg(&node.data);
+        check(&run(merge.args(&tool_flags)), 1, sentence);
 
         let follows = options().option("replicaof", &address);
         let replica = Node::new(

@@ -224,6 +224,30 @@ impl User {
         self.may_run(CommandId::Idemscan, None) && self.may_run(CommandId::Nodes, None)
     }
 
+    /// Which of the commands that `idemctl status` suggests the user may run: those that only `read`, also those that `resolve`
+    /// operations, or also those that `administer` the servers.
+    pub(crate) fn tool_rights(&self) -> &'static str {
+        let administration = [
+            (CommandId::Config, Some("set")),
+            (CommandId::Failover, None),
+            (CommandId::Horizon, Some("clear")),
+            (CommandId::Idemmerge, None),
+            (CommandId::Nodes, Some("add")),
+            (CommandId::Replicaof, None),
+            (CommandId::Shards, Some("merge")),
+        ];
+        if !self.may_run(CommandId::Idemscan, None) || !self.may_run(CommandId::Idem, Some("complete")) {
+            "read"
+        } else if administration
+            .iter()
+            .all(|(id, subcommand)| self.may_run(*id, *subcommand))
+        {
+            "administer"
+        } else {
+            "resolve"
+        }
+    }
+
     fn may_run(&self, id: CommandId, subcommand: Option<&str>) -> bool {
         let spec = command::spec(id);
         let subcommand = subcommand.and_then(|name| spec.subcommand(name.as_bytes()));

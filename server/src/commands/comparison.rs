@@ -78,6 +78,10 @@ pub(super) fn page(context: &Context<'_>) -> Page {
         Some(_) => "lost",
     };
     page.field("users_after_restart", after_restart);
+    // A trial of each command would instead count as a denial, and raise an alert.
+    if let Some(user) = context.client.login.user() {
+        page.field("login_rights", user.tool_rights());
+    }
     page
 }
 

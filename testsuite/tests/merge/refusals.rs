@@ -114,3 +114,21 @@ fn the_operator_of_the_guides_may_merge_and_a_worker_may_not() {
     }
     assert_stored(&run("operator"), 0, 0, 2);
 }
+
+/// The server closes the connection for such an argument, and a merge must not take that for a failover.
+#[test]
+fn a_record_above_the_servers_limit_is_named() {
+    let source = Node::primary(options());
+    let result = "r".repeat(2000);
+    source.ask(&format!(
+        "IDEM large BEGIN f a 600000; IDEM large COMPLETE f a {result}"
+    ));
+    let target = Node::primary(options().option("proto-max-bulk-len", "1kb"));
+    let flag = stop_with_consent(&source);
+    let refusal = merge(&source.data, &target, &flag);
+    let is_named =
+        ["the record of large", "proto-max-bulk-len is 1024"].map(|words| refusal.stderr.contains(words));
+    assert!(refusal.code == 1 && is_named == [true; 2], "{refusal:?}");
+    assert_eq!(target.ask("CONFIG SET proto-max-bulk-len 4kb"), "OK");
+    assert_stored(&merge(&source.data, &target, &flag), 0, 1, 0);
+}

@@ -195,6 +195,7 @@ fields! {
         promotion_needs_force: bool,
         tls_cert_expiry_time: u64,
         users_after_restart: String,
+        login_rights: String,
         shard_memory_room_bytes: u64,
         wal_shards: Vec<ClusterId>,
         /// Version 0.5.0 lacks this field, so `None` is below every reported format.

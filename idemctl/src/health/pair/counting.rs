@@ -3,20 +3,20 @@
 use idem_tool_client::survey::{Info, Survey};
 
 use super::logs::Server;
-use super::steps::redis_cli;
 use crate::health::Severity::{Critical, Warning};
 use crate::health::problem::{Kind, Problem, problem};
 use crate::output::counted;
+use crate::suggest::Commands;
 
 /// The list of commands never has this step, because an operator may paste all of them.
 const BECOME_SINGLE: &str = "make this a single server: see that the replica never starts again, give the clients this server's address, \
     remove its cluster-name, and send REPLICAOF NO ONE SINGLE";
 
-pub(super) fn of_primary(primary: Server<'_>, survey: &Survey) -> Option<Problem> {
+pub(super) fn of_primary(primary: Server<'_>, survey: &Survey, commands: &Commands) -> Option<Problem> {
     let info = primary.info;
     let required = info.sync_replicas?;
     if let Some(missing @ 1..) = info.sync_replicas_missing {
-        return Some(of_missing_replicas(primary, required, missing, survey));
+        return Some(of_missing_replicas(primary, required, missing, survey, commands));
     }
     let caught_up = info.replicas_caught_up?;
     if (1..caught_up).contains(&required) {
@@ -27,7 +27,7 @@ pub(super) fn of_primary(primary: Server<'_>, survey: &Survey) -> Option<Problem
         let next = format!("Stop the replica that is not needed, or set sync-replicas to {caught_up}.");
         Some(problem(Warning, Kind::ExtraReplica, cause, &next))
     } else if required == 0 && info.sync_replicas_stored > Some(0) && !info.is_asynchronous() {
-        Some(of_serving_alone(primary, caught_up))
+        Some(of_serving_alone(primary, caught_up, commands))
     } else if info.awaits_first_replica == Some(true) {
         Some(problem(
             Warning,
@@ -40,7 +40,7 @@ pub(super) fn of_primary(primary: Server<'_>, survey: &Survey) -> Option<Problem
     }
 }
 
-fn of_serving_alone(primary: Server<'_>, caught_up: u64) -> Problem {
+fn of_serving_alone(primary: Server<'_>, caught_up: u64, commands: &Commands) -> Problem {
     let cause = "The primary of this pair serves alone, so new records may be on one disk only. After a restart, it waits for a replica.";
     if caught_up == 0 {
         let next = format!(
@@ -49,11 +49,17 @@ fn of_serving_alone(primary: Server<'_>, caught_up: u64) -> Problem {
         return problem(Warning, Kind::Alone, cause, &next);
     }
     let next = "Its replica is connected. Unless you are about to stop that replica, let the primary wait for it again.";
-    problem(Warning, Kind::Alone, cause, next).with_command(set_number(primary, caught_up))
+    problem(Warning, Kind::Alone, cause, next).with_command(set_number(primary, caught_up, commands))
 }
 
 /// Gives the operator's choices, unless another server shows that this primary may be outdated.
-fn of_missing_replicas(primary: Server<'_>, required: u64, missing: u64, survey: &Survey) -> Problem {
+fn of_missing_replicas(
+    primary: Server<'_>,
+    required: u64,
+    missing: u64,
+    survey: &Survey,
+    commands: &Commands,
+) -> Problem {
     let mut cause = format!(
         "The primary waits for {}, and has {missing} too few, so it answers NOREPLICAS.",
         counted(required, "replica"),
@@ -83,11 +89,11 @@ fn of_missing_replicas(primary: Server<'_>, required: u64, missing: u64, survey:
         "Bring the replica back; status with the addresses of all servers names the steps. Or {choices}. Send no such command if \
          another server may have served clients without this one, because its operations would run again."
     );
-    problem(Critical, Kind::Noreplicas, cause, &next).with_command(set_number(primary, present))
+    problem(Critical, Kind::Noreplicas, cause, &next).with_command(set_number(primary, present, commands))
 }
 
-fn set_number(primary: Server<'_>, number: u64) -> String {
-    redis_cli(primary.address, &format!("CONFIG SET sync-replicas {number}"))
+fn set_number(primary: Server<'_>, number: u64, commands: &Commands) -> String {
+    commands.redis_cli(primary.address, &format!("CONFIG SET sync-replicas {number}"))
 }
 
 /// The problem of a replica that follows its primary.

@@ -24,6 +24,7 @@ use self::steps::{FOLLOW_OTHER_STEPS, OldLog, Steps};
 use super::Severity::{Critical, Warning};
 use super::problem::{Kind, Problem, problem};
 use crate::output::duration;
+use crate::suggest::Commands;
 
 pub(super) const LAG_MS_MAX: u64 = 5000;
 
@@ -46,9 +47,9 @@ fn primary_elsewhere<'a>(replica: &Info, survey: &'a Survey) -> Option<Server<'a
 }
 
 /// The problems that only a primary reports.
-pub(super) fn of_primary(primary: (&Node, &Info), survey: &Survey) -> Vec<Problem> {
+pub(super) fn of_primary(primary: (&Node, &Info), survey: &Survey, commands: &Commands) -> Vec<Problem> {
     let (_, info) = primary;
-    let mut problems = Vec::from_iter(counting::of_primary(Server::new(primary), survey));
+    let mut problems = Vec::from_iter(counting::of_primary(Server::new(primary), survey, commands));
     for (replica, copy) in info.replica_copies_refused.iter().flatten() {
         let cause = format!(
             "The replicas {replica} and {copy} have the same id, so one directory is a copy of the other. The primary refuses \
@@ -69,14 +70,14 @@ pub(super) fn of_primary(primary: (&Node, &Info), survey: &Survey) -> Vec<Proble
 }
 
 /// The problem of a replica that waits for its first copy from a wrong address.
-pub(super) fn of_first_copy(replica: &Info, survey: &Survey) -> Option<Problem> {
+pub(super) fn of_first_copy(replica: &Info, survey: &Survey, commands: &Commands) -> Option<Problem> {
     let primary = primary_elsewhere(replica, survey).filter(|_| replica.awaits_first_copy())?;
     let cause = format!(
         "The replica waits for its first copy from {}, but the primary is {}.",
         replica.upstream()?,
         primary.address
     );
-    let steps = Steps::default().act(
+    let steps = Steps::new(commands).act(
         "If that address is wrong, stop the replica, correct it with `walctl init`, and start it again.",
     );
     Some(
@@ -87,7 +88,7 @@ pub(super) fn of_first_copy(replica: &Info, survey: &Survey) -> Option<Problem> 
 }
 
 /// The problem of a replica that is not a voter.
-pub(super) fn of_replica(replica: (&Node, &Info), survey: &Survey) -> Option<Problem> {
+pub(super) fn of_replica(replica: (&Node, &Info), survey: &Survey, commands: &Commands) -> Option<Problem> {
     let replica = Server::new(replica);
     let info = replica.info;
     let upstream = info.upstream()?;
@@ -106,13 +107,13 @@ pub(super) fn of_replica(replica: (&Node, &Info), survey: &Survey) -> Option<Pro
         return Some(problem(Critical, Kind::Ahead, cause, OTHER_LOG_ADVICE));
     }
     let mut cause = format!("The replica does not follow {upstream}: {error}.");
-    let steps = Steps::default();
+    let steps = Steps::new(commands);
     let steps = match (survey.primary().map(Server::new), info.refusal()) {
         (None, _) => steps.say(FOLLOW_OTHER_STEPS),
         _ if let Some(primary) = primary_elsewhere(info, survey) => steps
             .send_address(replica.address, primary.address)
             .act("Then run status again."),
-        (Some(primary), Some("ahead")) => return Some(roles::of_replica_ahead(replica, primary, survey)),
+        (Some(primary), Some("ahead")) => return Some(roles::of_replica_ahead(replica, primary, survey, commands)),
         (Some(primary), Some("old_epoch")) => steps.start_empty(replica.address, primary.address, OldLog::Merged),
         _ => steps.say(
             "Fix that cause. The replica reconnects by itself. See \"When a replica does not follow\" in replication.md.",

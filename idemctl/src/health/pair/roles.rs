@@ -7,6 +7,7 @@ use super::steps::{FOLLOW_OTHER_STEPS, OldLog, Steps};
 use crate::health::Severity::Critical;
 use crate::health::problem::{Kind, Problem};
 use crate::output::shell_word;
+use crate::suggest::{Commands, Rights};
 
 /// The replica that a promotion should choose, and the other ones.
 struct Candidates<'a> {
@@ -38,7 +39,7 @@ impl<'a> Candidates<'a> {
     }
 
     /// Promotes the best replica, and makes the other ones follow it.
-    fn promote(&self, steps: Steps) -> Steps {
+    fn promote<'c>(&self, steps: Steps<'c>) -> Steps<'c> {
         let best = self.best.address;
         self.others
             .iter()
@@ -65,7 +66,7 @@ impl<'a> Candidates<'a> {
 }
 
 /// The problem of several `primaries`, none of which is a cluster node.
-pub(in crate::health) fn of_several_primaries(primaries: &[(&Node, &Info)]) -> Problem {
+pub(in crate::health) fn of_several_primaries(primaries: &[(&Node, &Info)], commands: &Commands) -> Problem {
     let mut servers = Vec::from_iter(primaries.iter().copied().map(Server::new));
     let addresses =
         |servers: &[Server<'_>]| Vec::from_iter(servers.iter().map(|one| one.address)).join(" and ");
@@ -92,27 +93,26 @@ pub(in crate::health) fn of_several_primaries(primaries: &[(&Node, &Info)]) -> P
     {
         cause += &format!(" {} was promoted last.", kept.address);
     }
-    let steps = Steps::default().act(format!(
+    let steps = Steps::new(commands).act(format!(
         "Keep {}, and stop {}.",
         kept.address,
         addresses(&servers)
     ));
-    let start_empty = |steps: Steps, old: &Server<'_>| {
-        steps.start_empty(old.address, kept.address, old.old_log_beside(kept))
-    };
     servers
         .iter()
-        .fold(steps, start_empty)
+        .fold(steps, |steps, old| {
+            steps.start_empty(old.address, kept.address, old.old_log_beside(kept))
+        })
         .into_problem(Critical, Kind::SeveralPrimaries, cause)
 }
 
-/// The problem of servers without a primary. `arguments` are ADDR and the connection flags.
-pub(in crate::health) fn of_no_primary(survey: &Survey, arguments: &str, cause: &str) -> Problem {
-    steps_to_a_primary(survey, arguments).into_problem(Critical, Kind::NoPrimary, cause)
+/// The problem of servers without a primary.
+pub(in crate::health) fn of_no_primary(survey: &Survey, commands: &Commands, cause: &str) -> Problem {
+    steps_to_a_primary(survey, commands).into_problem(Critical, Kind::NoPrimary, cause)
 }
 
-fn steps_to_a_primary(survey: &Survey, arguments: &str) -> Steps {
-    let steps = Steps::default();
+fn steps_to_a_primary<'c>(survey: &Survey, commands: &'c Commands) -> Steps<'c> {
+    let steps = Steps::new(commands);
     let has_unknown_log = |info: &Info| info.is_loading() && !info.awaits_first_copy();
     if let Some((node, _)) = survey.answering().find(|(_, info)| has_unknown_log(info)) {
         return steps.say(format!("Wait until {} has loaded its log.", node.address));
@@ -143,21 +143,26 @@ fn steps_to_a_primary(survey: &Survey, arguments: &str) -> Steps {
              already compared them, finish the steps that it has given. If that server is lost, see \"A replica is ahead\" in runbook.md.",
             silent.address, best.address
         )),
-        Some(silent) => steps_after_a_loss(&silent.address, &candidates, survey),
+        Some(silent) => steps_after_a_loss(&silent.address, &candidates, survey, commands),
         None if candidates.is_switch_unfinished() => steps
             .say("A planned switch was interrupted. Finish it.")
-            .run(format!("idemctl failover {arguments} --to {}", shell_word(best.address))),
+            .run(format!("idemctl failover {} --to {}", commands.arguments(Rights::Administer), shell_word(best.address))),
         None => candidates.promote(steps),
     }
 }
 
 /// The steps if the primary `old` does not answer.
-fn steps_after_a_loss(old: &str, candidates: &Candidates<'_>, survey: &Survey) -> Steps {
+fn steps_after_a_loss<'c>(
+    old: &str,
+    candidates: &Candidates<'_>,
+    survey: &Survey,
+    commands: &'c Commands,
+) -> Steps<'c> {
     let directory = match candidates.best.info.primary_has_other_log == Some(true) {
         true => "its directory from before the new log",
         false => "its directory",
     };
-    let steps = Steps::default().say(format!(
+    let steps = Steps::new(commands).say(format!(
         "If {old} can start with {directory}, start it. Otherwise make sure that it stays stopped, and continue here."
     ));
     let best = candidates.best.info;
@@ -187,12 +192,17 @@ fn steps_after_a_loss(old: &str, candidates: &Candidates<'_>, survey: &Survey) -
 }
 
 /// Replaces the next step of `down`, the problem of a server at `address` that does not answer.
-pub(in crate::health) fn of_silent_server(down: Problem, address: &str, survey: &Survey) -> Problem {
+pub(in crate::health) fn of_silent_server(
+    down: Problem,
+    address: &str,
+    survey: &Survey,
+    commands: &Commands,
+) -> Problem {
     // A replica that does not follow may have records that the primary lacks, or may only have brought this address along.
     let has_other_steps = survey
         .answering()
         .any(|(_, info)| info.master_link_error.is_some());
-    let steps = Steps::default();
+    let steps = Steps::new(commands);
     let steps = match survey.primary().map(Server::new).filter(|_| !has_other_steps) {
         None => steps.say(FOLLOW_OTHER_STEPS).say("Its log says why it has stopped."),
         Some(primary) if primary.was_just_promoted() => steps
@@ -210,8 +220,13 @@ pub(in crate::health) fn of_silent_server(down: Problem, address: &str, survey: 
 }
 
 /// An old primary that has been made a replica is ahead too, so only the log of `primary` shows which server to keep.
-pub(super) fn of_replica_ahead(replica: Server<'_>, primary: Server<'_>, survey: &Survey) -> Problem {
-    let steps = Steps::default();
+pub(super) fn of_replica_ahead(
+    replica: Server<'_>,
+    primary: Server<'_>,
+    survey: &Survey,
+    commands: &Commands,
+) -> Problem {
+    let steps = Steps::new(commands);
     let (reason, steps) = if primary.info.is_cluster_node() || primary.was_promoted_after(replica) {
         let steps = steps
             .act(format!("Keep {} as the primary.", primary.address))

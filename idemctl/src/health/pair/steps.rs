@@ -4,6 +4,7 @@ use idem_tool_client::survey::Info;
 
 use crate::health::problem::{Kind, Problem, Severity, problem};
 use crate::output::shell_word;
+use crate::suggest::{Commands, host_and_port};
 
 /// The step of a problem that the steps of another one end.
 pub(super) const FOLLOW_OTHER_STEPS: &str = "Keep its directory, and follow the other steps of this report.";
@@ -25,8 +26,8 @@ pub(super) enum OldLog {
 ///
 /// A merge adds two steps by itself. The workers pause before the first action, which could let a primary serve without the
 /// merged records. The merge comes last, because a pair's primary accepts it only once it has its replicas.
-#[derive(Default)]
-pub(super) struct Steps {
+pub(super) struct Steps<'a> {
+    suggest: &'a Commands,
     /// The facts and conditions that the operator reads first.
     preface: Vec<String>,
     actions: Vec<String>,
@@ -41,44 +42,57 @@ struct Merge {
     primary: String,
 }
 
-impl Steps {
-    pub(super) fn say(mut self, sentence: impl Into<String>) -> Steps {
+impl<'a> Steps<'a> {
+    pub(super) fn new(suggest: &'a Commands) -> Self {
+        Steps {
+            suggest,
+            preface: Vec::new(),
+            actions: Vec::new(),
+            commands: Vec::new(),
+            merges: Vec::new(),
+        }
+    }
+
+    pub(super) fn say(mut self, sentence: impl Into<String>) -> Self {
         self.preface.push(sentence.into());
         self
     }
 
-    pub(super) fn act(mut self, sentence: impl Into<String>) -> Steps {
+    pub(super) fn act(mut self, sentence: impl Into<String>) -> Self {
         self.actions.push(sentence.into());
         self
     }
 
-    pub(super) fn run(mut self, command: String) -> Steps {
+    pub(super) fn run(mut self, command: String) -> Self {
         self.commands.push(command);
         self
     }
 
-    pub(super) fn promote(self, replica: &str, info: &Info) -> Steps {
+    pub(super) fn promote(self, replica: &str, info: &Info) -> Self {
         let command = match info.promotion_needs_force {
             Some(true) => "REPLICAOF NO ONE FORCE",
             _ => "REPLICAOF NO ONE",
         };
-        self.act(format!("Promote {replica} with {command}."))
-            .run(redis_cli(replica, command))
+        let line = self.suggest.redis_cli(replica, command);
+        self.act(format!("Promote {replica} with {command}.")).run(line)
     }
 
-    pub(super) fn send_address(self, replica: &str, primary: &str) -> Steps {
+    pub(super) fn send_address(self, replica: &str, primary: &str) -> Self {
         let (host, port) = host_and_port(primary);
+        let line = self
+            .suggest
+            .redis_cli(replica, &format!("REPLICAOF {host} {port}"));
         self.act(format!(
             "Send the address {primary} to {replica} with REPLICAOF, which discards no record."
         ))
-        .run(redis_cli(replica, &format!("REPLICAOF {host} {port}")))
+        .run(line)
     }
 
-    pub(super) fn prepare_replica(self, primary: &str) -> Steps {
+    pub(super) fn prepare_replica(self, primary: &str) -> Self {
         self.run(format!("walctl init DIR --replicaof {}", shell_word(primary)))
     }
 
-    pub(super) fn start_empty(mut self, server: &str, primary: &str, old_log: OldLog) -> Steps {
+    pub(super) fn start_empty(mut self, server: &str, primary: &str, old_log: OldLog) -> Self {
         if old_log != OldLog::Unneeded {
             self.merges.push(Merge {
                 old_log,
@@ -124,10 +138,8 @@ impl Steps {
             let lost = "If that directory is lost, see \"If no better source exists\" in undo-a-deletion.md instead.";
             self.actions.push(lost.to_owned());
         }
-        self.commands.push(format!(
-            "walctl merge OLD --to {} --original",
-            shell_word(primary)
-        ));
+        self.commands
+            .push(self.suggest.merge("OLD", Some(primary)) + " --original");
     }
 
     pub(super) fn into_problem(
@@ -148,14 +160,4 @@ impl Steps {
             )
         }
     }
-}
-
-fn host_and_port(address: &str) -> (String, &str) {
-    let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
-    (shell_word(host.trim_matches(['[', ']'])), port)
-}
-
-pub(super) fn redis_cli(server: &str, command: &str) -> String {
-    let (host, port) = host_and_port(server);
-    format!("redis-cli -h {host} -p {port} {command}")
 }

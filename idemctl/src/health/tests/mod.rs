@@ -36,6 +36,22 @@ fn the_output_matches_the_golden_files() {
     }
 }
 
+/// `walctl init` is the only command that connects to no server.
+#[test]
+fn each_suggested_command_has_the_login() {
+    for (name, status) in cases() {
+        let text = status.to_string();
+        for command in text.lines().filter_map(|line| line.trim().strip_prefix("$ ")) {
+            let has_login = command.contains(" --user operator");
+            assert_eq!(
+                has_login,
+                !command.starts_with("walctl init"),
+                "{name}: {command}"
+            );
+        }
+    }
+}
+
 #[test]
 fn an_asynchronous_primary_without_its_replica_is_healthy_but_says_what_was_not_checked() {
     assert!(status("", &["role:master"]).remarks().is_empty());

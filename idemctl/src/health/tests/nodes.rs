@@ -1,8 +1,10 @@
 //! Builds the status of up to three imaginary nodes.
 
+use idem_tool_client::deployment::Connection;
 use idem_tool_client::survey::{Answer, Failure, FailureKind, Info, Survey, Voter};
 
 use crate::health::Status;
+use crate::suggest::Commands;
 
 /// A healthy node. It has the fields of both roles.
 pub(super) const SERVER: &str = "server_name:idemd idemd_version:0.4.0 server_time_usec:1800000000000000 clock_offset_ms:0 loading:0 \
@@ -83,5 +85,11 @@ pub(super) fn status(base: &str, nodes: &[&str]) -> Status {
         },
         voters: voters.clone(),
     });
-    Status::of(&Survey::new(answers.collect()), "a:1 --user operator")
+    let survey = Survey::new(answers.collect());
+    let mut flags = Connection::default();
+    flags.connect.user = Some("operator".to_owned());
+    Status::of(
+        &survey,
+        Commands::new(&["a:1".to_owned()], &flags).with_rights_in(&survey),
+    )
 }
