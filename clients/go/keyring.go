@@ -1,12 +1,17 @@
 package idemd
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"os"
 	"regexp"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 const secretBytes = 32
@@ -30,18 +35,23 @@ type KeyRing interface {
 //
 //	{"fingerprint_secret": "64 hex digits", "current": "b", "keys": {"a": null, "b": "64 hex digits"}}
 //
-// Each error is [ErrInvalid], and does not quote the file.
+// The file is UTF-8, or UTF-16 with a byte order mark. Each error is [ErrInvalid], and does not quote the file.
 func ReadKeyFile(path string) (KeyRing, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, invalid("the key file cannot be read: %w", err)
+	}
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	// The decoder reports no invalid bytes. It copies those of UTF-8, and replaces those of UTF-16. ContainsRune finds both.
+	if err != nil || (!utf8.Valid(data) && bytes.ContainsRune(text, utf8.RuneError)) {
+		return nil, invalid("key file %s: the file has invalid bytes; save it as UTF-8", path)
 	}
 	var file struct {
 		FingerprintSecret string             `json:"fingerprint_secret"`
 		Current           string             `json:"current"`
 		Keys              map[string]*string `json:"keys"`
 	}
-	if json.Unmarshal(data, &file) != nil {
+	if json.Unmarshal(text, &file) != nil {
 		return nil, invalid("key file %s: expected a JSON object with fingerprint_secret, current and keys", path)
 	}
 	ring := &keyFile{current: file.Current, fingerprint: parseSecret(file.FingerprintSecret), keys: map[string]secret{}}

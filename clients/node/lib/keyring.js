@@ -8,6 +8,15 @@ const validate = require("./validate.js");
 const isKeyId = (id) => typeof id === "string" && /^[!-~]{1,128}$/.test(id);
 const isSecret = (secret) => secret instanceof Uint8Array && secret.length === 32;
 
+/**
+ * The byte order mark selects the encoding, and is no part of the text. Throws for invalid bytes.
+ * @param {Buffer} bytes
+ */
+function decode(bytes) {
+  const label = { fffe: "utf-16le", feff: "utf-16be" }[bytes.toString("hex", 0, 2)] ?? "utf-8";
+  return new TextDecoder(label, { fatal: true }).decode(bytes);
+}
+
 function readKeyFile(path) {
   const refuse = (reason) => {
     throw new InvalidError(`keyFile ${path}: ${reason}`);
@@ -15,8 +24,9 @@ function readKeyFile(path) {
   const secretOf = (name, hex) => (typeof hex === "string" && /^[0-9a-f]{64}$/i.test(hex) ? Buffer.from(hex, "hex") : refuse(`${name} must be 64 hexadecimal digits`));
   let file;
   try {
-    file = JSON.parse(readFileSync(path, "utf8"));
+    file = JSON.parse(decode(readFileSync(path)));
   } catch (error) {
+    if (error.code === "ERR_ENCODING_INVALID_ENCODED_DATA") refuse("the file has invalid bytes; save it as UTF-8");
     refuse(error.code ? `the file cannot be read (${error.code})` : "the file is not JSON");
   }
   const fingerprintSecret = secretOf("fingerprint_secret", file?.fingerprint_secret);

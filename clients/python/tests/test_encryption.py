@@ -13,6 +13,7 @@ from support import VECTORS, example, never
 import idemd
 from idemd import AsyncExecutor, Executor, MemoryStore
 from idemd._http._problems import Problem
+from idemd._key_ring import FileKeyRing
 from idemd.asgi import OperationKey, operation_key
 from idemd.flask import Policy, idempotent
 
@@ -24,6 +25,22 @@ def key_file(tmp_path):
         return tmp_path / "keys.json"
 
     return write
+
+
+@pytest.mark.parametrize("saved", VECTORS["encryption"]["saved_key_files"], ids=lambda saved: saved["name"])
+def test_a_key_file_as_an_editor_saves_it(tmp_path, saved):
+    (path := tmp_path / "keys").write_bytes(bytes.fromhex(saved["bytes"]))
+    if not saved["error"]:
+        assert FileKeyRing(path).fingerprint_secret == b"\xab" * 32
+        return
+    with pytest.raises(idemd.InvalidError, match=saved["error"]) as raised:
+        FileKeyRing(path)
+    assert str(path) in str(raised.value)
+    # An error tracker can show each exception of the chain with its arguments.
+    error = raised.value
+    while error:
+        assert not isinstance(error, UnicodeError) and "abab" not in repr(error)
+        error = error.__context__
 
 
 def test_a_key_per_customer(server):
