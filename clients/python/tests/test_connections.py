@@ -19,8 +19,9 @@ from support import LONG, PATIENCE, ROOT, VECTORS, Awaited, Server, example, fre
 from idemd import Executed, Executor, Store, StoreError, _store
 
 
-def test_construction_checks_the_options_without_connecting():
-    exec(re.sub(r"\w+\.(crt|key)", lambda _: __file__, example("connections.py", "")), {"password": "p/w"})
+def test_construction_checks_the_options_without_connecting(tmp_path):
+    (pem := tmp_path / "pem").write_text("-----BEGIN CERTIFICATE-----")
+    exec(re.sub(r"\w+\.(crt|key)", lambda _: str(pem), example("connections.py", "")), {"password": "p/w"})
     for store in [redis.Redis(), [], "localhost:6379", "redis://a?no_such_option=1"]:
         with pytest.raises((TypeError, ValueError)):
             Executor(store, prefix="t:")

@@ -17,6 +17,7 @@ def site(tmp_path_factory):
     server = Server(directory / "data", *options, username="tester", password="tester")
     server.tls = Store(f"rediss://payments:CHANGE-payments@127.0.0.1:{tls_port}", ssl_ca_certs=directory / "ca.crt")
     server.tls_port = tls_port
+    server.site = directory
     yield server
     server.stop()
     shutil.rmtree(directory)
@@ -86,6 +87,28 @@ def test_a_result_that_expires_without_a_login_is_logged(server, caplog):
 def test_a_missing_tls_file_is_named(option, tmp_path):
     with pytest.raises(ValueError, match=f"{option}: .*absent"):
         Store("rediss://localhost", **{option: tmp_path / "absent"})
+
+
+@pytest.mark.parametrize("option", ["ssl_ca_certs", "ssl_certfile", "ssl_keyfile"])
+def test_a_tls_file_in_utf_16_is_named(server, option, tmp_path):
+    (path := tmp_path / "wide").write_text((server.site / "node.key").read_text(), encoding="utf-16")
+    for url, options in [("rediss://localhost", {option: path}), (f"rediss://localhost?{option}={path}", {})]:
+        with pytest.raises(ValueError, match=f"{option}: .*wide.*UTF-8"):
+            Store(url, **options)
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+def test_tls_files_may_have_byte_order_marks(server, newline, tmp_path):
+    def join(name, *parts):
+        text = "".join("\ufeff" + (server.site / part).read_text() for part in parts)
+        (tmp_path / name).write_text(text.rstrip(), newline=newline)
+        return tmp_path / name
+
+    url = f"rediss://payments:CHANGE-payments@127.0.0.1:{server.tls_port}"
+    # The only CA comes last, so the handshake fails if OpenSSL skips a later section.
+    files = {"ssl_ca_certs": join("ca", "node.key", "ca.crt"), "ssl_certfile": join("chain", "node.crt", "ca.crt")}
+    store = Store(url, **files, ssl_keyfile=join("key", "node.key"))
+    assert Executor(store, prefix="payments:").run_once("k", lambda: 7) == 7
 
 
 def test_errors_name_the_next_step(server):

@@ -89,10 +89,8 @@ class Store:
             settings = [_parse(each, index) for index, each in enumerate([url] if isinstance(url, str) else url)]
         else:
             raise InvalidError("expected a URL, a list of URLs or a RedisCluster; idemd opens its own connections")
-        for name in ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile"):
-            # redis-py would report a connection error, which callers retry forever.
-            if (path := options.get(name)) and not os.access(path, os.R_OK):
-                raise InvalidError(f"{name}: cannot read the file {path}")
+        for each in settings:
+            _check_tls_files(options | each)
         self._cluster_name = cluster_name
         self.is_cluster = shards or not isinstance(url, str)
         default_timeout = CLUSTER_TIMEOUT if self.is_cluster else SERVER_TIMEOUT
@@ -426,6 +424,21 @@ def _parse(url: str, index: int) -> dict[str, Any]:
         f"store URL {index + 1} is not redis[s]://user:password@host:port, or has an invalid option; "
         "percent-encode the password"
     )
+
+
+def _check_tls_files(options: dict[str, Any]) -> None:
+    """redis-py would report a connection error, which callers retry forever.
+
+    OpenSSL opens these files itself, for each connection. It skips the byte order marks of UTF-8, but reads no UTF-16.
+    """
+    for name in ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile"):
+        if not (path := options.get(name)):
+            continue
+        if not (os.path.isfile(path) and os.access(path, os.R_OK)):
+            raise InvalidError(f"{name}: cannot read the file {path}")
+        with open(path, "rb") as file:
+            if b"-----BEGIN " not in file.read():
+                raise InvalidError(f"{name}: the file {path} has no PEM section; save it as PEM in UTF-8")
 
 
 def _is_redirect(error: BaseException | None) -> bool:
