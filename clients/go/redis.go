@@ -57,6 +57,8 @@ func WithLogin(username, password string) StoreOption {
 }
 
 // WithTLS sets the CAs and the client certificate. It needs rediss:// URLs. The default trusts the system's CAs.
+//
+// Save PEM files without a byte order mark. Go's parsers skip a certificate that follows one, and may report no error.
 func WithTLS(config *tls.Config) StoreOption {
 	return func(s *storeConfig) error {
 		if config == nil || s.tls == nil {
