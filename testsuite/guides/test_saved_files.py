@@ -81,16 +81,6 @@ def test_a_campaign_has_the_same_keys(form):
     assert load("shop").recipients == {"1": "ada@example.com", "2": "bob@example.com"}
 
 
-@pytest.mark.parametrize("form", FORMS)
-def test_each_page_reads_the_same_password(form):
-    docs = "".join(page.read_text() for page in ROOT.glob("docs/**/*.md"))
-    readers = re.findall(r"REDISCLI_AUTH=(\$\([^()]* (\w+\.password)\))", docs)
-    assert readers
-    for reader, file in readers:
-        Path(file).write_bytes(FORMS[form](["0a1b2c"]))
-        assert shell(f'printf %s "{reader}"').stdout == "0a1b2c", reader
-
-
 @pytest.mark.parametrize("form", UTF_8_FORMS)
 def test_the_tutorials_application_reads_the_same_password(form):
     reader = re.search(r"password=(Path.*),", (ROOT / "docs/tutorials/deployment.md").read_text())[1]

@@ -1,6 +1,5 @@
 """The source of encryption keys, and the ring of a key file. No error quotes a secret or the file's contents."""
 
-import codecs
 import json
 import os
 import re
@@ -38,7 +37,7 @@ class FileKeyRing:
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         try:
-            fields = _parse(_decode(Path(path).read_bytes()))
+            fields = _parse(Path(path).read_bytes())
             self.fingerprint_secret = _secret("fingerprint_secret", fields.get("fingerprint_secret"))
             keys = fields.get("keys")
             self._current: str = fields.get("current", "")
@@ -64,21 +63,12 @@ def is_key_id(value: object) -> bool:
     return isinstance(value, str) and re.fullmatch("[!-~]{1,128}", value) is not None
 
 
-def _decode(data: bytes) -> str:
-    """The byte order mark selects the encoding. `json.loads` would also accept files that the gateway refuses."""
-    is_utf_16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    # The decoder's error holds the bytes.
-    with suppress(UnicodeDecodeError):
-        return data.decode("utf-16" if is_utf_16 else "utf-8-sig")
-    raise InvalidError("the file has invalid bytes; save it as UTF-8")
-
-
-def _parse(text: str) -> dict[str, Any]:
-    # The parser's error holds the text.
+def _parse(text: bytes) -> dict[str, Any]:
+    # `json.loads` follows a byte order mark. Its error holds the text.
     with suppress(ValueError, RecursionError):
         if isinstance(fields := json.loads(text), dict):
             return fields
-    raise InvalidError("expected a JSON object")
+    raise InvalidError("expected a JSON object in UTF-8")
 
 
 def _secret(name: str, text: object) -> bytes:

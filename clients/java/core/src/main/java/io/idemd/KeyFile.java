@@ -4,10 +4,6 @@ import com.fasterxml.jackson.core.JsonFactory;
 import com.fasterxml.jackson.core.JsonParser;
 import com.fasterxml.jackson.core.JsonToken;
 import java.io.IOException;
-import java.nio.ByteBuffer;
-import java.nio.charset.CharacterCodingException;
-import java.nio.charset.Charset;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.HashMap;
@@ -25,7 +21,7 @@ final class KeyFile implements KeyRing {
 
     KeyFile(Path file) {
         this.file = file;
-        try (JsonParser json = new JsonFactory().createParser(decode(Files.readAllBytes(file)))) {
+        try (JsonParser json = new JsonFactory().createParser(Files.readAllBytes(file))) {
             json.enable(JsonParser.Feature.STRICT_DUPLICATE_DETECTION);
             require(json.nextToken() == JsonToken.START_OBJECT, "the file must contain a JSON object");
             for (String name; (name = json.nextFieldName()) != null; json.skipChildren()) {
@@ -38,25 +34,14 @@ final class KeyFile implements KeyRing {
                 }
             }
             require(json.nextToken() == null, "the file must end after its JSON object");
-        } catch (CharacterCodingException e) {
-            require(false, "the file has invalid bytes; save it as UTF-8");
         } catch (IOException e) {
             require(
                     false,
-                    "the file is unreadable or is not JSON (" + e.getClass().getSimpleName() + ")");
+                    "the file is unreadable or is not JSON in UTF-8 ("
+                            + e.getClass().getSimpleName() + ")");
         }
         require(fingerprintSecret != null, "fingerprint_secret is missing");
         require(secrets.get(current) != null, "current must name a key with a secret");
-    }
-
-    /** The byte order mark selects the encoding. Jackson would also accept files that the gateway refuses. */
-    private static String decode(byte[] bytes) throws CharacterCodingException {
-        Charset charset = switch (HexFormat.of().formatHex(bytes, 0, Math.min(2, bytes.length))) {
-            case "fffe" -> StandardCharsets.UTF_16LE;
-            case "feff" -> StandardCharsets.UTF_16BE;
-            default -> StandardCharsets.UTF_8;
-        };
-        return charset.newDecoder().decode(ByteBuffer.wrap(bytes)).toString().replaceFirst("^\uFEFF", "");
     }
 
     private void readKeys(JsonParser json) throws IOException {
