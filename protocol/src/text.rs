@@ -34,10 +34,12 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
 /// The bytes of a certificate or key file, as a PEM parser expects them.
 ///
 /// A parser skips all text outside its sections, so that text need not be valid. It would also skip a section that begins with a
-/// byte order mark, and a chain that was joined from several files has a mark before each of them.
+/// byte order mark, or on the last line of the previous section. A chain that was joined from several files can have both.
 pub fn decode_pem(bytes: &[u8]) -> Vec<u8> {
     let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
-    text.replace('\u{feff}', "").into_bytes()
+    let text = text.replace('\u{feff}', "");
+    text.replace("----------BEGIN ", "-----\n-----BEGIN ")
+        .into_bytes()
 }
 
 #[cfg(test)]
