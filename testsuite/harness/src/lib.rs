@@ -19,6 +19,7 @@ pub mod clients;
 pub mod cluster;
 pub mod contract;
 pub mod docs;
+pub mod editors;
 pub mod env;
 pub mod files;
 pub mod http;
