@@ -131,7 +131,9 @@ pub fn read_certificates(
     [ca, cert, key]: [&Option<std::path::PathBuf>; 3],
 ) -> Result<redis::TlsCertificates, String> {
     let read = |path: &std::path::PathBuf| {
-        std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
+        std::fs::read(path)
+            .map(|bytes| idem_protocol::text::decode_pem(&bytes))
+            .map_err(|error| format!("{}: {error}", path.display()))
     };
     let [ca, cert, key] = [ca, cert, key].map(|path| path.as_ref().map(read).transpose());
     Ok(redis::TlsCertificates {

@@ -22,6 +22,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, fs, io};
 
+use idem_protocol::text::decode_pem;
+
 /// The time between two polls.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -129,10 +131,12 @@ impl Watch {
     /// Fails if a file is unreadable or empty, or has lost its final newline and ends in a line that it did not have before.
     fn check_complete(&self) -> Result<(), String> {
         for ((path, new), old) in self.paths.iter().zip(&self.seen.0).zip(&self.loaded.0) {
+            // This decoding never fails. The load then reports any invalid bytes.
+            let [new, old] = [new, old].map(|file| file.as_deref().map(decode_pem));
             let problem = match (new, old) {
                 (Err(error), _) => error,
                 (Ok(new), _) if new.is_empty() => "the file is empty",
-                (Ok(new), Ok(old)) if is_cut(new, old) => {
+                (Ok(new), Ok(old)) if is_cut(&new, &old) => {
                     "the file looks half-written; if it is complete, end its last line with a newline"
                 }
                 _ => continue,
@@ -173,7 +177,7 @@ impl Watch {
 
 /// A known last line is whole. Tools differ in whether a newline follows `-----END CERTIFICATE-----`.
 fn is_cut(new: &[u8], old: &[u8]) -> bool {
-    let is_newline = |byte: &u8| *byte == b'\n';
+    let is_newline = |byte: &u8| matches!(byte, b'\r' | b'\n');
     let unfinished = new.rsplit(is_newline).next().unwrap_or_default();
     old.ends_with(b"\n") && !old.split(is_newline).any(|line| line == unfinished)
 }
@@ -194,6 +198,28 @@ mod tests {
             );
         }
         assert!(!is_cut(b"new", b"old"));
+    }
+
+    #[test]
+    fn a_half_written_file_is_found_in_any_encoding() {
+        let (utf8, utf16) = (&b"\xef\xbb\xbfold\r\n"[..], &b"\xff\xfeo\0l\0d\0\r\0\n\0"[..]);
+        for (old, new, problem) in [
+            (utf8, utf16, None),
+            (utf16, b"old", None),
+            (utf8, &utf8[..3], Some("is empty")),
+            (utf8, &utf16[..2], Some("is empty")),
+            (utf16, &utf16[..6], Some("half-written")),
+            (utf16, &utf16[..7], Some("half-written")),
+        ] {
+            let mut watch = Watch::new("the file", ["missing".into()]);
+            watch.loaded = Contents(vec![Ok(old.into())]);
+            let checked = watch.poll_or_force(Contents(vec![Ok(new.into())]), true);
+            match (checked.unwrap(), problem) {
+                (Ok(()), None) => {}
+                (Err(found), Some(problem)) if found.contains(problem) => {}
+                other => panic!("{new:?}: {other:?}"),
+            }
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, fs, io};
 
+use idem_protocol::text::decode_pem;
 use idem_tls_errors::certificate_problem;
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::CryptoProvider;
@@ -258,7 +259,7 @@ fn expiry(certificate: &CertificateDer<'_>) -> Option<u64> {
 fn read_identity(cert: &Path, key: &Path, provider: &CryptoProvider) -> io::Result<CertifiedKey> {
     let chain = read_certificates(cert)?;
     // The parser's own error can quote a line of the key.
-    let secret = PrivateKeyDer::from_pem_slice(&read_file(key)?)
+    let secret = PrivateKeyDer::from_pem_slice(&decode_pem(&read_file(key)?))
         .map_err(|_| file_error(key, "the file has no unencrypted private key in PEM format"))?;
     CertifiedKey::from_der(chain, secret, provider).map_err(|error| match error {
         Error::InconsistentKeys(_) => file_error(
@@ -290,7 +291,7 @@ pub fn read_roots(path: &Path) -> io::Result<RootCertStore> {
 }
 
 fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    match CertificateDer::pem_slice_iter(&read_file(path)?).collect::<Result<Vec<_>, _>>() {
+    match CertificateDer::pem_slice_iter(&decode_pem(&read_file(path)?)).collect::<Result<Vec<_>, _>>() {
         Ok(all) if all.is_empty() => Err(file_error(path, "the file has no certificate in PEM format")),
         Ok(all) => Ok(all),
         Err(_) => Err(file_error(path, "a PEM section is truncated or malformed")),

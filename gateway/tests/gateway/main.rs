@@ -20,6 +20,7 @@ mod packaged;
 mod process;
 mod proxies;
 mod replaced_files;
+mod saved_files;
 mod shards;
 mod signals;
 mod strangers;

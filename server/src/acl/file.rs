@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
-use idem_options::file::{FILE_BYTES_MAX, read};
+use idem_options::file::{FILE_BYTES_MAX, read, text_of};
 use idem_options::watch::Watch;
 use rustix::fs::{Access, access};
 use tempfile::NamedTempFile;
@@ -39,11 +39,8 @@ pub(crate) fn watch(path: &Path) -> Watch {
 pub(crate) fn load_changed(watch: &Watch, current: &Users, options: &Options) -> Result<Users, String> {
     let path = &watch.paths()[0];
     let file = path.display();
-    if watch.bytes().len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("{file}: exceeds the limit of {FILE_BYTES_MAX} bytes"));
-    }
-    let text = str::from_utf8(watch.bytes()).map_err(|error| format!("{file}: {error}"))?;
-    let users = parse_text(path, text, options)?;
+    let text = text_of(watch.bytes()).map_err(|error| format!("{file}: {error}"))?;
+    let users = parse_text(path, &text, options)?;
     // A file that is cut inside the line of `default` can lack its password, or the rules that restrict it.
     if openness(&users) > openness(current) {
         return Err(format!(

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
+use idem_protocol::text::decode;
 use serde_json::Value;
 
 use super::key_ring::{Key, KeyError, KeyRing, Secret, is_key_id};
@@ -38,8 +39,9 @@ impl KeyFile {
 }
 
 fn parse(bytes: &[u8]) -> Result<KeyFile, String> {
+    let text = decode(bytes).map_err(|error| error.to_string())?;
     let file: Value =
-        serde_json::from_slice(bytes).map_err(|error| format!("line {} is not valid JSON", error.line()))?;
+        serde_json::from_str(&text).map_err(|error| format!("line {} is not valid JSON", error.line()))?;
     let mut secrets = BTreeMap::new();
     for (id, value) in file["keys"].as_object().ok_or("`keys` must be an object")? {
         if !is_key_id(id.as_bytes()) {

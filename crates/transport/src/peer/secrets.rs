@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::{fmt, io};
 
+use idem_protocol::text::decode;
 use ring::hmac;
 
 use crate::certificates::{file_error, read_file};
@@ -41,8 +42,12 @@ impl Secrets {
     }
 
     /// Like [`Secrets::read`], from the file's contents.
-    pub fn parse(text: &[u8]) -> Result<Secrets, String> {
-        let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    pub fn parse(bytes: &[u8]) -> Result<Secrets, String> {
+        let text = decode(bytes).map_err(|error| error.to_string())?;
+        // A file that was joined from the old and the new one has a byte order mark on its second line too.
+        let lines = text
+            .lines()
+            .map(|line| line.trim_start_matches('\u{feff}').trim_ascii().as_bytes());
         match Vec::from_iter(lines.filter(|line| !line.is_empty()))[..] {
             ref lines if lines.iter().any(|line| line.len() < SECRET_BYTES_MIN) => Err(format!(
                 "a secret needs at least {SECRET_BYTES_MIN} characters; create one with `openssl rand -hex 32`"
