@@ -10,27 +10,43 @@ use idem_client::Encryption;
 use idem_client::internal::ring_mark;
 use idem_http_format::envelope::{decode_response, encode_response};
 use idem_protocol::idem::RESULT_BYTES_MAX;
+use idem_protocol::text;
 use serde::de::IgnoredAny;
 
 use crate::exit::{Error, Result};
 use crate::operation::Attempt;
 
-/// Reads a file or stdin, up to one byte beyond the largest result.
-pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
+/// Any longer input has too large a result: UTF-16 spends up to two bytes on each byte of UTF-8, and two on its byte order mark.
+pub(crate) const INPUT_BYTES_MAX: usize = 2 * RESULT_BYTES_MAX + 2;
+
+/// Reads a result from a file or stdin, as [`decode`] does.
+pub(crate) fn read(path: &Path, is_raw: bool) -> Result<Vec<u8>> {
     let source: io::Result<Box<dyn Read>> = if path == Path::new("-") {
         Ok(Box::new(io::stdin()))
     } else {
         File::open(path).map(|file| Box::new(file) as _)
     };
     let mut bytes = Vec::new();
-    let read = source.and_then(|source| source.take(RESULT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    read.map(|_| bytes).map_err(Error::context(format!(
+    let read = source.and_then(|source| source.take(INPUT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    read.map_err(Error::context(format!(
         "--completed takes a file, or - for stdin; cannot read {}",
         path.display()
-    )))
+    )))?;
+    decode(&bytes, is_raw).map_err(Error::new)
 }
 
-pub(crate) fn check_size(bytes: &[u8]) -> std::result::Result<(), String> {
+/// The result in an operator's `input`, which may be cut off after more than [`INPUT_BYTES_MAX`]. Text becomes UTF-8 without a byte
+/// order mark, and keeps its line endings.
+pub(crate) fn decode(input: &[u8], is_raw: bool) -> std::result::Result<Vec<u8>, String> {
+    if is_raw || input.len() > INPUT_BYTES_MAX {
+        return check_size(input).map(|()| input.to_vec());
+    }
+    let text = text::decode(input)
+        .map_err(|error| format!("the result is not text: {error}, or pass --raw to store its bytes"))?;
+    check_size(text.as_bytes()).map(|()| text.into_owned().into_bytes())
+}
+
+fn check_size(bytes: &[u8]) -> std::result::Result<(), String> {
     if bytes.len() > RESULT_BYTES_MAX {
         return Err(format!("the result has more than {RESULT_BYTES_MAX} bytes"));
     }

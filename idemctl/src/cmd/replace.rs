@@ -43,7 +43,7 @@ const OWN_HOST: &str = "idemctl-replace";
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// Store the bytes of FILE as the result; `-` is stdin. The libraries expect JSON.
+    /// Store the text of FILE as the result; `-` is stdin. The libraries expect JSON.
     #[arg(long, value_name = "FILE")]
     completed: PathBuf,
     /// For an HTTP request: store a response with this status, and with FILE as its body.
@@ -52,7 +52,7 @@ pub(crate) struct Args {
     /// The Content-Type of that response.
     #[arg(long, value_name = "TYPE", requires = "http_status")]
     content_type: Option<String>,
-    /// Accept an empty result, or one that is not JSON.
+    /// Store the exact bytes, and do not decode them as text. Also accept an empty result, or one that is not JSON.
     #[arg(long)]
     raw: bool,
     /// For a key that gets IOERR: the fingerprint, which was lost with the result. `walctl history` shows it.
@@ -102,7 +102,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         )));
     }
     let encryption = args.key_file.read()?;
-    let bytes = result::read(&args.completed)?;
+    let bytes = result::read(&args.completed, args.raw)?;
     let mut primary = Primary::find(Deployment::new(&args.target, IDEMCTL)?).await?;
 
     let deadline_ms: i64 = primary.query(db, redis::cmd("PEXPIRETIME").arg(key)).await?;

@@ -22,6 +22,7 @@ mod pending;
 mod replace;
 mod resolve;
 mod responses;
+mod saved_files;
 mod sliding;
 mod stale;
 mod support;

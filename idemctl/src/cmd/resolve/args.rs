@@ -37,8 +37,8 @@ database. stdin has the key without --prefix. For an HTTP request, IDEM_HASHED i
 provider nothing. IDEM_OPERATION has the id of --derive, or the gateway's header Idempotency-Operation. IDEM_NAME has the \
 operation's name, and IDEM_NOTE the application's text from its note. PROGRAM exits with 0 \
 within 30 seconds, and its first line decides:
-  done                       complete; the bytes after this line are the result
-  done STATUS [CONTENT-TYPE] the same for an HTTP request; the bytes are the body
+  done                       complete; the output after this line is the result
+  done STATUS [CONTENT-TYPE] the same for an HTTP request; that output is the body
   not-done                   abort
   anything else              leave the operation pending
 
@@ -66,7 +66,7 @@ pub(crate) struct Args {
     /// another owner, nothing changes, even with --force.
     #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true, conflicts_with = "prefix")]
     pub(super) owner: Option<Bytes>,
-    /// Store the bytes of FILE as the result; `-` is stdin. The libraries expect JSON.
+    /// Store the text of FILE as the result; `-` is stdin. The libraries expect JSON.
     #[arg(long, value_name = "FILE")]
     pub(super) completed: Option<PathBuf>,
     /// For an HTTP request: store a response with this status, and with FILE as its body.
@@ -119,7 +119,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     #[arg(conflicts_with_all = ["completed", "abort", "postpone"])]
     pub(super) rate: u32,
-    /// Accept an empty result, or one that is not JSON.
+    /// Store the exact bytes, and do not decode them as text. Also accept an empty result, or one that is not JSON.
     #[arg(long)]
     pub(super) raw: bool,
     /// Also ask about keys that a shell would change, about long keys, and about notes that idemctl escapes. The program must

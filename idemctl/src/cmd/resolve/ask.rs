@@ -8,7 +8,6 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use idem_cli::PASSWORD_VARIABLE;
-use idem_protocol::idem::RESULT_BYTES_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
@@ -22,7 +21,7 @@ use crate::result;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// A longer first line is no answer. Output that is cut off therefore always has too large a result.
 const FIRST_LINE_BYTES_MAX: usize = 1024;
-const STDOUT_BYTES_MAX: usize = FIRST_LINE_BYTES_MAX + 1 + RESULT_BYTES_MAX + 1;
+const STDOUT_BYTES_MAX: usize = FIRST_LINE_BYTES_MAX + 1 + result::INPUT_BYTES_MAX + 1;
 const STDERR_BYTES_MAX: usize = 500;
 const VARIABLE_BYTES_MAX: usize = 4096;
 
@@ -91,19 +90,27 @@ impl Program<'_> {
                 escaped(&line[..line.len().min(80)])
             )
         };
-        let text = str::from_utf8(line)
-            .ok()
-            .filter(|line| line.len() <= FIRST_LINE_BYTES_MAX);
-        let mut words = text.ok_or_else(unknown)?.trim_end().splitn(3, ' ');
+        if line.len() > FIRST_LINE_BYTES_MAX {
+            return Err(unknown());
+        }
+        let text = answer_text(line).map_err(|problem| format!("{}: {problem}", unknown()))?;
+        let mut words = text.trim_end().splitn(3, ' ');
         let response = match (words.next(), words.next()) {
             (Some("not-done"), None) => return Ok(Action::Abort),
             (Some("done"), None) => None,
             (Some("done"), Some(status)) => Some((status.parse().map_err(|_| unknown())?, words.next())),
             _ => return Err(unknown()),
         };
-        result::encode_checked(operation.attempt(), bytes.to_vec(), response, self.accepts_raw)
-            .map(Action::Complete)
+        // The result has its own byte order mark if the program has copied it from a file.
+        let bytes = result::decode(bytes, self.accepts_raw)?;
+        result::encode_checked(operation.attempt(), bytes, response, self.accepts_raw).map(Action::Complete)
     }
+}
+
+/// One line of a program, without a byte order mark. UTF-16 is an error, because its newline ends one byte after `line` does.
+pub(super) fn answer_text(line: &[u8]) -> std::result::Result<&str, &'static str> {
+    let text = str::from_utf8(line).map_err(|_| "the line is not UTF-8")?;
+    Ok(text.trim_start_matches('\u{feff}'))
 }
 
 /// The application's text for the program, or the reason not to ask. A provider would not know an order whose number was escaped.

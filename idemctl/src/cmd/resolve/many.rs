@@ -53,7 +53,11 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
         limit: OPERATIONS_MAX,
     };
     let encryption = args.key_file.read()?;
-    let result = args.completed.as_deref().map(result::read).transpose()?;
+    let result = args
+        .completed
+        .as_deref()
+        .map(|path| result::read(path, args.raw))
+        .transpose()?;
     let mut primary = Primary::find(Deployment::new(&args.target, IDEMCTL)?).await?;
     let mut found = scan(&mut primary, &query).await?;
     explain_exclusions(&mut primary, &query, &found).await?;

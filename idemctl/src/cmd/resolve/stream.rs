@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::action::{Action, Decision};
-use super::ask::note_of;
+use super::ask::{answer_text, note_of};
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::output::{escaped, key_word, note, to_json};
@@ -130,11 +130,12 @@ impl StreamProgram {
         })?;
         Ok(match answer.answer {
             Verdict::Done => {
-                let bytes = answer.result.unwrap_or_default().into_bytes();
+                let is_raw = self.settings.accepts_raw;
                 let response = answer
                     .status
                     .map(|status| (status, answer.content_type.as_deref()));
-                result::encode_checked(operation.attempt(), bytes, response, self.settings.accepts_raw)
+                result::decode(answer.result.unwrap_or_default().as_bytes(), is_raw)
+                    .and_then(|bytes| result::encode_checked(operation.attempt(), bytes, response, is_raw))
                     .map(Action::Complete)
             }
             Verdict::NotDone => Ok(Action::Abort),
@@ -161,13 +162,16 @@ impl StreamProgram {
             }
         };
         let quoted = || escaped(line[..line.len().min(QUOTED_BYTES_MAX)].trim_ascii_end());
-        match serde_json::from_slice::<Answer>(&line) {
+        let answer = answer_text(&line)
+            .map_err(str::to_owned)
+            .and_then(|text| serde_json::from_str::<Answer>(text).map_err(|error| error.to_string()));
+        match answer {
             Ok(answer) if answer.key == question.key => Ok(answer),
             Ok(_) => Err(format!("has answered for another key: `{}`", quoted())),
             Err(error) => Err(format!(
                 "has printed `{}`, which is not an answer: {}",
                 quoted(),
-                escaped(error.to_string())
+                escaped(error)
             )),
         }
     }
