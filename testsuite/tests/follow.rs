@@ -151,7 +151,11 @@ fn to_time_ends_the_dump_on_an_idle_server() {
         follow.expect_keys(keys);
         let status = follow.process.wait_exit(TIMEOUT).expect("it ends by itself");
         assert_eq!(status.code(), Some(0));
-        assert_eq!(follow.notes.iter().collect::<Vec<_>>(), [""; 0]);
+        let notes = Vec::from_iter(follow.notes.iter());
+        assert!(
+            matches!(&notes[..], [only] if only.contains("reading the records until")),
+            "{notes:?}"
+        );
     }
     node.stop();
 }

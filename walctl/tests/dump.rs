@@ -130,6 +130,8 @@ fn wrong_values_are_refused_before_anything_is_read() {
             "no such day or time of day",
         ),
         (["--to-time", "-5"], "-5"),
+        (["--from-time", "1767225600"], "not seconds"),
+        (["--to-time", "20260101"], "RFC 3339"),
         (["--from-lsn", "abc"], "position in the log"),
         (["--opcode", "99"], "53 IdempotencyPut"),
         (["--db", "256"], "--db"),
@@ -392,7 +394,11 @@ fn a_time_limit_after_the_log_is_not_an_error() {
     let _server = DirLock::exclusive(log.path(), std::time::Duration::ZERO).unwrap();
     for time in ["2026-02-01T00:00:00Z", "2300-01-01T00:00:00Z"] {
         let output = dump(&log, &["--json", "--to-time", time]);
-        assert_eq!((code(&output), stderr(&output)), (0, String::new()));
+        let understood = format!(
+            "walctl: reading the records until {}\n",
+            time.replace('Z', ".000Z")
+        );
+        assert_eq!((code(&output), stderr(&output)), (0, understood));
         assert_eq!(objects(&output).len(), 2);
     }
 }

@@ -45,7 +45,24 @@ fn points_outside_the_log_or_after_damage_are_refused() {
         ("clean", "--to-lsn 0", 0, ""),
         ("clean", "--to-lsn 100", 1, "use lsn 73 or 147"),
         ("clean", "--to-lsn 8577", 1, "ends at lsn 8576"),
-        ("clean", "--to-time 1000", 1, "before the first record"),
+        (
+            "clean",
+            "--to-time 1970-01-01T00:00:01Z",
+            1,
+            "before the first record",
+        ),
+        (
+            "clean",
+            "--to-time 1767279600",
+            64,
+            "as seconds it is 2026-01-01T15:00:00.000Z",
+        ),
+        (
+            "clean",
+            "--to-time 1767279600000",
+            0,
+            "until 2026-01-01T15:00:00.000Z",
+        ),
         (
             "clean",
             "--to-time 2026-01-01T15:00:00Z",

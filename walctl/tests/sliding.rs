@@ -165,6 +165,6 @@ fn an_undelete_does_not_give_a_result_the_deadline_of_its_sliding_record() {
     node.ask(&format!(
         "{BEGIN}; PEXPIRE k 86400000; IDEM k COMPLETE f o receipt"
     ));
-    merge(&node, &node, &["--undelete-since", "1"]);
+    merge(&node, &node, &["--undelete-since", "1970-01-01T00:00:00.001Z"]);
     assert!(ttl_ms(&node, "k") <= 600_000);
 }

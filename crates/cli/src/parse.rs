@@ -1,12 +1,15 @@
 //! Parsers for keys, durations and times.
 
 use std::ffi::OsString;
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use idem_protocol::UnixMs;
 use idem_protocol::escape::{UnescapeError, unescape};
 use jiff::Timestamp;
+
+use crate::text::Time;
 
 /// A binary argument. It needs its own type because clap treats a `Vec` as a list of arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,20 +44,41 @@ pub fn duration_ms(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a duration with a unit, such as 500ms, 90s, 5m, 2h or 1d".to_owned())
 }
 
+/// The numbers with 13 digits, from 2001 to 2286. No other unit and no compact date gives such a number for a time of our era.
+const NUMBERS_MS: Range<u64> = 1_000_000_000_000..10_000_000_000_000;
+
 /// Parses Unix milliseconds or RFC 3339, truncated to milliseconds. The offset is required, so that the result does not
 /// depend on the machine's time zone.
+///
+/// A number must have 13 digits. Seconds would be a time in 1970, and so is the 0 that a shell makes of an unset variable.
 pub fn time(text: &str) -> Result<UnixMs, String> {
-    let outside = || format!("the time must be between 0 and {} Unix ms", UnixMs::MAX);
-    let ms = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        text.parse().map_err(|_| outside())?
+    // bash prints `$EPOCHREALTIME` with the decimal separator of its locale.
+    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
+    let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    let ms = if !whole.is_empty() && is_digits(whole) && is_digits(fraction) {
+        let ms = text.parse().ok().filter(|ms| NUMBERS_MS.contains(ms));
+        ms.ok_or_else(|| other_unit(whole, fraction))?
     } else {
-        let stamp = rfc3339(text)?;
-        u64::try_from(stamp.as_millisecond()).map_err(|_| outside())?
+        u64::try_from(rfc3339(text)?.as_millisecond()).map_err(|_| "the time is before 1970")?
     };
-    if ms > UnixMs::MAX.get() {
-        return Err(outside());
-    }
     Ok(UnixMs::new(ms))
+}
+
+/// The error for a number that does not count milliseconds. Both parts are digits.
+fn other_unit(whole: &str, fraction: &str) -> String {
+    let unit = match whole.len() {
+        10 => "seconds",
+        16 => "microseconds",
+        19 => "nanoseconds",
+        _ => {
+            return "a number counts Unix milliseconds, and has 13 digits; write a date in RFC 3339 with an offset, such as \
+                    2026-01-31T12:00:00Z"
+                .to_owned();
+        }
+    };
+    let ms = format!("{whole}{fraction}000")[..13].parse();
+    let meant = Time::from(UnixMs::new(ms.expect("13 digits fit")));
+    format!("a number counts milliseconds, not {unit}; as {unit} it is {meant}, so write that instead")
 }
 
 /// Parses strict RFC 3339. jiff alone also accepts oversized offsets and ignores zone names, which would hide typing
@@ -107,11 +131,10 @@ mod tests {
     #[test]
     fn times_are_milliseconds_or_have_an_offset() {
         for (text, expected) in [
-            ("0", Some(0)),
+            ("1970-01-01T00:00:00Z", Some(0)),
             ("1767225600007", Some(1_767_225_600_007)),
-            ("281474976710655", Some(281_474_976_710_655)),
-            ("281474976710656", None),
-            ("99999999999999999999", None),
+            ("1000000000000", Some(1_000_000_000_000)),
+            ("9999999999999", Some(9_999_999_999_999)),
             ("2026-01-01T00:00:00Z", Some(1_767_225_600_000)),
             ("2026-01-01T01:00:00+01:00", Some(1_767_225_600_000)),
             ("2025-12-31T19:00:00.0079-05:00", Some(1_767_225_600_007)),
@@ -157,9 +180,41 @@ mod tests {
     }
 
     #[test]
+    fn a_number_in_another_unit_is_refused_with_the_time_to_write() {
+        for (text, expected) in [
+            ("1767225600", "as seconds it is 2026-01-01T00:00:00.000Z"),
+            ("1767225600.5", "as seconds it is 2026-01-01T00:00:00.500Z"),
+            (
+                "1767225600.007999999",
+                "as seconds it is 2026-01-01T00:00:00.007Z",
+            ),
+            ("1767225600,007999", "as seconds it is 2026-01-01T00:00:00.007Z"),
+            (
+                "1767225600007999",
+                "as microseconds it is 2026-01-01T00:00:00.007Z",
+            ),
+            (
+                "1767225600007999999",
+                "as nanoseconds it is 2026-01-01T00:00:00.007Z",
+            ),
+            ("0", "13 digits"),
+            ("20270109", "RFC 3339"),
+            ("202701091200", "RFC 3339"),
+            ("20270109120000", "RFC 3339"),
+            ("20270109120000123", "RFC 3339"),
+            ("0001767225600", "13 digits"),
+            ("1767225600007.5", "13 digits"),
+            ("99999999999999999999", "13 digits"),
+        ] {
+            let error = time(text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+
+    #[test]
     fn printed_times_parse_back() {
         for ms in [0, 1, 999, 1_767_225_600_007, 253_402_207_199_999] {
-            let printed = crate::text::Time::from(UnixMs::new(ms)).to_string();
+            let printed = Time::from(UnixMs::new(ms)).to_string();
             check_time(&printed, Some(ms));
         }
     }

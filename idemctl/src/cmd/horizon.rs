@@ -38,7 +38,7 @@ Examples:
 const FORCE_ADVICE: &str = "Without the horizon, each lost operation would run again, so nothing was changed. If no record is \
     missing, because a merge has brought all back or they have expired, add --force. See late-retries.md";
 
-/// September 2001. A time in seconds would be in 1970, and would let every lost operation run again.
+/// September 2001. An earlier time is a mistake, and would let every lost operation run again.
 const TIME_MS_MIN: u64 = 1_000_000_000_000;
 
 #[derive(Debug, clap::Args)]
@@ -117,9 +117,7 @@ fn past_time(text: &str) -> std::result::Result<u64, String> {
         time(now_ms)
     );
     match parse::time(text) {
-        Ok(wanted) if wanted.get() < TIME_MS_MIN => {
-            Err(format!("a number counts milliseconds, not seconds; {range}"))
-        }
+        Ok(wanted) if wanted.get() < TIME_MS_MIN => Err(format!("the time is too early; {range}")),
         Ok(wanted) if wanted.get() <= now_ms => Ok(wanted.get()),
         Ok(_) => Err(format!("the time is in the future; {range}")),
         Err(reason) => Err(format!("{reason}; {range}")),
@@ -240,7 +238,7 @@ fn preview_outage(shards: &[Shard], time_ms: u64) -> Result<()> {
                 });
             }
             Ok(false) if has_outage => note(format!(
-                "{address} keeps its horizon, which is at most a minute after that time"
+                "{address} keeps its horizon, which is at most a minute after {since}"
             )),
             Err(NotLowered::StillServed(survived)) => {
                 return Err(Error::new(format!(

@@ -43,6 +43,7 @@ fn only_a_lower_horizon_needs_a_confirmation() {
             format!("--set {} --yes", now_ms() + HOUR_MS),
             "future; expected `now`, or a time from 2001-09-09",
         ),
+        ("--set 1970-01-01T00:00:00Z --yes".to_owned(), "too early"),
         ("--set yesterday --yes".to_owned(), "RFC 3339"),
         ("--set now --clear".to_owned(), "cannot be used with"),
         ("--force".to_owned(), "--clear"),

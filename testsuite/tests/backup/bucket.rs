@@ -185,7 +185,7 @@ fn a_running_backup_under_load_is_restored_at_each_moment_across_renewals() {
         assert_replays(&restored, 0..count);
         assert_eq!(restored.ask(&format!("EXISTS op:{count}")), ":0");
     }
-    let early = site.restore(URL, "--to-time 1");
+    let early = site.restore(URL, "--to-time 1970-01-01T00:00:00.001Z");
     assert!(
         early.code == 1 && early.stderr.contains("before the earliest state"),
         "{early:?}"

@@ -67,7 +67,7 @@ fn each_kind_of_lost_write_gives_no_all_clear_whatever_the_flags() {
         for flags in [
             "",
             "--no-undelete",
-            "--undelete-since 1",
+            "--undelete-since 1970-01-01T00:00:00.001Z",
             "--prefix op:",
             "--dry-run",
         ] {
@@ -139,7 +139,16 @@ fn a_lost_change_of_an_operation_counts_until_it_is_repeated() {
 fn a_lost_deletion_does_not_count_if_the_merge_undoes_it() {
     let completed = format!("{PENDING}; IDEM order COMPLETE f a receipt");
     let (old, new) = promotion_after(&completed, |old| assert_eq!(old.ask("DEL order"), ":1"));
-    assert_stored(&merge(&old.data, &new, "--original --undelete-since 1"), 0, 0, 0);
+    assert_stored(
+        &merge(
+            &old.data,
+            &new,
+            "--original --undelete-since 1970-01-01T00:00:00.001Z",
+        ),
+        0,
+        0,
+        0,
+    );
 }
 
 #[test]
@@ -176,7 +185,11 @@ fn an_undone_deletion_does_not_hide_a_lost_extend() {
     let (old, new) = promotion_after(&format!("{PENDING} HOLD 60000"), |old| {
         assert_eq!(old.ask("IDEM order EXTEND f a HOLD 300000; DEL order"), ":1; :1");
     });
-    let report = merge(&old.data, &new, "--original --undelete-since 1");
+    let report = merge(
+        &old.data,
+        &new,
+        "--original --undelete-since 1970-01-01T00:00:00.001Z",
+    );
     assert_eq!(reasons(&report), ["writes_left_out"]);
 }
 

@@ -278,7 +278,12 @@ fn a_shard_that_has_served_throughout_without_a_deletion_needs_no_merge() {
     let node = shards[0].primary();
     let begins = |n: &u32| node.ask(&format!("IDEM k{n} BEGIN f a 600000")) == "[acquired]";
     node.ask(&format!("DEL k{}", (0..100).find(begins).unwrap()));
-    assert_stored(&merge(&node.data, node, "--undelete-since 1"), 0, 0, 1);
+    assert_stored(
+        &merge(&node.data, node, "--undelete-since 1970-01-01T00:00:00.001Z"),
+        0,
+        0,
+        1,
+    );
 }
 
 #[test]
@@ -492,4 +497,39 @@ fn a_pending_record_that_only_a_removed_snapshot_had_is_reported() {
         node.ask("DEL op:0");
         assert_incomplete(&node, &since, &["unreadable"]);
     }
+}
+
+#[test]
+fn a_time_in_seconds_undoes_nothing_and_the_preview_shows_the_understood_time() {
+    let node = Node::primary(options());
+    node.ask("IDEM meant BEGIN f o 600000; IDEM meant COMPLETE f o r; DEL meant");
+    node.settle();
+    let run = |time: &str, flag: &str| {
+        let to = node.address.to_string();
+        let list_dir = node.dir.path().to_str().unwrap();
+        walctl::run(
+            "merge",
+            &node.data,
+            &[
+                "--to",
+                &to,
+                "--list-dir",
+                list_dir,
+                "--undelete-since",
+                time,
+                flag,
+            ],
+        )
+    };
+    let refused = run("1767225600", "--yes");
+    assert!(
+        refused.code == 64 && refused.stderr.contains("2026-01-01T00:00:00.000Z"),
+        "{refused:?}"
+    );
+    let preview = run("2026-01-01T01:00:00+01:00", "--dry-run");
+    assert!(
+        preview.stderr.contains("from 2026-01-01T00:00:00.000Z on"),
+        "{preview:?}"
+    );
+    assert_eq!(node.ask("EXISTS meant"), ":0");
 }

@@ -66,7 +66,12 @@ impl Copies {
     #[track_caller]
     fn recover(&self, servers: &Node, paid: Range<u32>) {
         let assert_incomplete = |source: &Path, reason: &str| {
-            for flags in ["", "--original", "--no-undelete", "--undelete-since 1"] {
+            for flags in [
+                "",
+                "--original",
+                "--no-undelete",
+                "--undelete-since 1970-01-01T00:00:00.001Z",
+            ] {
                 let report = merge(source, servers, flags);
                 assert!(reasons(&report).contains(&reason), "{flags}: {report:?}");
             }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use idem_cli::text::now_ms;
+use idem_cli::text::{Time, now_ms};
 use idem_protocol::wal::{FrameHeader, Opcode};
 use idem_protocol::{Lsn, UnixMs};
 
@@ -93,6 +93,12 @@ impl Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let limits = [(" from", args.from_time), (" until", args.to_time)].into_iter();
+    let limits =
+        String::from_iter(limits.filter_map(|(word, time)| Some(format!("{word} {}", Time::from(time?)))));
+    if !limits.is_empty() {
+        note!("reading the records{limits}");
+    }
     let source = Source::at(&generations::newest(&args.dir)?)?;
     let directory_id = file_id(source.path());
     let (from, to) = (

@@ -58,6 +58,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    args.point.note_time();
     let source = Source::directory(&generations::newest(&args.dir)?)?;
     let export_path = args
         .export

@@ -14,15 +14,12 @@ use crate::exit::{Error, Result};
 use crate::output::{counted, note, time};
 use crate::scan::Found;
 
-/// September 2001. A smaller number counts seconds by mistake.
-const TIME_MS_MIN: u64 = 1_000_000_000_000;
 /// A slow reply makes the server's clock look late, so idemctl takes the best of several readings.
 const READINGS: usize = 3;
 
 /// Unlike `idemctl horizon`, this rejects `now`, which is always after the question to the provider.
 pub(super) fn parse(text: &str) -> std::result::Result<u64, String> {
     match idem_cli::parse::time(text)?.get() {
-        ..TIME_MS_MIN => Err("the time is too early; a number counts milliseconds, not seconds".to_owned()),
         time_ms if time_ms > now_ms() => Err(
             "the time is in the future; check its offset, and give a time before you asked the provider"
                 .to_owned(),
@@ -33,6 +30,10 @@ pub(super) fn parse(text: &str) -> std::result::Result<u64, String> {
 
 /// Removes the operations whose hold has not ended before `time_ms`, and reports their number.
 pub(super) async fn exclude_later(primary: &Primary, found: &mut Found, time_ms: u64) -> Result<()> {
+    note(format!(
+        "selecting only operations whose hold ended before {}",
+        time(time_ms)
+    ));
     // Each shard has its own clock.
     let mut cutoffs_ms = BTreeMap::new();
     for address in found.operations.iter().map(|operation| &operation.source.address) {

@@ -180,6 +180,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         no_undelete: args.no_undelete,
         is_original: args.original,
     };
+    if let Some(since) = args.undelete_since {
+        note!(
+            "the merge also undoes each DEL, EXPIRE and flush from {} on",
+            Time::from(since)
+        );
+    }
     // The omissions of the sources that take no part.
     let mut skipped = Vec::new();
     let opened = sources::open(&args.source, selection, &mut skipped)?;

@@ -51,7 +51,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DIR")]
     pub(super) into: PathBuf,
     #[command(flatten)]
-    point: Point,
+    pub(super) point: Point,
     /// Keep the deployment id. Use this only when the old servers are permanently gone.
     #[arg(long)]
     same_deployment: bool,

@@ -37,6 +37,7 @@ const SALVAGE_LOSS: &str = "left behind: any newer copy in the bucket. This down
                             a URL has chosen; after --to-time, first repeat that restore without it";
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    args.point.note_time();
     match args.url() {
         Some(url) => from_bucket(args, url, out),
         None => from_directory(args, out),

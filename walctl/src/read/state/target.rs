@@ -5,6 +5,7 @@ use std::fmt;
 use idem_cli::text::Time;
 use idem_protocol::{Lsn, UnixMs};
 
+use crate::terminal::output::note;
 use crate::terminal::parse;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +53,13 @@ pub(crate) struct Point {
 }
 
 impl Point {
+    /// Shows the operator how walctl has understood `--to-time`.
+    pub(crate) fn note_time(&self) {
+        if let Some(time) = self.to_time {
+            note!("reading the records until {}", Time::from(time));
+        }
+    }
+
     pub(crate) fn target(&self) -> Option<Target> {
         self.to_lsn.map(Target::Lsn).or(self.to_time.map(Target::Time))
     }
