@@ -104,6 +104,64 @@ fn a_server_does_not_start_without_its_volume() {
 }
 
 #[test]
+fn every_program_takes_a_volume_with_the_folders_of_its_storage_for_empty() {
+    let source = Node::primary(options());
+    source.ask(CHARGE);
+    source.settle();
+    let address = source.address.to_string();
+    let fill = |dir: &Path, files: &[&str]| {
+        for path in files.iter().map(|file| dir.join(file)) {
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "not ours").unwrap();
+        }
+    };
+    let of_storage = ["lost+found/#12", ".snapshot/hourly.0/control", ".zfs/shares/a"];
+    for (other, name) in [
+        ("", ""),
+        (".profile", ".profile"),
+        ("photos/a", "photos"),
+        (".old/control", ".old"),
+    ] {
+        let mut server = Node::new("volume", options());
+        let [begun, restored, fetched] =
+            ["begun", "restored", "fetched"].map(|name| server.dir.path().join(name));
+        let files = Vec::from_iter(of_storage.into_iter().chain((!other.is_empty()).then_some(other)));
+        let dirs = [&begun, &restored, &fetched, &server.data.clone()].map(PathBuf::clone);
+        dirs.iter().for_each(|dir| fill(dir, &files));
+
+        let restore = ["--into", restored.to_str().unwrap(), "--yes"];
+        for output in [
+            walctl::run("init", &begun, &[]),
+            walctl::run("restore", &source.data, &restore),
+        ] {
+            assert!(
+                output.code == i32::from(!other.is_empty()) && output.stderr.contains(name),
+                "{output:?}"
+            );
+        }
+        let fetch = Daemon::start(
+            Command::new(binaries::walctl())
+                .args(["fetch", &address, "--into"])
+                .arg(&fetched),
+        );
+        server.start();
+        if other.is_empty() {
+            wait_until("walctl has a copy", || fetched.join("control").exists());
+            server.wait_for_log("has no log; if the path is wrong");
+        } else {
+            fetch.logged(&format!("contains {name} and no log"));
+            server.wait_for_log(&format!("unknown entry `{name}`"));
+        }
+        for path in dirs
+            .iter()
+            .flat_map(|dir| files.iter().map(|file| dir.join(file)))
+        {
+            assert_eq!(fs::read_to_string(path).unwrap(), "not ours");
+        }
+    }
+}
+
+#[test]
 fn a_wrong_path_is_refused_with_a_command_that_a_shell_can_run() {
     for flags in [&[][..], &["--dir", "ada's data/$HOME"]] {
         let home = TestDir::new("elsewhere", 1);

@@ -65,6 +65,7 @@ pub mod snapshot;
 pub mod storage;
 pub mod thread;
 mod unfinished_tasks;
+pub mod volume;
 pub mod writer;
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use idem_wal::lock::{DirLock, LOCK_WAIT, LockError};
 use idem_wal::recovery::advice::restore_command;
 use idem_wal::recovery::unfinished;
 use idem_wal::storage::DiskStorage;
+use idem_wal::volume::is_volume_folder;
 
 use super::error::StartError;
 use crate::os::exit::Exit;
@@ -104,8 +105,8 @@ fn lock_exclusively(dir: &Path) -> Result<DirLock, StartError> {
     })
 }
 
-/// Names that an interrupted first start or a new file system can leave in a directory without a log.
-const EXPECTED_NAMES: [&str; 8] = [
+/// Names that an interrupted first start can leave in a directory without a log.
+const EXPECTED_NAMES: [&str; 7] = [
     "raft",
     "wal",
     "snap",
@@ -113,7 +114,6 @@ const EXPECTED_NAMES: [&str; 8] = [
     "next",
     "diverged",
     "control.tmp",
-    "lost+found",
 ];
 
 /// Warns that the server starts an empty log.
@@ -121,8 +121,9 @@ const EXPECTED_NAMES: [&str; 8] = [
 /// The cause can be a mistyped path or an unmounted volume. The server still starts, because `auto-init` is on.
 pub(super) fn warn_empty_log(dir: &Path) {
     let names = std::fs::read_dir(dir).into_iter().flatten().filter_map(|entry| {
-        let name = entry.ok()?.file_name().to_string_lossy().into_owned();
-        (!EXPECTED_NAMES.contains(&name.as_str())).then_some(name)
+        let entry = entry.ok()?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        (!EXPECTED_NAMES.contains(&name.as_str()) && !is_volume_folder(&entry.path())).then_some(name)
     });
     let dir = dir.display();
     match names.min() {

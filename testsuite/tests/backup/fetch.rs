@@ -266,6 +266,20 @@ fn a_running_backup_takes_a_new_password_and_exits_without_one() {
 }
 
 #[test]
+fn a_renewal_removes_no_hidden_folder_that_the_first_copy_has_accepted() {
+    let primary = Node::primary(options());
+    let dir = primary.dir.path().join("backup");
+    fs::create_dir_all(dir.join(".notes")).unwrap();
+    fs::write(dir.join(".notes/mine"), "").unwrap();
+    let fetch = Fetch::start(&[primary.address], &dir, "--renew-after 100ms");
+    wait_until("the second renewal stops", || {
+        fetch.log().contains(".notes is not part of the old backup")
+    });
+    let previous = dir.with_extension("previous");
+    assert!(previous.join(".notes/mine").exists() && previous.join("control").exists());
+}
+
+#[test]
 #[ignore = "slow"]
 fn renewals_bound_the_backup_and_leave_no_gap() {
     let primary = Node::primary(options());

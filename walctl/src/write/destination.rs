@@ -14,12 +14,10 @@ use idem_wal::recovery::OpenParams;
 use idem_wal::recovery::advice::shell_quote;
 use idem_wal::recovery::unfinished::{JOURNAL_NAME, JOURNAL_TEMPORARY, Journal};
 use idem_wal::storage::{Dir, DiskStorage, Storage};
+use idem_wal::volume::is_volume_folder;
 use rustix::process::geteuid;
 
 use crate::terminal::exit::{Context, Error, Result};
-
-/// The entries that a new file system or an interrupted command can leave in an empty directory.
-const MEANINGLESS: [&str; 2] = ["lost+found", JOURNAL_TEMPORARY];
 
 /// The entries of the log that an empty node creates while it waits for its cluster.
 const UNUSED_LOG: [&str; 8] = [
@@ -72,8 +70,11 @@ impl Destination {
     /// An entry which shows that the directory is not empty. The caller has checked whether its log has never had a record.
     pub(crate) fn used_entry(&self, has_unused_log: bool) -> Result<Option<String>> {
         let names = self.storage.list(Dir::Root).context(self.path.display())?;
-        let is_harmless =
-            |name: &str| MEANINGLESS.contains(&name) || (has_unused_log && UNUSED_LOG.contains(&name));
+        let is_harmless = |name: &str| {
+            name == JOURNAL_TEMPORARY
+                || (has_unused_log && UNUSED_LOG.contains(&name))
+                || is_volume_folder(&self.path.join(name))
+        };
         Ok(names.into_iter().find(|name| !is_harmless(name)))
     }
 

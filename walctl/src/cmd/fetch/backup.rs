@@ -15,6 +15,7 @@ use idem_replica::{BACKUP_MARKER, LinkError, install};
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use idem_wal::recovery::{self, NullSink, Verdict, VerifyOptions};
 use idem_wal::storage::DiskStorage;
+use idem_wal::volume::is_volume_folder;
 
 use super::nodes::Link;
 use crate::read::permissions;
@@ -208,10 +209,8 @@ fn link_name(dir: &Path) -> String {
 fn check_unused(dir: &Path) -> Result<()> {
     for entry in std::fs::read_dir(dir).context(dir.display())? {
         let name = entry.context(dir.display())?.file_name();
-        if !["wal", "snap", "next", "control.tmp", "lost+found", BACKUP_MARKER]
-            .iter()
-            .any(|known| name == *known)
-        {
+        let leftovers = ["wal", "snap", "next", "control.tmp", BACKUP_MARKER];
+        if !leftovers.iter().any(|known| name == *known) && !is_volume_folder(&dir.join(&name)) {
             return Err(Error::failed(format!(
                 "{} contains {} and no log; fetch into a new directory",
                 dir.display(),

@@ -33,6 +33,7 @@ use idem_wal::control::CONTROL_NAME;
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use idem_wal::results::marks;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
+use idem_wal::volume::is_volume_folder;
 
 use super::backup::{Backup, copy_into, copy_params};
 use super::late_check::LateCheck;
@@ -260,6 +261,16 @@ fn remove_backup(dir: &Path) -> Result<()> {
         )));
     }
     let _lock = DirLock::exclusive(dir, LOCK_WAIT).context(dir.display())?;
+    // The first copy has accepted these folders, whose contents are not part of the backup.
+    for entry in fs::read_dir(dir).context(dir.display())? {
+        let path = entry.context(dir.display())?.path();
+        if is_volume_folder(&path) && fs::remove_dir(&path).is_err() {
+            return Err(Error::failed(format!(
+                "{} is not part of the old backup, which --renew-after must remove; move it away",
+                path.display()
+            )));
+        }
+    }
     // The control file goes first, so that readers notice the removal. The marker goes last, so that the next run can finish it.
     let remove = || {
         if dir.join(CONTROL_NAME).try_exists()? {
