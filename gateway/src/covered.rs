@@ -29,7 +29,7 @@ use tokio::time::timeout;
 use tower::{Layer, ServiceExt};
 
 use crate::caller::{Caller, Callers};
-use crate::config::{CreatedAt, Options};
+use crate::config::{CreatedAt, Options, WrongOption};
 use crate::failure::Failure;
 use crate::headers::{self, OPERATION, Peer, operation_id};
 use crate::redirects::{Redirects, Released};
@@ -194,17 +194,18 @@ fn encryption(options: &Options) -> Result<Option<Encryption>, String> {
 }
 
 /// Names the option that has the layer's invalid setting.
-fn explain(error: &ConfigError) -> String {
-    let option = match error {
-        ConfigError::KeyPrefix => "key-prefix",
-        ConfigError::Hold(_) => "hold-ms",
-        ConfigError::MaxRequestBytes(_) => "max-request-bytes",
-        ConfigError::MaxResponseBytes(_) => "max-response-bytes",
-        ConfigError::MaxInFlight(_) => "max-in-flight",
-        ConfigError::ReplayHeaders(_) => "replay-headers",
-        _ => return error.to_string(),
+fn explain(error: &ConfigError) -> WrongOption {
+    let names: &[&str] = match error {
+        ConfigError::Namespace { .. } => &["namespace"],
+        ConfigError::KeyPrefix => &["key-prefix"],
+        ConfigError::Hold(_) => &["hold-ms", "retention-ms"],
+        ConfigError::MaxRequestBytes(_) => &["max-request-bytes"],
+        ConfigError::MaxResponseBytes(_) => &["max-response-bytes"],
+        ConfigError::MaxInFlight(_) => &["max-in-flight"],
+        ConfigError::ReplayHeaders(_) => &["replay-headers"],
+        _ => return WrongOption::new(&[], error.to_string()),
     };
-    format!("--{option}: {error}")
+    WrongOption::new(names, format!("--{}: {error}", names[0]))
 }
 
 impl Backend {

@@ -1,6 +1,6 @@
 //! The reasons for an unsuccessful exit.
 
-use crate::config::{self, Options};
+use crate::config::{Options, Origin, WrongOption};
 
 /// A message for the operator, by exit code.
 pub(crate) enum Failure {
@@ -11,11 +11,10 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// `message` names an option whose value is invalid.
-    pub(crate) fn invalid_value(message: String, options: &Options) -> Failure {
-        match config::is_error_of_flags(&message, options) {
-            true => Failure::WrongFlag(message),
-            false => Failure::Usage(message),
+    pub(crate) fn invalid_value(wrong: WrongOption, options: &Options) -> Failure {
+        match options.origins.of(&wrong) {
+            Origin::CommandLine => Failure::WrongFlag(wrong.message),
+            Origin::File(line) => Failure::Usage(format!("{line}: {}", wrong.message)),
         }
     }
 }

@@ -14,7 +14,7 @@ use idem_options::file::read_password;
 use idem_transport::TlsFiles;
 use tokio::sync::Notify;
 
-use crate::config::Options;
+use crate::config::{Options, WrongOption};
 use crate::failure::Failure;
 use crate::login;
 use crate::tls::Checked;
@@ -41,8 +41,9 @@ impl ReloadableStore {
         let certificates = Checked::read(files(options)).map_err(Failure::Usage)?;
         certificates.publish("store");
         let nodes = nodes(options, &options.store).map_err(Failure::Usage)?;
-        let store =
-            open(options, nodes.clone()).map_err(|message| Failure::invalid_value(message, options))?;
+        let store = open(options, nodes.clone()).map_err(|message| {
+            Failure::invalid_value(WrongOption::new(&["store", "store-shards"], message), options)
+        })?;
         let identity = options.deployment.map(Identity::pinned).unwrap_or_default();
         let login = Login {
             store: store.with_identity(identity),

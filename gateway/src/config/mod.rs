@@ -1,6 +1,7 @@
 //! Reads the command line and the TOML file. The file's entries become flags, so both have one parser.
 
 mod options;
+mod origin;
 mod values;
 
 use std::ffi::OsString;
@@ -8,12 +9,14 @@ use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{ArgMatches, CommandFactory, Parser};
+use clap::{ArgMatches, Command, CommandFactory, Parser};
 use idem_client::ServerAddress;
 use idem_options::toml::{self, Entry, Words};
 use idem_options::{file, generate, without_secrets};
 
 pub(crate) use self::options::Options;
+use self::origin::{FileLine, Origins};
+pub(crate) use self::origin::{Origin, WrongOption};
 pub(crate) use self::values::{CreatedAt, PrincipalSource, Scope};
 
 pub(crate) enum Invocation {
@@ -42,60 +45,42 @@ impl Invalid {
 pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<Invocation, Invalid> {
     let of_flags = |error| Invalid::Flags(without_secrets(error));
     let of_configuration = |error| Invalid::Configuration(without_secrets(error));
-    let invalid =
-        |message: String| of_configuration(Options::command().error(ErrorKind::ValueValidation, message));
-    // The file may have the required options.
-    let flags =
-        Options::command().mut_args(|arg| arg.required(false).requires(clap::builder::Resettable::Reset));
-    let flags = flags.try_get_matches_from(&arguments).map_err(of_flags)?;
+    let invalid = |message: String| Options::command().error(ErrorKind::ValueValidation, message);
+    let flags = partial_command()
+        .try_get_matches_from(&arguments)
+        .map_err(of_flags)?;
     if let Some(what) = flags.get_one::<String>("generate") {
         let text = generate(Options::command(), what).expect("clap has checked the word");
         return Ok(Invocation::Print(text));
     }
     let options = match flags.get_one::<PathBuf>("config") {
         Some(path) => {
-            let from_file =
-                read_file(path, &flags).map_err(|reason| invalid(format!("{}: {reason}", path.display())))?;
+            let (from_file, origins) = read_file(path, &flags)
+                .map_err(|reason| of_configuration(invalid(format!("{}: {reason}", path.display()))))?;
             arguments.extend(from_file);
-            Options::try_parse_from(arguments).map_err(of_configuration)?
+            let mut options = Options::try_parse_from(arguments).map_err(of_configuration)?;
+            options.origins = origins;
+            options
         }
         None => Options::try_parse_from(arguments).map_err(of_flags)?,
     };
-    check(&options)
-        .map_err(str::to_owned)
-        .and_then(|()| check_store(&options))
-        .map_err(|reason| {
-            let error = Options::command().error(ErrorKind::ValueValidation, &reason);
-            match is_error_of_flags(&reason, &options) {
-                true => of_flags(error),
-                false => of_configuration(error),
-            }
-        })?;
+    check(&options).map_err(|wrong| match options.origins.of(&wrong) {
+        Origin::CommandLine => of_flags(invalid(wrong.message)),
+        Origin::File(line) => of_configuration(invalid(format!("{line}: {}", wrong.message))),
+    })?;
     Ok(Invocation::Run(Box::new(options)))
 }
 
-/// Whether the command line has caused an error about the options' values. Each such `message` names its options as flags.
-pub(crate) fn is_error_of_flags(message: &str, options: &Options) -> bool {
-    let is_named = |argument: OsString| {
-        let argument = argument.to_string_lossy();
-        let flag = argument.split('=').next().unwrap_or_default();
-        flag.starts_with("--") && message.split([' ', ':', ',']).any(|word| word == flag)
-    };
-    options.config.is_none() || std::env::args_os().any(is_named)
-}
-
-/// clap would quote an invalid URL, which may have a password.
-fn check_store(options: &Options) -> Result<(), String> {
-    for url in &options.store {
-        url.into_client().map_err(|error| format!("--store: {error}"))?;
-    }
-    Ok(())
+/// Checks the values of some options. Another source may have the required ones.
+fn partial_command() -> Command {
+    Options::command().mut_args(|arg| arg.required(false).requires(clap::builder::Resettable::Reset))
 }
 
 /// Returns the entries of the file as flags, except those that the command line sets.
-fn read_file(path: &Path, flags: &ArgMatches) -> Result<Vec<OsString>, String> {
+fn read_file(path: &Path, flags: &ArgMatches) -> Result<(Vec<OsString>, Origins), String> {
     let text = file::read(path).map_err(|error| error.to_string())?;
-    let (command, mut arguments) = (Options::command(), Vec::new());
+    let (command, mut arguments, mut origins) = (Options::command(), Vec::new(), Origins::default());
+    let mut one_option = partial_command().no_binary_name(true);
     let find = |name: &str| {
         let mut options = command.get_arguments();
         options.find(|option| option.get_long() == Some(name) && !matches!(name, "config" | "generate"))
@@ -115,42 +100,83 @@ fn read_file(path: &Path, flags: &ArgMatches) -> Result<Vec<OsString>, String> {
             Some(Words::One(word)) => vec![word],
             None => return Err(error("must be a string, an integer, a boolean or a list of them")),
         };
-        arguments.extend(words.iter().map(|word| format!("--{name}={word}").into()));
+        let own_flags = Vec::from_iter(
+            words
+                .iter()
+                .map(|word| OsString::from(format!("--{name}={word}"))),
+        );
+        one_option
+            .try_get_matches_from_mut(&own_flags)
+            .map_err(|error| format!("line {line}: {}", reason(without_secrets(error))))?;
+        arguments.extend(own_flags);
+        let path = path.to_owned();
+        origins.0.insert(name, FileLine { path, line });
     }
-    Ok(arguments)
+    Ok((arguments, origins))
 }
 
-/// Checks the options against each other.
-fn check(options: &Options) -> Result<(), &'static str> {
+/// The message of `error`, without the label and the usage that clap prints around it.
+fn reason(error: clap::Error) -> String {
+    let text = error.to_string();
+    let first_paragraph = text.split("\n\n").next().unwrap_or_default();
+    first_paragraph.trim_start_matches("error: ").to_owned()
+}
+
+/// Checks the options against each other, and the addresses of the store.
+fn check(options: &Options) -> Result<(), WrongOption> {
+    let wrong = |names, message: &str| Err(WrongOption::new(names, message));
     if matches!(options.principal, PrincipalSource::Header(_)) && options.trusted_proxies.is_empty() {
-        return Err(
+        return wrong(
+            &["principal", "trusted-proxies"],
             "--principal header=NAME needs --trusted-proxies, because any client can send that header",
         );
     }
     if matches!(options.scope, Scope::Header(_)) && !matches!(options.principal, PrincipalSource::AuthUrl(_))
     {
-        return Err(
+        return wrong(
+            &["scope", "principal"],
             "--scope header=NAME reads the answer of the auth-url, so it needs --principal auth-url=URL",
         );
     }
     if options.allow_plaintext && options.encryption_key_file.is_none() {
-        return Err("--allow-plaintext needs --encryption-key-file");
+        return wrong(
+            &["allow-plaintext"],
+            "--allow-plaintext needs --encryption-key-file",
+        );
     }
     if options.created_at.is_some() && options.keep_unresolved == Some(false) {
-        return Err("--created-at excludes --keep-unresolved no");
+        return wrong(
+            &["created-at", "keep-unresolved"],
+            "--created-at excludes --keep-unresolved no",
+        );
     }
     if options.repeatable && options.keep_unresolved == Some(false) {
-        return Err(
+        return wrong(
+            &["repeatable", "keep-unresolved"],
             "--repeatable excludes --keep-unresolved no, because an expired key could run after --repeat-for-ms",
         );
     }
     if options.repeat_for.is_some() && !options.repeatable {
-        return Err("--repeat-for-ms needs --repeatable");
+        return wrong(
+            &["repeat-for-ms", "repeatable"],
+            "--repeat-for-ms needs --repeatable",
+        );
     }
     if options.store.len() > 1 && options.cluster_name.is_none() && !options.store_shards {
-        return Err("several --store addresses need --cluster-name or --store-shards");
+        return wrong(
+            &["store", "store-shards"],
+            "several --store addresses need --cluster-name or --store-shards",
+        );
     } else if options.cluster_name.is_some() && options.store_shards {
-        return Err("--cluster-name and --store-shards exclude each other");
+        return wrong(
+            &["cluster-name", "store-shards"],
+            "--cluster-name and --store-shards exclude each other",
+        );
+    }
+    // clap would quote an invalid URL, which may have a password.
+    for url in &options.store {
+        url.into_client()
+            .map_err(|error| WrongOption::new(&["store"], format!("--store: {error}")))?;
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use idem_client::DeploymentId;
 use idem_http::Profile;
 use ipnet::IpNet;
 
+use super::origin::Origins;
 use super::values::{self, CreatedAt, PrincipalSource, Scope};
 
 const CONNECTIONS: &str = "Clients and backend";
@@ -209,6 +210,9 @@ pub(crate) struct Options {
     /// Print the man page or a completion script, and exit
     #[arg(long, value_name = "WHAT", exclusive = true, value_parser = idem_options::GENERATE_WORDS)]
     generate: Option<String>,
+
+    #[arg(skip)]
+    pub(crate) origins: Origins,
 }
 
 impl Options {

@@ -1,5 +1,7 @@
 //! Options, the metrics port and the shutdown.
 
+use std::collections::BTreeMap;
+
 use idem_harness::nodes::reserve_port;
 use idem_harness::process::{StuckPipe, program};
 use idem_harness::wait::{TIMEOUT, wait_until};
@@ -134,6 +136,55 @@ fn an_invalid_option_is_named() {
     std::fs::write(file.path(), r#"{"keys": {"a": "Zq9x"}}"#).unwrap();
     let flags = format!("{valid} --encryption-key-file {}", file.path().display());
     assert_refused(&flags, 2, "64 hexadecimal digits");
+}
+
+/// Each option of a mistake moves into the file in turn.
+#[test]
+fn an_error_names_the_line_of_its_option_or_else_blames_the_command_line() {
+    let valid = [
+        "upstream=http://a",
+        "store=redis://a",
+        "namespace=n",
+        "principal=auth-url=http://a",
+        "scope=host",
+    ];
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().display();
+    for mistake in [
+        "threads=many",
+        "profile=other",
+        "upstream=http://app:Zq9x@a",
+        "principal=header=X-User",
+        "allow-plaintext=yes",
+        "created-at=uuidv7 keep-unresolved=no",
+        "repeatable=yes keep-unresolved=no",
+        "repeat-for-ms=1 repeatable=no",
+        "cluster-name=c store-shards=yes",
+        "store=redis://app:Zq9x/Kp2w@a",
+        "store=redis://a/1 store-shards=yes",
+        "namespace=",
+        "key-prefix={",
+        "hold-ms=6 retention-ms=5",
+        "max-request-bytes=0",
+        "max-response-bytes=0",
+        "max-in-flight=0",
+        "replay-headers=Set-Cookie",
+    ] {
+        let wrong = Vec::from_iter(mistake.split(' ').map(|option| option.split_once('=').unwrap()));
+        let mut options = BTreeMap::from(valid.map(|option| option.split_once('=').unwrap()));
+        options.extend(wrong.clone());
+        let flags_without = |moved: &str| {
+            let flags = options.iter().filter(|(name, _)| **name != moved);
+            String::from_iter(flags.map(|(name, value)| format!("--{name}={value} ")))
+                + &format!("--config {path}")
+        };
+        std::fs::write(file.path(), "wait-ms = 1\n").unwrap();
+        assert_refused(&flags_without(""), 64, wrong[0].0);
+        for (name, value) in wrong {
+            std::fs::write(file.path(), format!("wait-ms = 1\n{name} = \"{value}\"\n")).unwrap();
+            assert_refused(&flags_without(name), 2, &format!("{path}: line 2: "));
+        }
+    }
 }
 
 #[test]
