@@ -7,7 +7,7 @@ use idem_tool_client::survey::Survey;
 
 use super::Severity::Critical;
 use super::problem::{Kind, Problem, problem};
-use super::resources::ADD_SPACE;
+use super::resources::{ADD_SPACE, other_limit};
 
 /// The problems that end by themselves when their node has space again.
 const CONSEQUENCES: [Kind; 8] = [
@@ -22,6 +22,18 @@ const CONSEQUENCES: [Kind; 8] = [
 ];
 
 pub(super) fn explain(survey: &Survey, problems: &mut Vec<Problem>) {
+    reduce(survey, problems);
+    for problem in problems.iter_mut().filter(|problem| problem.kind == Kind::Full) {
+        let nodes = survey
+            .answering()
+            .filter(|(node, _)| problem.nodes.contains(&node.address));
+        for sentence in nodes.filter_map(|(node, info)| other_limit(&node.address, info)) {
+            problem.cause += &format!(" {sentence}");
+        }
+    }
+}
+
+fn reduce(survey: &Survey, problems: &mut Vec<Problem>) {
     let full = problems.iter().filter(|problem| problem.kind == Kind::Full);
     let mut full = Vec::from_iter(full.flat_map(|problem| problem.nodes.clone()));
     full.sort();

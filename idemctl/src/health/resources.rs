@@ -70,10 +70,13 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
     let mut problems = Vec::from_iter(faults.into_iter().flatten().filter_map(of_health));
     problems.extend(of_capacity(info).or_else(|| of_memory(info)));
     problems.extend(of_admission(info));
-    if let Some((available, total)) = info.disk_available_bytes.zip(info.disk_size_bytes)
-        && is_almost_full(total.saturating_sub(available), total)
-    {
+    if is_scarce(info.disk_available_bytes, info.disk_size_bytes) {
         let cause = format!("The disk is more than {USED_PERCENT_MAX}% full.");
+        problems.push(problem(Notice, Kind::Disk, cause, ADD_SPACE));
+    } else if is_scarce(info.disk_available_inodes, info.disk_total_inodes) {
+        let cause = format!(
+            "The disk uses more than {USED_PERCENT_MAX}% of its inodes, and each new file needs one."
+        );
         problems.push(problem(Notice, Kind::Disk, cause, ADD_SPACE));
     }
     if has_failed(&info.rdb_last_bgsave_status) {
@@ -111,12 +114,32 @@ pub(super) fn of_resources(info: &Info) -> Vec<Problem> {
     problems
 }
 
+/// Why the full node at `address` cannot write although its disk has free bytes. `None` if it has few of them.
+pub(super) fn other_limit(address: &str, info: &Info) -> Option<String> {
+    if is_scarce(info.disk_available_bytes, info.disk_size_bytes) {
+        return None;
+    }
+    let free = size(info.disk_available_bytes?);
+    Some(match info.disk_available_inodes {
+        Some(inodes) if is_scarce(Some(inodes), info.disk_total_inodes) => {
+            format!("{address} has {free} free, but {inodes} free inodes, and each new file needs one.")
+        }
+        _ => format!("{address} has {free} free, so the cause may be a quota."),
+    })
+}
+
+fn is_scarce(available: Option<u64>, total: Option<u64>) -> bool {
+    available
+        .zip(total)
+        .is_some_and(|(available, total)| is_almost_full(total.saturating_sub(available), total))
+}
+
 fn has_failed(status: &Option<String>) -> bool {
     status.as_deref() == Some("err")
 }
 
 fn is_almost_full(used: u64, total: u64) -> bool {
-    total > 0 && used / USED_PERCENT_MAX > total / 100
+    total > 0 && u128::from(used) * 100 > u128::from(total) * u128::from(USED_PERCENT_MAX)
 }
 
 /// A database has a limited number of entries, whatever `maxmemory` allows.

@@ -143,6 +143,29 @@ fn a_full_disk_is_critical() {
 }
 
 #[test]
+#[ignore = "needs a mount namespace"]
+fn a_disk_without_inodes_is_named_as_the_cause() {
+    let mut node = Node::new("small", options().option("wal-segment-bytes", "1mb"));
+    let disk = SmallDisk::mount(node.dir.path(), 256 << 20).unwrap();
+    node.options = node.options.clone().through(disk.enter());
+    node.start();
+    node.settle();
+    disk.leave_inodes(1);
+    check(&idemctl(&node, "status ADDR"), 0, "85% of its inodes");
+    disk.leave_inodes(0);
+    let mut client = node.client();
+    wait_until("a write is refused", || {
+        let reply = client.call(&[b"SET", b"k", &vec![0; 512 << 10]]).unwrap();
+        reply.as_error().is_some_and(|error| error.starts_with("MISCONF"))
+    });
+    node.wait_for_log("the file system has no free inodes");
+    assert_eq!(node.info("disk_available_inodes"), "0");
+    check(&idemctl(&node, "status ADDR"), 2, "MiB free, but 0 free inodes");
+    disk.leave_inodes(1000);
+    wait_until("writes resume", || node.ask("SET k v") == "OK");
+}
+
+#[test]
 #[ignore = "needs strace"]
 fn a_stalled_sync_and_a_stalled_allocation_are_critical() {
     let stalled = [("wal", 1), ("housekeeping", 12 << 20)].map(|(thread, bytes)| {

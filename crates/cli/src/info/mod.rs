@@ -186,6 +186,8 @@ fields! {
         cluster_name: String,
         announced_address: String,
         memory_at_capacity: bool,
+        disk_available_inodes: u64,
+        disk_total_inodes: u64,
         sync_replicas_stored: u64,
         replicas_caught_up: u64,
         replicas_replaced: u64,

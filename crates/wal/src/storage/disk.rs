@@ -199,9 +199,9 @@ impl Storage for DiskStorage {
     fn create(&self, dir: Dir, name: &str) -> io::Result<DiskFile> {
         self.sync_failed.check()?;
         let mode = Mode::from_raw_mode(FILE_MODE);
-        let made = self
-            .handles
-            .with(dir, |directory| regular::create_regular(directory, name, mode))?;
+        let made = self.handles.with(dir, |directory| {
+            regular::create_regular(directory, name, mode).map_err(|error| name_shortage(error, directory))
+        })?;
         self.give_to_owner(&made.0)?;
         Ok(self.file(made))
     }
@@ -263,7 +263,7 @@ impl Storage for DiskStorage {
         ) {
             // Check now that the entry is a directory, instead of failing in a later write.
             Err(Errno::EXIST) => self.handles.with(dir, |_| Ok(()))?,
-            other => other?,
+            other => other.map_err(|errno| name_shortage(errno.into(), &self.handles.root))?,
         }
         self.give_directories_to_owner(Path::new(dir.path()))
     }
@@ -302,6 +302,20 @@ impl Storage for DiskStorage {
         };
         directory.join(name).display().to_string()
     }
+}
+
+/// Explains the failure to create an entry in `directory`. The kernel reports a lack of inodes as "No space left on device".
+fn name_shortage(error: io::Error, directory: &File) -> io::Error {
+    // A file system without a fixed number of inodes, such as btrfs, reports a total of 0.
+    let has_no_inodes =
+        || rustix::fs::fstatvfs(directory).is_ok_and(|disk| disk.f_files > 0 && disk.f_favail == 0);
+    if error.kind() == io::ErrorKind::StorageFull && has_no_inodes() {
+        return io::Error::new(
+            error.kind(),
+            "the file system has no free inodes, as `df -i` shows",
+        );
+    }
+    error
 }
 
 /// An open file on the real disk.

@@ -63,6 +63,17 @@ pub(super) fn cases() -> Vec<(String, Status)> {
             ),
         ),
         (
+            "full-inodes",
+            status(
+                CLUSTER,
+                &[
+                    PRIMARY,
+                    "",
+                    "cluster_health:unwritable aof_last_write_status:err disk_available_inodes:0 disk_total_inodes:65536",
+                ],
+            ),
+        ),
+        (
             "full-replica",
             status(
                 "",

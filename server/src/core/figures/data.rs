@@ -277,6 +277,10 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
     {
         page.field("disk_available_bytes", available);
         page.field("disk_size_bytes", size);
+        if let Some((available, total)) = disk::inodes(&state.config.options().dir, Dir::Wal) {
+            page.field("disk_available_inodes", available);
+            page.field("disk_total_inodes", total);
+        }
     }
 }
 

@@ -149,6 +149,17 @@ impl SmallDisk {
         }
     }
 
+    /// Lowers the number of inodes until `count` are free, or raises it.
+    pub fn leave_inodes(&self, count: u64) {
+        let disk = rustix::fs::statvfs(self.host_path()).expect("the disk is mounted");
+        let total = disk.f_files - disk.f_ffree + count;
+        let script = format!(
+            "mount -o remount,nr_inodes={total} '{}'",
+            self.mount_point.display()
+        );
+        self.namespace.run(&script).expect("a tmpfs can be resized");
+    }
+
     /// Undoes [`SmallDisk::leave`].
     pub fn remove_filler(&self) {
         std::fs::remove_file(self.host_path().join("filler")).expect("the filler exists");
