@@ -187,7 +187,8 @@ groups:
               take half of `maxmemory`, or 512 MiB without one, and they are near or at that limit. Usually one route fails most of its
               requests.
             risk: |
-              At the limit, new requests of the route with the most records get 503, and do not run. Other routes and the workers continue.
+              At the limit, new requests of the route with the most records get 503, and do not run. Behind the gateway, or an adapter outside
+              a router, all routes with the same method count as one, and are refused together. The remaining routes and the workers continue.
             action: |
               Find the route's name in the problem `failed-requests`, and repair that route. To gain time, raise `maxmemory`.
 
