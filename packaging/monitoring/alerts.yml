@@ -236,6 +236,56 @@ groups:
             [When the primary fails](docs/guides/replication.md#when-the-primary-fails) shows the failover of a pair.
           docs: docs/guides/alerts.md#idemdown
 
+      # A target that leaves service discovery has no `up` of 0: its series just end. These rules compare jobs, because a new pod has a new
+      # address. They cannot tell a loss from a removal, so they forget a job after 7 days.
+      - alert: IdemTargetsMissing
+        expr: max by (job) (max_over_time(up{job=~"idemd.*|idem-gateway.*"}[7d])) unless on (job) up
+        for: 2m
+        labels: { severity: critical, cause: service }
+        annotations:
+          summary: "{{ $labels.job }} has lost all of its targets."
+          condition: A job of servers or gateways has no target, but had one in the last 7 days.
+          <<: &IdemTargetsMissing
+            description: |
+              Prometheus finds nothing to scrape for a job. On Kubernetes, the job's pods are deleted or `Pending`, and such a pod has no
+              address. With the cause `no-server`, Prometheus has no job for servers at all, or that job has a wrong name.
+            risk: |
+              The servers, the gateways or the backup of this job are probably not running, and no other alert watches them. **After 7 days,
+              or after Prometheus's retention if that is shorter, the alert for a job ends even if the job is still missing.**
+            action: |
+              Look for the pods, and read why they do not start. Without Kubernetes, check Prometheus's service discovery.
+
+              ```sh
+              kubectl describe pods --selector app.kubernetes.io/instance=payments
+              ```
+
+              If you have removed or renamed the job on purpose, as with a shard or a whole release, silence its alert for those 7 days:
+
+              ```sh
+              amtool silence add alertname=IdemTargetsMissing 'job="JOB"' --duration 7d --comment removed
+              ```
+            procedure: |
+              [Monitoring](docs/guides/monitoring.md) lists the names that the jobs need.
+            docs: docs/guides/alerts.md#idemtargetsmissing
+
+      - alert: IdemTargetsMissing
+        expr: max by (job) (max_over_time(up{job=~"idem-backup.*"}[7d])) unless on (job) up
+        for: 10m
+        labels: { severity: critical, cause: backup }
+        annotations:
+          summary: "{{ $labels.job }} has lost all of its targets."
+          condition: A backup's job has no target, but had one in the last 7 days.
+          <<: *IdemTargetsMissing
+
+      - alert: IdemTargetsMissing
+        expr: absent(max_over_time(up{job=~"idemd.*"}[7d]))
+        for: 10m
+        labels: { severity: warning, cause: no-server }
+        annotations:
+          summary: "Prometheus scrapes no job whose name begins with idemd, so no alert watches a server."
+          condition: No job of servers has had a target in the last 7 days.
+          <<: *IdemTargetsMissing
+
       - alert: IdemNoPrimary
         expr: max by (job) (up{job=~"idemd.*"}) unless on (job) (idem_ready == 1 and on (job, instance) idem_role{role="primary"} == 1)
         for: 30s

@@ -27,6 +27,14 @@ fn each_fault_fires_its_alert_and_no_other() {
             .filter(|line| !line.starts_with('#'))
             .filter_map(|line| line.split_once(' ')),
     );
+    // A Prometheus without a server would fire an alert of its own.
+    let server = [
+        r#"up{job="idemd"}"#,
+        r#"idem_ready{job="idemd"}"#,
+        r#"idem_role{job="idemd",role="primary"}"#,
+        r#"idem_backup_age_seconds{job="idemd"}"#,
+    ]
+    .map(|series| json!({"series": series, "values": "1x14"}));
     let faults = [
         ("up", "0x9", "IdemGatewayDown"),
         ("idem_gateway_ready", "0x9", "IdemGatewayFailing not-ready"),
@@ -51,7 +59,7 @@ fn each_fault_fires_its_alert_and_no_other() {
         let checks = [("4m", json!([])), ("10m", fired)].map(|(time, samples)| {
             json!({"expr": "count by (alertname, cause) (ALERTS{alertstate=\"firing\"})", "eval_time": time, "exp_samples": samples})
         });
-        json!({"interval": "1m", "input_series": Vec::from_iter(series), "promql_expr_test": checks})
+        json!({"interval": "1m", "input_series": Vec::from_iter(series.chain(server.clone())), "promql_expr_test": checks})
     });
     let path = site.dir.path().join("tests.yml");
     std::fs::write(&path, json!({"rule_files": [RULES], "tests": tests}).to_string()).unwrap();

@@ -21,7 +21,7 @@ const DASHBOARD: &str = include_str!("../../../../packaging/monitoring/dashboard
 
 /// The words of PromQL, of templates and of Prometheus itself. Any other word must be a metric or one of its labels.
 const BUILT_IN: &str = "and or unless on ignoring by sum min max rate increase min_over_time avg_over_time histogram_quantile time label_values \
-                        max_over_time count __rate_interval up job instance";
+                        max_over_time count absent __rate_interval up job instance";
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_alphanumeric() && letter != '_')
@@ -87,7 +87,7 @@ fn queries(dashboard: &Value) -> Vec<String> {
     queries
 }
 
-fn promtool(args: &[&str], input: &str) {
+pub(super) fn promtool(args: &[&str], input: &str) {
     let output = program::run(Command::new("promtool").args(args), input.as_bytes());
     assert_eq!(output.code, Some(0), "{output:?}");
 }

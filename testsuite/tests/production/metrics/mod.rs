@@ -5,6 +5,7 @@ mod files;
 mod health;
 mod hostile;
 mod https;
+mod missing_targets;
 mod probe;
 mod replaced_files;
 mod values;
