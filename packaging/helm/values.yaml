@@ -23,7 +23,8 @@ storage:
   size: 50Gi
   # Empty means the default class.
   className: ""
-# A rolling update pauses this long after each node, so that DNS caches drop the node's old IP address.
+# A cluster's pod becomes ready no sooner than this after its start, although its node already serves. An update or a drain thus
+# pauses after each node, until DNS caches have dropped the node's old IP address.
 minReadySeconds: 30
 
 # The values of this block apply to all pods.

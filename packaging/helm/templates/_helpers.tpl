@@ -186,12 +186,16 @@ resources:
   requests: {storage: {{ .size }}}
 {{- end }}
 
+{{- /* Takes the number of seconds for which a new container stays unready. */}}
 {{- define "idemd.probes" -}}
 livenessProbe:
   httpGet: {path: /healthz, port: metrics}
   timeoutSeconds: 5
 readinessProbe:
   httpGet: {path: /readyz, port: metrics}
+  {{- with . }}
+  initialDelaySeconds: {{ . }}
+  {{- end }}
   periodSeconds: 2
   timeoutSeconds: 3
 {{- end }}

@@ -63,7 +63,7 @@ spec:
           ports:
             - {name: metrics, containerPort: 9379}
           resources: {{ toJson $.Values.backup.resources }}
-          {{- include "idemd.probes" $ | nindent 10 }}
+          {{- include "idemd.probes" 0 | nindent 10 }}
           {{- include "idemd.container" (list $ "secrets" "backup") | nindent 10 }}
   volumeClaimTemplates:
     - metadata: {name: backup}

@@ -51,7 +51,7 @@ spec:
           lifecycle:
             # The Service still routes new connections to a terminating pod for a moment.
             preStop: {sleep: {seconds: 5}}
-          {{- include "idemd.probes" . | nindent 10 }}
+          {{- include "idemd.probes" 0 | nindent 10 }}
           {{- include "idemd.container" (list . "secrets") | nindent 10 }}
 ---
 apiVersion: policy/v1

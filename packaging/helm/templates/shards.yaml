@@ -63,7 +63,6 @@ spec:
   replicas: {{ $.Values.nodesPerShard }}
   # No node is ready alone, so all nodes start together. An update still restarts one node at a time.
   podManagementPolicy: Parallel
-  minReadySeconds: {{ $.Values.minReadySeconds }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{ $labels }}
@@ -100,7 +99,11 @@ spec:
             - {name: metrics, containerPort: 9379}
           resources: {{ toJson $.Values.resources }}
           {{- /* A replica is ready only as a member, so a rolling update keeps a quorum. */}}
-          {{- include "idemd.probes" $ | nindent 10 }}
+          {{- /*
+          The probe also makes the pause. Kubernetes before 1.34 ignores a StatefulSet's own minReadySeconds in a Parallel update,
+          and from 1.37 it deletes all old pods at once that have been ready for less than that time.
+          */}}
+          {{- include "idemd.probes" (ternary $.Values.minReadySeconds 0 $isReplicated) | nindent 10 }}
           {{- include "idemd.container" (list $ "secrets" "data") | nindent 10 }}
   volumeClaimTemplates:
     - metadata: {name: data}
