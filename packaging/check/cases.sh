@@ -135,7 +135,8 @@ upgrade_and_purge() {
     on 1 'redis-cli -e CONFIG SET timeout 0; sed -i "/^timeout = /d" /etc/idemd/idemd.toml'
     on 1 'dpkg --purge idemd; test ! -e /etc/idemd/idemd.toml; test -e /var/backups/idemd/payments/current/control; ! redis-cli PING'
     prints inactive on 1 systemctl is-active idemd-backup@payments
-    on 1 "$(block install; block single)"
+    # Only a new deployment clears its horizon, and this log has that of a restore.
+    on 1 "$(block install; block single | grep -v horizon)"
     has_the_record
     on 1 'dpkg --purge idemd; rm -r /var/lib/idemd /var/backups/idemd /etc/idemd'
 }
