@@ -11,6 +11,7 @@ installation() {
     # Unknown settings are only warnings, so the output must be empty too.
     on 1 'systemd-analyze verify /usr/lib/systemd/system/idem*[^@].service idemd-backup@any.service idemd-verify@any.timer 2>&1 | tee warnings; test ! -s warnings'
     on 1 'man -w idemd idem-gateway idemctl idemctl-resolve idemctl-nodes-add walctl walctl-restore; for tool in idemctl walctl; do source /usr/share/bash-completion/completions/$tool; done'
+    prints libc6 on 1 dpkg-deb --field 'idemd_*.deb' Depends
     prints /etc/idemd/idemd.toml on 1 cat /var/lib/dpkg/info/idemd.conffiles
     on 1 '! systemctl start idemd'
     fails_with 3

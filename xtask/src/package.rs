@@ -122,7 +122,10 @@ fn debian_package(profile: &str, scratch: &Path, out: &Path) -> Result<(), Failu
         Command::new("cargo-deb")
             .args(["--package=idem-server", "--no-build", "--no-strip", "--output"])
             .arg(out)
-            .env("CARGO_TARGET_DIR", scratch),
+            .env("CARGO_TARGET_DIR", scratch)
+            // dpkg-shlibdeps fails if it first finds the libgcc of a compiler that is not Debian's. cargo-deb then only warns,
+            // and omits the dependency on glibc.
+            .env("LD_LIBRARY_PATH", format!("/usr/lib/{ARCH}-linux-gnu")),
     )
     .map(drop)
 }
