@@ -81,6 +81,8 @@ pub(super) fn page(context: &Context<'_>) -> Page {
     // A trial of each command would instead count as a denial, and raise an alert.
     if let Some(user) = context.client.login.user() {
         page.field("login_rights", user.tool_rights());
+        // No team's prefix admits the empty key.
+        page.field("login_has_all_keys", u8::from(user.may_read(b"")));
     }
     page
 }

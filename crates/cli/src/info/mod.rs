@@ -198,6 +198,7 @@ fields! {
         tls_cert_expiry_time: u64,
         users_after_restart: String,
         login_rights: String,
+        login_has_all_keys: bool,
         shard_memory_room_bytes: u64,
         wal_shards: Vec<ClusterId>,
         /// Version 0.5.0 lacks this field, so `None` is below every reported format.
