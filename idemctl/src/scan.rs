@@ -180,13 +180,16 @@ pub(crate) async fn collect<C: Collector>(
     }
 }
 
+/// The databases that have keys.
+pub(crate) async fn databases(session: &mut Session) -> RedisResult<Vec<u8>> {
+    let text: String = session.query(0, redis::cmd("INFO").arg("keyspace")).await?;
+    Ok(Info::parse(&text).databases().collect())
+}
+
 async fn scan_once<C: Collector>(session: &mut Session, query: &Query<'_>, mut found: C) -> RedisResult<C> {
     let databases = match query.db {
         Some(db) => vec![db],
-        None => {
-            let text: String = session.query(0, redis::cmd("INFO").arg("keyspace")).await?;
-            Info::parse(&text).databases().collect()
-        }
+        None => databases(session).await?,
     };
     for db in databases {
         let mut cursor = 0;
