@@ -143,7 +143,7 @@ impl Description {
         self.operation.is_none() && self.release.is_none()
     }
 
-    pub(crate) fn looks_like_prefix(&self) -> bool {
+    fn looks_like_prefix(&self) -> bool {
         self.key.ends_with(b":")
     }
 
@@ -158,9 +158,9 @@ impl Description {
         Choices::of(self.operation.as_ref()?, arguments)
     }
 
-    /// The state, and what it means for a retry.
-    fn state_in_words(&self) -> String {
-        let (remark, meaning) = match (&self.operation, self.release) {
+    /// A remark that follows the state's word, and what the state means for a retry.
+    pub(crate) fn explain_state(&self) -> (&'static str, &'static str) {
+        match (&self.operation, self.release) {
             (Some(operation), _) if operation.is_forgotten() => {
                 (", record may be lost", meaning_of_forgotten(operation))
             }
@@ -193,16 +193,18 @@ impl Description {
                 "",
                 "the operation was never begun, was aborted or deleted, or has expired, so a retry runs it, unless its creation time is so old that a record may be lost; check the key's prefix and database, or the arguments of `idemctl key`",
             ),
-        };
-        format!("{}{remark}: {meaning}", word(self.state()))
+        }
     }
 
     /// The description in words.
     pub(crate) fn rows(&self) -> Vec<(&'static str, String)> {
-        let mut rows = vec![
-            ("key", key_word(&self.key) + &db_flag(self.db)),
-            ("state", self.state_in_words()),
-        ];
+        let (remark, meaning) = self.explain_state();
+        self.rows_with_state(format!("{}{remark}: {meaning}", word(self.state())))
+    }
+
+    /// Like [`Description::rows`], with the caller's text in the row `state`.
+    pub(crate) fn rows_with_state(&self, state: String) -> Vec<(&'static str, String)> {
+        let mut rows = vec![("key", key_word(&self.key) + &db_flag(self.db)), ("state", state)];
         let Some(operation) = &self.operation else {
             rows.extend(
                 self.release

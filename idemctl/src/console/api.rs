@@ -1,8 +1,10 @@
 //! The JSON endpoints of the page. All their text is escaped as for a terminal.
 
-use std::cell::RefCell;
-use std::time::Duration;
+use std::cell::{Cell, RefCell};
+use std::time::{Duration, Instant};
 
+use idem_client::internal::derive;
+use idem_client::redis::Value as Reply;
 use idem_protocol::escape::unescape;
 use idem_tool_client::deployment::Deployment;
 use idem_tool_client::primary::Primary;
@@ -10,22 +12,29 @@ use idem_tool_client::survey::{Info, Survey};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use super::listing;
+use super::filter::Filter;
+use super::{listing, lookup, states};
 use crate::description::describe;
 use crate::exit::{Error, Result};
 use crate::health::{Operations, Status};
-use crate::operation::derive_name;
+use crate::operation::{Operation, derive_name, idem};
 use crate::output::escaped;
 use crate::suggest::{Commands, Rights};
 
 /// The page asks again soon, so a request waits only briefly for a primary.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// The server counts each denied command, and an alert fires at six per minute.
+const RIGHTS_AGE_MAX: Duration = Duration::from_secs(60);
+const RESTRICTED: &str = "the console's user may read only some keys";
+const ATTEMPT_DIGITS: usize = 8;
 
 pub(super) struct Api {
     /// The deployment and its last survey.
     last: RefCell<(Deployment, Survey)>,
     /// Several open pages must not multiply the load of scans.
     scanning: Mutex<()>,
+    /// The time and the result of the last [`Api::is_restricted`].
+    rights: Cell<Option<(Instant, bool)>>,
 }
 
 impl Api {
@@ -38,6 +47,7 @@ impl Api {
         Ok(Api {
             last: RefCell::new((deployment, survey)),
             scanning: Mutex::new(()),
+            rights: Cell::new(None),
         })
     }
 
@@ -45,7 +55,8 @@ impl Api {
     pub(super) async fn get(&self, path: &str, query: &str) -> Option<Result<Value>> {
         Some(match path {
             "api/status" => self.status().await,
-            "api/abandoned" => self.abandoned(query).await,
+            "api/list" => self.list(query).await,
+            "api/records" => lookup::records(&mut self.primary().0, &parameter(query, "search")).await,
             "api/key" => self.key(query).await,
             _ => return None,
         })
@@ -81,12 +92,34 @@ impl Api {
         )
     }
 
-    async fn abandoned(&self, query: &str) -> Result<Value> {
-        let prefix =
-            unescape(&parameter(query, "prefix")).map_err(Error::context("the prefix is invalid"))?;
-        let [worker, after] = ["worker", "after"].map(|name| parameter(query, name));
+    /// `gaps` has the reasons why the list can lack operations.
+    async fn list(&self, query: &str) -> Result<Value> {
+        let [search, prefix, worker, after] =
+            ["search", "prefix", "worker", "after"].map(|name| parameter(query, name));
         let _scanning = self.scanning.lock().await;
-        listing::page(&mut self.primary().0, &prefix, worker.trim(), &after).await
+        let mut primary = self.primary().0;
+        let (mut page, gap) =
+            listing::page(&mut primary, &Filter::new(&search, &prefix, &worker), &after).await?;
+        let restriction = self.is_restricted(&mut primary).await?.then_some(RESTRICTED);
+        page["gaps"] = Value::from_iter(gap.as_deref().into_iter().chain(restriction));
+        Ok(page)
+    }
+
+    /// IDEMSCAN silently omits the keys that the user may not read, and a team's user may not ask for its own rules. This therefore
+    /// reads the empty key, which has no team's prefix. A shard checks the rules before it redirects.
+    async fn is_restricted(&self, primary: &mut Primary) -> Result<bool> {
+        if let Some((_, known)) = self.rights.get().filter(|(at, _)| at.elapsed() < RIGHTS_AGE_MAX) {
+            return Ok(known);
+        }
+        let probe = idem(b"", "INSPECT");
+        let is_denied = primary
+            .retry(async |session| match session.query::<Reply>(0, &probe).await {
+                Err(error) if error.code().is_none() => Err(error),
+                reply => Ok(reply.is_err_and(|error| error.code() == Some("NOPERM"))),
+            })
+            .await?;
+        self.rights.set(Some((Instant::now(), is_denied)));
+        Ok(is_denied)
     }
 
     async fn key(&self, query: &str) -> Result<Value> {
@@ -103,14 +136,20 @@ impl Api {
         Ok(json!({
             "state": description.state(),
             "is_unknown": description.is_unknown(),
-            "looks_like_prefix": description.looks_like_prefix(),
-            "rows": description.rows(),
+            "rows": states::rows(&description),
+            "attempt": operation.filter(|operation| !operation.is_completed()).map(attempt),
             "owner": operation.map(|operation| escaped(&operation.record.owner)),
             "needs_name": operation.is_some_and(|operation| operation.is_http() && operation.derived_id(None).is_none()),
             "derived_id": description.derived_id(),
             "choices": description.choices(&arguments),
         }))
     }
+}
+
+/// Names an attempt in the page's address. The owner itself would let each reader of a link resolve the attempt.
+fn attempt(operation: &Operation) -> String {
+    let hash = derive("attempt", &operation.record.owner).expect("the name is valid");
+    hash[..ATTEMPT_DIGITS].to_owned()
 }
 
 /// A missing parameter is empty.

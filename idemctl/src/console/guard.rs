@@ -2,7 +2,8 @@
 //!
 //! | attacker | defense |
 //! |---|---|
-//! | a local user, or a page that guesses the port | the token in the path |
+//! | a local user, or a page that guesses the port | the token in the path of each request for data |
+//! | a reader of a copied link | the page moves the token from its address into the storage of its origin |
 //! | a page whose name resolves to 127.0.0.1 (DNS rebinding) | the check of `Host` |
 //! | a page that has learned the address | the checks of `Origin` and `Sec-Fetch-Site`; no framing |
 //! | a key or a result that contains HTML | the script sets only text; the content security policy |
@@ -43,10 +44,11 @@ impl Guard {
         &self.root
     }
 
-    /// The path below the token, or the reason for a refusal.
+    /// The path without the token and the first slash, or the reason for a refusal. A path that `is_public` needs no token.
     pub(super) fn admit<'a, B>(
         &self,
         request: &'a Request<B>,
+        is_public: impl Fn(&str) -> bool,
     ) -> Result<&'a str, (StatusCode, &'static str)> {
         let values = |name: &str| {
             request
@@ -67,11 +69,14 @@ impl Guard {
         {
             return Err(forbidden("Another web page cannot use the console."));
         }
-        let split = request.uri().path().split_at_checked(self.root.len());
-        let (_, path) = split
+        let whole = request.uri().path();
+        let path = whole
+            .split_at_checked(self.root.len())
             .filter(|(root, _)| root.as_bytes().ct_eq(self.root.as_bytes()).into())
+            .map(|(_, path)| path)
+            .or(whole.strip_prefix('/').filter(|path| is_public(path)))
             .ok_or(forbidden(
-                "Open the whole address that `idemctl console` has printed.",
+                "Open the whole address that `idemctl console` has printed. It prints a new one at each start.",
             ))?;
         if request.method() != Method::GET {
             return Err((StatusCode::METHOD_NOT_ALLOWED, "The console only reads."));

@@ -1,15 +1,17 @@
-//! One page of the abandoned operations, and the counts of all pages.
+//! One page of the abandoned operations, and the counts of all pages. A search also lists the running ones.
 //!
 //! A page begins after the [`Rank`] of the previous page's last operation, and not at an offset. The operations that are resolved
 //! or abandoned meanwhile therefore move no other operation past the reader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use idem_protocol::escape::unescape;
 use idem_tool_client::primary::Primary;
 use serde_json::{Value, json};
 
 use super::counts::Counts;
+use super::filter::Filter;
+use super::states::state_word;
 use crate::exit::{Error, Result};
 use crate::operation::{Operation, Rank};
 use crate::output::escaped;
@@ -22,91 +24,114 @@ const PREFIX_BYTES_MAX: usize = 200;
 /// A part of a key with more digits is an id. `v1` and `s3` are names.
 const NAME_DIGITS_MAX: usize = 2;
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 struct Listing<'a> {
-    /// A host, or one worker as the list shows it. It is empty for all operations.
-    worker: &'a str,
+    filter: &'a Filter,
     after: Option<Rank<Vec<u8>>>,
     page: BTreeMap<Rank<Vec<u8>>, Operation>,
+    /// The previous page, and the last operation before it. A reload or a link brings no memory of earlier pages.
+    behind: BTreeSet<Rank<Vec<u8>>>,
     /// The matches on all pages, and those on earlier pages.
     total: u64,
     earlier: u64,
     prefixes: Counts,
-    workers: Counts,
+    hosts: Counts,
+    /// Only for a chosen worker. A host with many processes would otherwise fall out of the largest counts.
+    processes: Counts,
 }
 
-/// `after` is empty for the first page, and otherwise the field `next` of the previous one.
-pub(super) async fn page(primary: &mut Primary, prefix: &[u8], worker: &str, after: &str) -> Result<Value> {
-    let cursor = || {
-        parse_cursor(after).ok_or_else(|| Error::new("the page's position is invalid; reload the console"))
-    };
+/// `after` is empty for the first page, and otherwise the field `next` or `previous` of another page. Also returns the reason why
+/// the scan lacks a shard.
+pub(super) async fn page(
+    primary: &mut Primary,
+    filter: &Filter,
+    after: &str,
+) -> Result<(Value, Option<String>)> {
+    let cursor =
+        || parse_cursor(after).ok_or_else(|| Error::new("the page in this address is invalid; press Clear"));
     let empty = Listing {
-        worker,
+        filter,
         after: (!after.is_empty()).then(cursor).transpose()?,
-        ..Listing::default()
+        page: BTreeMap::new(),
+        behind: BTreeSet::new(),
+        total: 0,
+        earlier: 0,
+        prefixes: Counts::default(),
+        hosts: Counts::default(),
+        processes: Counts::default(),
     };
     let query = Query {
         db: None,
-        prefix,
-        only_abandoned: true,
+        prefix: filter.common_prefix(),
+        only_abandoned: !filter.has_search(),
         name: None,
         ages_ms: None,
         limit: PAGE_OPERATIONS,
     };
     let (listing, gap) = collect(primary, &query, &empty).await?;
     let has_more = listing.earlier + (listing.page.len() as u64) < listing.total;
-    Ok(json!({
+    let previous = listing.behind.iter().nth_back(PAGE_OPERATIONS).map(cursor_text);
+    let page = json!({
         "total": listing.total,
         "earlier": listing.earlier,
-        "gap": gap,
         "operations": Vec::from_iter(listing.page.values().map(row)),
+        "previous": (listing.earlier > 0).then(|| previous.unwrap_or_default()),
         "next": listing.page.keys().next_back().filter(|_| has_more).map(cursor_text),
         "prefixes": listing.prefixes.json(listing.total),
-        "workers": listing.workers.json(listing.total),
-    }))
+        "hosts": listing.hosts.json(listing.total),
+        "processes": listing.processes.json(listing.total),
+    });
+    Ok((page, gap))
 }
 
 impl Collector for Listing<'_> {
-    fn add(&mut self, operation: Operation, query: &Query<'_>) {
-        let worker = operation.worker();
-        let name = worker.map(|worker| worker.to_string());
-        let matches = [Some(""), worker.map(|worker| worker.host), name.as_deref()];
-        if !matches.contains(&Some(self.worker)) {
+    fn add(&mut self, operation: Operation, _: &Query<'_>) {
+        if !self.filter.selects(&operation) {
             return;
         }
         self.total += 1;
-        if let Some(name) = name {
-            self.workers.add(name, 1);
+        if let Some(worker) = operation.worker() {
+            self.hosts.add(worker.host.to_owned(), 1);
+            if self.filter.has_worker() {
+                self.processes.add(worker.to_string(), 1);
+            }
         }
         // A shorter prefix than the filter's would have more operations than this count.
-        let prefix = prefix_of(&operation.key).max(query.prefix);
+        let chosen = self.filter.prefix_in(&operation.key).unwrap_or_default();
+        let prefix = prefix_of(&operation.key).max(chosen);
         if (1..=PREFIX_BYTES_MAX).contains(&prefix.len()) {
             self.prefixes.add(escaped(prefix), 1);
         }
         let rank = operation.rank().into_owned();
         if self.after.as_ref().is_some_and(|after| rank <= *after) {
             self.earlier += 1;
+            self.behind.insert(rank);
         } else {
-            self.insert(rank, operation, query);
+            self.page.insert(rank, operation);
         }
+        self.trim();
     }
 
-    fn merge(&mut self, shard: Self, query: &Query<'_>) {
+    fn merge(&mut self, shard: Self, _: &Query<'_>) {
         self.total += shard.total;
         self.earlier += shard.earlier;
         self.prefixes.merge(shard.prefixes);
-        self.workers.merge(shard.workers);
-        for (rank, operation) in shard.page {
-            self.insert(rank, operation, query);
-        }
+        self.hosts.merge(shard.hosts);
+        self.processes.merge(shard.processes);
+        self.page.extend(shard.page);
+        self.behind.extend(shard.behind);
+        self.trim();
     }
 }
 
 impl Listing<'_> {
-    fn insert(&mut self, rank: Rank<Vec<u8>>, operation: Operation, query: &Query<'_>) {
-        self.page.insert(rank, operation);
-        if self.page.len() > query.limit {
+    /// Keeps only the operations next to `after`.
+    fn trim(&mut self) {
+        while self.page.len() > PAGE_OPERATIONS {
             self.page.pop_last();
+        }
+        while self.behind.len() > PAGE_OPERATIONS + 1 {
+            self.behind.pop_first();
         }
     }
 }
@@ -117,6 +142,7 @@ fn row(operation: &Operation) -> Value {
         "key": escaped(&operation.key[..operation.key.len().min(KEY_BYTES_MAX)]),
         "is_truncated": operation.key.len() > KEY_BYTES_MAX,
         "db": operation.db,
+        "state": state_word(operation.state()),
         "worker": operation.worker().map(|worker| worker.to_string()),
         "hold_until_ms": operation.record.hold_until_ms,
         "deadline_ms": operation.record.deadline_ms,

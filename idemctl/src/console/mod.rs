@@ -1,11 +1,16 @@
 //! `idemctl console`: a read-only web page on loopback.
 //!
-//! The page's files are in the binary. Its script polls three JSON endpoints, and keeps the history of the charts.
+//! The page's files are in the binary. They hold no data, so only the JSON endpoints need the token. The script polls those, and
+//! keeps the history of the charts.
 
 mod api;
 mod counts;
+mod filter;
 mod guard;
 mod listing;
+mod lookup;
+mod pasted;
+mod states;
 
 use std::net::Ipv4Addr;
 
@@ -24,9 +29,11 @@ use crate::output::{IDEMCTL, Output, note};
 
 const HELP: &str = "\
 The page shows the nodes, the problems and the abandoned operations, with their workers and the commands that resolve them. \
-It filters the operations by prefix and by worker. Its address contains a \
-random token. Every local user who knows that address can read what your login can read, so do not share it. If idemctl runs on \
-a remote machine, forward the port, as in the second example.
+Its search finds an unfinished operation by a part of its key, name or note.
+
+The printed address contains a random token, and signs a browser in. Every local user who knows it can read what your login can \
+read, so do not share it. The browser's address bar has no token, so you can share that link. If idemctl runs on a remote \
+machine, forward the port, as in the second example.
 
 Examples:
   idemctl console 10.0.0.1:6379
@@ -42,8 +49,8 @@ const SETTINGS: Settings = Settings {
 };
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
-/// Each path below the token, with its type and contents.
-const FILES: [(&str, &str, &str); 7] = [
+/// Each file's path, type and contents.
+const FILES: [(&str, &str, &str); 11] = [
     ("", "text/html; charset=utf-8", include_str!("assets/index.html")),
     (
         "console.css",
@@ -52,9 +59,13 @@ const FILES: [(&str, &str, &str); 7] = [
     ),
     ("console.js", SCRIPT, include_str!("assets/console.js")),
     ("chart.js", SCRIPT, include_str!("assets/chart.js")),
+    ("focus.js", SCRIPT, include_str!("assets/focus.js")),
     ("list.js", SCRIPT, include_str!("assets/list.js")),
     ("operation.js", SCRIPT, include_str!("assets/operation.js")),
     ("page.js", SCRIPT, include_str!("assets/page.js")),
+    ("search.js", SCRIPT, include_str!("assets/search.js")),
+    ("session.js", SCRIPT, include_str!("assets/session.js")),
+    ("view.js", SCRIPT, include_str!("assets/view.js")),
 ];
 
 #[derive(Debug, clap::Args)]
@@ -111,7 +122,8 @@ impl Console {
 
 impl Service for Console {
     async fn respond(&self, request: Request<Incoming>) -> Response<String> {
-        let mut response = match self.guard.admit(&request) {
+        let is_file = |path: &str| FILES.iter().any(|(name, ..)| *name == path);
+        let mut response = match self.guard.admit(&request, is_file) {
             Ok(path) => self.get(path, request.uri().query().unwrap_or_default()).await,
             Err((status, reason)) => line(status, reason),
         };

@@ -51,7 +51,7 @@ async function main(browser) {
   const faults = [];
   page.on("pageerror", (error) => faults.push(error.message));
   page.on("console", (message) => message.type() === "error" && faults.push(message.text()));
-  page.on("request", (request) => request.url().startsWith(url) || faults.push(request.url()));
+  page.on("request", (request) => request.url().startsWith(new URL("/", url).href) || faults.push(request.url()));
   const sees = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
   const paste = async () => execSync(await page.evaluate(() => navigator.clipboard.readText()), { env: { PATH: idemctl.replace(/\/[^/]*$/, "") }, encoding: "utf8" });
   const search = async (key) => {
@@ -84,10 +84,14 @@ async function main(browser) {
   await page.keyboard.press("Escape");
   await page.locator("#key").blur();
   await search("payments:never");
-  await sees("dialog dd", "missing");
-  await page.keyboard.press("Escape");
-  await page.locator("#key").clear();
+  await sees("#answer", "No record has exactly the key payments:never.");
+  await sees("#abandoned-note", "No unfinished operation matches");
   await page.locator("#key").blur();
+  await search(HOSTILE_TEXT);
+  await sees("#answer code", "<img src=x");
+  await sees("#abandoned-title", "<img src=x");
+  assert.equal(await page.locator("img").count(), 0);
+  await page.locator("#clear").click();
 
   // Abandoned operations appear, and go after the commands that the page offers.
   const keys = ["payments:order-48213", "payments:order-48219", "payments:refund-7730"];

@@ -1,28 +1,36 @@
-//! The console's defenses over plain HTTP, and its page in Chromium. `console.cjs` and `provider_outage.cjs` drive the browser.
+//! The console's defenses over plain HTTP, and its page in Chromium. The scripts `*.cjs` drive the browser.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use idem_harness::clients::Library;
 use idem_harness::cluster::Cluster;
-use idem_harness::nodes::{Node, options};
-use idem_harness::process::{Daemon, program};
+use idem_harness::nodes::{Node, options, reserve_port};
+use idem_harness::process::Daemon;
+use idem_harness::process::program::{self, Running};
 use idem_harness::shards::{Shards, key_in};
 use idem_harness::wait::wait_until;
 use serde_json::{Value, json};
 
 use crate::support::{IDEMCTL, abandon, without_horizon};
 
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(300);
+
 /// Returns the process and the address of its page.
-fn start(node: &Node) -> (Daemon, String) {
+pub(crate) fn start(node: &Node) -> (Daemon, String) {
+    start_with(node, &[])
+}
+
+pub(crate) fn start_with(node: &Node, flags: &[&str]) -> (Daemon, String) {
     let mut command = Command::new(IDEMCTL);
     let process = Daemon::start(
         command
             .env_remove("REDISCLI_AUTH")
             .arg("console")
-            .arg(node.address.to_string()),
+            .arg(node.address.to_string())
+            .args(flags),
     );
     let url = process.ready_line();
     (process, url)
@@ -49,7 +57,7 @@ fn only_a_get_with_the_token_from_the_own_origin_is_answered() {
         stream.read_to_string(&mut response).unwrap();
         response
     };
-    let get = |headers: &str| format!("GET /TOKEN/api/abandoned HTTP/1.1{headers}");
+    let get = |headers: &str| format!("GET /TOKEN/api/list HTTP/1.1{headers}");
     for (request, status) in [
         (get("|Host: HOST"), 200),
         (
@@ -85,9 +93,31 @@ fn only_a_get_with_the_token_from_the_own_origin_is_answered() {
             "{request}"
         );
     }
+    // Only the page's files need no token. An outdated address must not replace the token that a browser has.
+    for (path, status) in [
+        ("/", 200),
+        ("/session.js", 200),
+        ("/api/status", 403),
+        ("/api/records?search=secret-key", 403),
+        ("/api/key?key=secret-key", 403),
+        ("//api/list", 403),
+        (&other_url[other_url.len() - 34..], 403),
+    ] {
+        let response = send(&format!("GET {path} HTTP/1.1|Host: HOST"));
+        assert_eq!(response[9..12], status.to_string(), "{path}");
+        assert!(
+            !response.contains("secret-key") && !response.contains(token),
+            "{path}"
+        );
+        assert!(send(&format!("GET {path} HTTP/1.1|Host: evil.example")).starts_with("HTTP/1.1 403"));
+    }
     let mut stream = TcpStream::connect(host).unwrap();
     stream
-        .write_all("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(2).as_bytes())
+        .write_all(
+            "GET /api/status HTTP/1.1\r\nHost: localhost\r\n\r\n"
+                .repeat(2)
+                .as_bytes(),
+        )
         .unwrap();
     let mut refusals = Vec::new();
     let _ = stream.read_to_end(&mut refusals);
@@ -130,19 +160,65 @@ fn an_operator_resolves_a_providers_outage_with_the_console_and_the_runbook() {
     run_in_chromium("provider_outage.cjs", &without_horizon(Node::primary(options())));
 }
 
-fn run_in_chromium(name: &str, primary: &Node) {
-    let (console, url) = start(primary);
+#[test]
+#[ignore = "needs Chromium and testsuite/clients/install"]
+fn an_order_is_found_by_its_number_and_resolved_from_a_link_in_a_second_browser() {
+    idem_harness::require::program("chromium");
+    run_in_chromium("console_link.cjs", &without_horizon(Node::primary(options())));
+}
+
+#[test]
+#[ignore = "needs Chromium and testsuite/clients/install"]
+fn the_view_and_the_keyboard_keep_their_place_also_on_a_phone() {
+    idem_harness::require::program("chromium");
+    run_in_chromium("console_place.cjs", &Node::primary(options()));
+}
+
+#[test]
+#[ignore = "needs Chromium and testsuite/clients/install"]
+fn the_page_recovers_with_its_view_after_a_restart_of_the_server_or_the_console() {
+    idem_harness::require::program("chromium");
+    let mut node = Node::primary(options());
+    let (_socket, reserved) = reserve_port();
+    let flags = ["--port", &reserved.port().to_string(), "--timeout", "1s"];
+    let mut console = start_with(&node, &flags);
+    let mut script = script("console_restart.cjs", &node, &console);
+    let mut script =
+        Running::start(program::piped(&mut script).stdin(Stdio::piped()), SCRIPT_TIMEOUT).unwrap();
+    loop {
+        match script.next_line().as_deref() {
+            Some("kill the server") => node.kill(),
+            Some("start the server") => node.start(),
+            Some("restart the console") => {
+                drop(console);
+                console = start_with(&node, &flags);
+            }
+            last => {
+                let stderr = script.finish().stderr;
+                return assert_eq!(last, Some("ok"), "{}", String::from_utf8_lossy(&stderr));
+            }
+        }
+        writeln!(script.stdin.as_ref().unwrap(), "{}", console.1).unwrap();
+    }
+}
+
+fn script(name: &str, primary: &Node, (console, url): &(Daemon, String)) -> Command {
     let mut script = Library::Ioredis.interpreter();
     script
         .arg(format!("{}/tests/idemctl/{name}", env!("CARGO_MANIFEST_DIR")))
         .current_dir(primary.dir.path());
     script.args([
         IDEMCTL,
-        &url,
+        url,
         &primary.address.to_string(),
         &console.pid().to_string(),
     ]);
-    let output = program::run_for(&mut script, b"", Duration::from_secs(300));
+    script
+}
+
+fn run_in_chromium(name: &str, primary: &Node) {
+    let console = start(primary);
+    let output = program::run_for(&mut script(name, primary, &console), b"", SCRIPT_TIMEOUT);
     assert_eq!(
         (output.code, &*output.stdout),
         (Some(0), "ok\n"),
@@ -152,17 +228,20 @@ fn run_in_chromium(name: &str, primary: &Node) {
 }
 
 /// The JSON of one endpoint.
-fn get(url: &str, path: &str) -> String {
+pub(crate) fn get(url: &str, endpoint: &str, parameters: &[(&str, &str)]) -> Value {
     let (host, token) = url["http://".len()..].split_once('/').unwrap();
+    let query = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(parameters)
+        .finish();
     let mut stream = TcpStream::connect(host).unwrap();
     let mut response = String::new();
     write!(
         stream,
-        "GET /{token}api/{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
+        "GET /{token}api/{endpoint}?{query} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
     )
     .unwrap();
     stream.read_to_string(&mut response).unwrap();
-    response.split_once("\r\n\r\n").unwrap().1.to_owned()
+    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
 }
 
 /// An offset would skip as many operations as the operator has resolved.
@@ -175,15 +254,18 @@ fn the_pages_of_two_shards_show_each_operation_once_while_others_come_and_go() {
         router.ask(&format!("IDEM {key} BEGIN f dead 600000 HOLD 1"));
     }
     let (_process, url) = start(shards[0].primary());
-    let page = |after: &str| -> Value {
-        let after = String::from_iter(form_urlencoded::byte_serialize(after.as_bytes()));
-        serde_json::from_str(&get(&url, &format!("abandoned?prefix=shop:&after={after}"))).unwrap()
-    };
+    let page = |after: &str| get(&url, "list", &[("prefix", "shop:"), ("after", after)]);
     wait_until("all holds have ended", || page("")["total"] == 130);
     assert_eq!(
         page("")["prefixes"],
         json!({ "largest": [["shop:refund:", 130]], "rest": 0 })
     );
+    // Each page names the one before it, so Previous also works in a link.
+    let second = page("")["next"].clone();
+    let third = page(second.as_str().unwrap())["next"].clone();
+    let previous =
+        [&json!(""), &second, &third].map(|after| page(after.as_str().unwrap())["previous"].clone());
+    assert_eq!(previous, [Value::Null, json!(""), second]);
     let (mut seen, mut after) = (Vec::new(), Some(String::new()));
     while let Some(found) = after.map(|after| page(&after)) {
         let rows = found["operations"].as_array().unwrap();
@@ -211,17 +293,21 @@ fn the_console_covers_all_shards() {
         abandon(shards[index].primary(), [key.as_str()]);
     }
     let (_process, url) = start(shards[0].primary());
-    let get = |path: &str| get(&url, path);
     wait_until("the figures have both shards", || {
-        get("status").contains("\"idem_acquired\":2")
+        get(&url, "status", &[])["counters"]["idem_acquired"] == 2
     });
     wait_until("the list has both shards", || {
-        get("abandoned").contains("\"total\":2")
+        get(&url, "list", &[])["total"] == 2
     });
-    assert!(get(&format!("key?key={}", keys[1])).contains("\"state\":\"abandoned\""));
+    assert_eq!(get(&url, "list", &[])["gaps"], json!([]));
+    assert_eq!(get(&url, "key", &[("key", &keys[1])])["state"], "abandoned");
+    let lookup = || get(&url, "records", &[("search", &keys[1])]);
+    assert_eq!(lookup()["records"][0]["state"], "abandoned");
     shards[1].primary().kill();
     wait_until("the list names its gap", || {
-        let list = get("abandoned");
-        list.contains(&keys[0]) && list.contains("does not answer")
+        let list = get(&url, "list", &[("search", "k")]);
+        list["operations"][0]["key"] == keys[0] && list["gaps"].to_string().contains("does not answer")
     });
+    let lookup = lookup();
+    assert!(lookup["doubt"].is_string(), "{lookup}");
 }

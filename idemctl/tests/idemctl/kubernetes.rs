@@ -11,7 +11,8 @@ use idem_harness::shards::Shards;
 use idem_harness::site::Site;
 use idem_harness::wait::{TIMEOUT, wait_until};
 
-use crate::support::{check, install, run, shell};
+use crate::console::get;
+use crate::support::{abandon, check, install, run, shell};
 
 const POD: &str = "idemd-0.idemd.shop.svc.cluster.local";
 
@@ -113,6 +114,40 @@ fn a_forward_starts_again_and_ends_with_a_signal() {
     });
     kill("TERM", &idemctl.pid().to_string());
     assert_eq!(idemctl.wait_exit(TIMEOUT).unwrap().code(), Some(143));
+    assert_eq!(running(dir), [""; 0]);
+}
+
+#[test]
+fn the_console_outlives_its_forward_and_its_commands_start_their_own() {
+    let node = Node::primary(options());
+    let dir = node.dir.path();
+    install(&dir.join("kubectl"), KUBECTL);
+    fs::write(dir.join("idemd-0"), node.address.port().to_string()).unwrap();
+    abandon(&node, ["shop:charge:1001"]);
+    let console = Daemon::start(&mut with_kubectl(dir, &format!("console {POD} --port-forward")));
+    let url = console.ready_line();
+    let matches = || get(&url, "list", &[("search", "1001")])["total"].clone();
+    assert_eq!(matches(), 1);
+    assert_eq!(get(&url, "status", &[])["status"]["nodes"][0]["state"], "ok");
+    let [old] = &running(dir)[..] else {
+        panic!("all requests share one kubectl: {:?}", running(dir));
+    };
+    kill("KILL", old);
+    wait_until("the list comes through another kubectl", || {
+        matches() == 1 && running(dir).iter().any(|pid| pid != old)
+    });
+
+    let operation = get(&url, "key", &[("key", "shop:charge:1001")]);
+    let abort = operation["choices"]["commands"][1]["command"].as_str().unwrap();
+    assert!(abort.contains(POD) && abort.contains("--port-forward"), "{abort}");
+    check(
+        &run(shell(dir).arg(format!("PATH=$PWD:$PATH {abort}"))),
+        0,
+        "aborted",
+    );
+    assert_eq!(matches(), 0);
+    kill("TERM", &console.pid().to_string());
+    assert!(console.wait_exit(TIMEOUT).is_some());
     assert_eq!(running(dir), [""; 0]);
 }
 

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod console;
+mod console_search;
 mod derived;
 mod empty;
 mod encryption;

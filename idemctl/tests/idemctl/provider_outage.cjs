@@ -40,7 +40,7 @@ function startWorker(host, kind, first, count) {
     throw new Error(`the worker ${kind} has exited`);
   };
   const tell = (message) => (child.send(message), next((reply) => reply === "done"));
-  return { name: `${host} (pid ${child.pid})`, tell, finished: next((message) => message.results) };
+  return { host, name: `${host} (pid ${child.pid})`, tell, finished: next((message) => message.results) };
 }
 
 const ledger = () => readFileSync("ledger", "utf8").split("\n").filter(Boolean).map((line) => line.split(" "));
@@ -81,7 +81,7 @@ async function main(browser) {
   await sees("#figures", /Running0Abandoned300$/);
   await Promise.all(workers.map((worker) => worker.tell({ state: "up" })));
   assert.deepEqual(await page.locator("#by-prefix button").allTextContents(), ["payments:charge: 140", "shop:refund: 100", "web:payments: 60"]);
-  assert.deepEqual(await page.locator("#by-worker button").allTextContents(), [`${charges.name} 140`, `${refunds.name} 100`, `${requests.name} 60`]);
+  assert.deepEqual(await page.locator("#by-host button").allTextContents(), [`${charges.host} 140`, `${refunds.host} 100`, `${requests.host} 60`]);
   await checkLayout(page, "outage");
   if (screenshots) await page.locator("#abandoned-section").screenshot({ path: `${screenshots}/console-outage.png` });
   const keys = [];
@@ -96,15 +96,17 @@ async function main(browser) {
   await sees("#abandoned-note", "201 to 250 of 300");
 
   // The filters, and a prefix in the search.
+  await press(`${requests.host} 60`);
   await press(`${requests.name} 60`);
   await sees("#abandoned-note", "1 to 50 of 60");
   assert.ok((await listed()).every((key) => key.startsWith("web:payments:")));
-  for (const [prefix, note] of [["shop:refund:", "1 to 50 of 100"], ["shop:refund:201", "1 to 10 of 10"], ["shop:mail:", "No abandoned operation matches"]]) {
+  for (const [prefix, note] of [["shop:refund:", "1 to 50 of 100"], ["shop:refund:201", "1 to 10 of 10"], ["shop:mail:", "No unfinished operation matches"]]) {
     await search(prefix);
     await sees("#abandoned-note", note);
     assert.ok((await listed()).every((key) => key.startsWith(prefix)));
     assert.ok(await page.locator("dialog").isHidden());
   }
+  await press("Clear");
   for (const [prefix, worker, note] of [["", "queue-1", "1 to 50 of 140"], ["payments:", "queue-12", "No abandoned operation matches"]]) {
     await page.locator("#prefix").fill(prefix);
     await page.locator("#worker").fill(worker);
@@ -155,6 +157,7 @@ async function main(browser) {
   await page.waitForResponse(/api\/status/);
   assert.match(shell(await copy("dialog .command", "--abort")), /^replaced .*outdated.*\n\[exit code 2]$/);
   await page.reload();
+  await sees("dialog .outdated", "ask again");
   await open("payments:charge:1001", charges);
   await sees("dialog .outdated", "ask again");
   await checkLayout(page, "outdated-key");
@@ -175,6 +178,8 @@ async function main(browser) {
   assert.deepEqual(Object.values(results), orders.map((receipt) => ({ receipt })));
   assert.match(shell(runbook("idemctl pending")), /^idemctl: 0 abandoned operations/);
   await sees("h1", "All is well");
+  await page.keyboard.press("Escape");
+  await press("Clear");
   await page.locator("#abandoned-section").waitFor({ state: "hidden" });
   assert.deepEqual(faults, []);
 }

@@ -1,9 +1,12 @@
 // Polls idemctl and draws the page. Keys and results are untrusted, so all text goes through `element` or `textContent`.
 
 import { Chart, element } from "./chart.js";
-import { refreshList, showPrefix } from "./list.js";
-import { findOperation, showOperation } from "./operation.js";
-import { byId, command, draw, get, pair, setText, whole } from "./page.js";
+import { refreshList } from "./list.js";
+import "./operation.js";
+import { byId, capitalized, command, counted, draw, pair, setText, whole } from "./page.js";
+import { refreshSearch } from "./search.js";
+import { get, signIn } from "./session.js";
+import { showView } from "./view.js";
 
 const POLL_MS = 1000;
 const REQUEST_MS_MAX = 20_000;
@@ -11,8 +14,6 @@ const OUTCOMES = ["acquired", "replayed", "pending", "conflict", "abandoned"];
 const ICON_COLORS = { fine: "#1d9a6c", warning: "#d98a12", critical: "#d23c4a" };
 
 const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 }).format;
-const counted = (count, noun) => `${whole(count)} ${noun}${count === 1 ? "" : "s"}`;
-const capitalized = (word) => word[0].toUpperCase() + word.slice(1);
 const roundUp = (value) => [1, 2, 5, 10].map((step) => step * 10 ** Math.floor(Math.log10(value))).find((top) => top >= value);
 
 function size(bytes) {
@@ -76,6 +77,8 @@ function shardCard({ id, primary, slot_count, keys }) {
 }
 
 function drawProblems(problems) {
+  // The list can come before the problems, so the summary names them then.
+  setText(byId("kinds"), problems.length ? `Details below: ${[...new Set(problems.map((problem) => problem.kind))].join(", ")}` : "");
   // A cause can contain a time. Updating it in place keeps the focus on a button.
   draw(byId("problems"), problems.map((problem) => ({ ...problem, cause: null })), () =>
     problems.map(({ severity, kind, nodes, next, commands }) =>
@@ -121,40 +124,38 @@ function drawCharts(next, nodes) {
   charts.lag.add(now, Object.fromEntries(lags));
 }
 
-/** Opens the operation with this key. A text that is not a key, but the beginning of keys, filters the list instead. */
-async function search(text, db) {
-  const found = await findOperation(text, db);
-  if (!found) return;
-  const isPrefix = found.is_unknown && (found.looks_like_prefix || (await get(`abandoned?${new URLSearchParams({ prefix: text })}`)).total > 0);
-  if (!isPrefix) return showOperation(found);
-  byId("operation").close();
-  showPrefix(text);
+let [servers, epoch] = [null, 0];
+
+/** A number that grows with each change of the servers' states. A failed request is worth repeating after such a change. */
+function epochOf(status, process) {
+  const next = JSON.stringify([process, status?.nodes.map(({ role, state }) => [role, state]), status?.shards?.map(({ slots }) => slots)]);
+  if (next !== servers) [servers, epoch] = [next, epoch + 1];
+  return epoch;
 }
 
-byId("search").addEventListener("submit", (event) => {
-  event.preventDefault();
-  search(byId("key").value, byId("db").value);
-});
-
-addEventListener("keydown", (event) => {
-  if (event.key !== "/" || event.target.matches("input") || byId("operation").open) return;
-  event.preventDefault();
-  byId("key").focus();
-  byId("key").select();
-});
+try {
+  signIn();
+} catch (error) {
+  drawSummary("critical", "Not signed in", "The browser cannot store the token. Allow site data for this address, and reload.");
+  throw error;
+}
+showView();
 
 for (;;) {
-  const { status, parts, remarks = [], counters: next, error } = await get("status", AbortSignal.timeout(REQUEST_MS_MAX));
+  const { status, parts, remarks = [], counters: next, error, isSignedOut } = await get("status", AbortSignal.timeout(REQUEST_MS_MAX));
   document.body.classList.toggle("stale", Boolean(error));
+  document.body.classList.toggle("signed-out", Boolean(isSignedOut));
   drawCharts(next, status?.nodes ?? []);
   drawRemarks(remarks);
+  const present = epochOf(status, next?.process);
   if (error) {
-    drawSummary("critical", "No connection", error);
+    drawSummary(isSignedOut ? "warning" : "critical", isSignedOut ? "Not signed in" : "No connection", error);
     draw(byId("figures"), null, () => []);
     drawProblems([]);
   } else {
     drawStatus(status, parts);
-    refreshList(status.operations, next?.now_ms);
+    refreshList(status.operations, next?.now_ms, present);
+    refreshSearch(present);
   }
   await new Promise((resolve) => setTimeout(resolve, POLL_MS));
 }

@@ -1,26 +1,19 @@
-// What all parts of the page share: requests, and small pieces of the document.
+// Small pieces of the document that all parts of the page share.
 
 import { element } from "./chart.js";
+import { keepingPlace } from "./focus.js";
 
 export const byId = (id) => document.getElementById(id);
 export const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 }).format;
-
-/** Resolves to the endpoint's object, or to `{ error }`. */
-export async function get(path, signal) {
-  try {
-    const response = await fetch(`api/${path}`, { signal });
-    return response.ok ? await response.json() : { error: (await response.text()) || `The request has failed with ${response.status}.` };
-  } catch {
-    return { error: "idemctl console does not answer. Start it again, and open its new address." };
-  }
-}
+export const counted = (count, noun) => `${whole(count)} ${noun}${count === 1 ? "" : "s"}`;
+export const capitalized = (word) => word[0].toUpperCase() + word.slice(1);
 
 const drawn = new WeakMap();
 
-/** Rebuilds `parent` only if `data` has changed, because that loses the focus and the selection. */
+/** Rebuilds `parent` only if `data` has changed, because that loses the selection. */
 export function draw(parent, data, build) {
   const signature = JSON.stringify(data);
-  if (drawn.get(parent) !== signature) parent.replaceChildren(...build(data));
+  if (drawn.get(parent) !== signature) keepingPlace(() => parent.replaceChildren(...build(data)));
   drawn.set(parent, signature);
 }
 
@@ -32,14 +25,21 @@ export function pair(name, value, attributes = {}) {
   return element("div", attributes, element("dt", {}, name), element("dd", {}, value));
 }
 
+/** `place` identifies the button after a redraw. */
+export function button(place, onClick, ...children) {
+  const node = element("button", { type: "button", "data-place": place }, ...children);
+  node.addEventListener("click", onClick);
+  return node;
+}
+
 export function command(text) {
   // A line breaks between words, and not after the dashes of a flag.
   const code = element("code", {}, ...text.split(/( )/).map((word) => (word === " " ? word : element("span", {}, word))));
-  const button = element("button", { type: "button", "aria-live": "polite" }, "Copy");
-  button.addEventListener("click", async () => {
+  const copy = button(text, async () => {
     getSelection().selectAllChildren(code);
-    button.textContent = await navigator.clipboard.writeText(text).then(() => "Copied", () => "Ctrl+C");
-    setTimeout(() => (button.textContent = "Copy"), 2000);
-  });
-  return element("div", { class: "command" }, code, button);
+    copy.textContent = await navigator.clipboard.writeText(text).then(() => "Copied", () => "Ctrl+C");
+    setTimeout(() => (copy.textContent = "Copy"), 2000);
+  }, "Copy");
+  copy.ariaLive = "polite";
+  return element("div", { class: "command" }, code, copy);
 }
