@@ -1,10 +1,9 @@
 //! The JSON endpoints of the page. All their text is escaped as for a terminal.
 
-use std::cell::{Cell, RefCell};
-use std::time::{Duration, Instant};
+use std::cell::RefCell;
+use std::time::Duration;
 
 use idem_client::internal::derive;
-use idem_client::redis::Value as Reply;
 use idem_protocol::escape::unescape;
 use idem_tool_client::deployment::Deployment;
 use idem_tool_client::primary::Primary;
@@ -17,14 +16,12 @@ use super::{listing, lookup, states};
 use crate::description::describe;
 use crate::exit::{Error, Result};
 use crate::health::{Operations, Status};
-use crate::operation::{Operation, derive_name, idem};
+use crate::operation::{Operation, derive_name};
 use crate::output::escaped;
 use crate::suggest::{Commands, Rights};
 
 /// The page asks again soon, so a request waits only briefly for a primary.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// The server counts each denied command, and an alert fires at six per minute.
-const RIGHTS_AGE_MAX: Duration = Duration::from_secs(60);
 const RESTRICTED: &str = "the console's user may read only some keys";
 const ATTEMPT_DIGITS: usize = 8;
 
@@ -33,8 +30,6 @@ pub(super) struct Api {
     last: RefCell<(Deployment, Survey)>,
     /// Several open pages must not multiply the load of scans.
     scanning: Mutex<()>,
-    /// The time and the result of the last [`Api::is_restricted`].
-    rights: Cell<Option<(Instant, bool)>>,
 }
 
 impl Api {
@@ -47,7 +42,6 @@ impl Api {
         Ok(Api {
             last: RefCell::new((deployment, survey)),
             scanning: Mutex::new(()),
-            rights: Cell::new(None),
         })
     }
 
@@ -100,26 +94,17 @@ impl Api {
         let mut primary = self.primary().0;
         let (mut page, gap) =
             listing::page(&mut primary, &Filter::new(&search, &prefix, &worker), &after).await?;
-        let restriction = self.is_restricted(&mut primary).await?.then_some(RESTRICTED);
+        let restriction = self.is_restricted().then_some(RESTRICTED);
         page["gaps"] = Value::from_iter(gap.as_deref().into_iter().chain(restriction));
         Ok(page)
     }
 
-    /// IDEMSCAN silently omits the keys that the user may not read, and a team's user may not ask for its own rules. This therefore
-    /// reads the empty key, which has no team's prefix. A shard checks the rules before it redirects.
-    async fn is_restricted(&self, primary: &mut Primary) -> Result<bool> {
-        if let Some((_, known)) = self.rights.get().filter(|(at, _)| at.elapsed() < RIGHTS_AGE_MAX) {
-            return Ok(known);
-        }
-        let probe = idem(b"", "INSPECT");
-        let is_denied = primary
-            .retry(async |session| match session.query::<Reply>(0, &probe).await {
-                Err(error) if error.code().is_none() => Err(error),
-                reply => Ok(reply.is_err_and(|error| error.code() == Some("NOPERM"))),
-            })
-            .await?;
-        self.rights.set(Some((Instant::now(), is_denied)));
-        Ok(is_denied)
+    /// IDEMSCAN silently omits the keys that the user may not read.
+    fn is_restricted(&self) -> bool {
+        let (_, survey) = &*self.last.borrow();
+        survey
+            .answering()
+            .any(|(_, info)| info.login_has_all_keys == Some(false))
     }
 
     async fn key(&self, query: &str) -> Result<Value> {

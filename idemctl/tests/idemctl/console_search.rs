@@ -155,7 +155,7 @@ fn a_teams_user_is_told_that_its_search_is_incomplete() {
             json!(["the console's user may read only some keys"])
         );
     }
-    assert_eq!(node.number("acl_access_denied_key"), 1, "an alert counts these");
+    assert_eq!(node.number("acl_access_denied_key"), 0, "an alert counts these");
     let lookup = |text| get(&url, "records", &[("search", text)]);
     assert!(
         lookup("payments:1001")["doubt"]
