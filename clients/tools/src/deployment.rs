@@ -11,7 +11,7 @@ use idem_protocol::ClusterId;
 
 use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, normalize};
 use crate::error::{Error, Result};
-use crate::identity::{Identity, is_foreign};
+use crate::identity::Identity;
 use crate::survey::{self, FailureKind, Info, Survey, Unreachable};
 use crate::tool::Tool;
 use crate::waiting::Wait;
@@ -129,20 +129,18 @@ impl Deployment {
         if self.seeds.len() == 1 || self.identity.get().is_some() {
             return Ok(());
         }
-        let answers = join_all(self.seeds.iter().map(|seed| self.connect(seed, CONNECT_TIMEOUT))).await;
-        let mut errors = self
-            .seeds
-            .iter()
-            .zip(answers)
-            .filter_map(|(seed, answer)| Some((seed, answer.err()?)));
-        errors
-            .find(|(_, error)| is_foreign(error))
-            .map_or(Ok(()), |(seed, error)| {
-                Err(Error::new(format!(
+        let any = self.unpinned();
+        let answers = join_all(self.seeds.iter().map(|seed| any.connect(seed, CONNECT_TIMEOUT))).await;
+        for (seed, answer) in self.seeds.iter().zip(answers) {
+            let id = answer.ok().and_then(|(_, info)| info.deployment_id);
+            self.identity.admit(id).map_err(|error| {
+                Error::new(format!(
                     "ADDR names several deployments, so correct it or pass --deployment. {seed}: {}",
                     describe(&error)
-                )))
-            })
+                ))
+            })?;
+        }
+        Ok(())
     }
 
     /// Begins a wait that ends after `limit`.
