@@ -29,7 +29,8 @@ pub struct Source {
 /// One connection, with its selected database.
 pub struct Session {
     connection: MultiplexedConnection,
-    db: u8,
+    /// `None` after a SELECT without a reply, which the server may still run.
+    db: Option<u8>,
     /// The server at the other end.
     pub source: Rc<Source>,
     /// The server's state when the connection began.
@@ -55,7 +56,7 @@ impl Session {
         });
         Ok(Session {
             connection,
-            db: 0,
+            db: Some(0),
             source,
             info,
         })
@@ -75,12 +76,13 @@ impl Session {
 
     /// Waits for the reply, because the commands after a failed SELECT would run in another database.
     pub async fn select(&mut self, db: u8) -> RedisResult<()> {
-        if self.db != db {
+        if self.db != Some(db) {
+            self.db = None;
             redis::cmd("SELECT")
                 .arg(u32::from(db))
                 .exec_async(&mut self.connection)
                 .await?;
-            self.db = db;
+            self.db = Some(db);
         }
         Ok(())
     }

@@ -1,10 +1,15 @@
 //! idemctl and `walctl merge` take the same addresses and flags, and explain a failure in the same words.
 
 use std::fs;
+use std::time::Duration;
 
+use idem_client::redis;
 use idem_harness::nodes::{Node, asynchronous, options, reserve_port};
 use idem_harness::process::binaries;
 use idem_harness::process::program::Output;
+use idem_tool_client::Tool;
+use idem_tool_client::deployment::{Connection, Deployment};
+use idem_tool_client::primary::Session;
 
 use crate::support::{check, install, run, shell};
 
@@ -80,4 +85,27 @@ fn a_merge_reaches_a_pod_through_a_forward_and_ends_it() {
     assert_eq!(target.ask("IDEM paid BEGIN f other 1000"), "[completed receipt]");
     let pid = fs::read_to_string(source.dir.path().join("pid")).unwrap();
     assert!(!fs::exists(format!("/proc/{}", pid.trim())).unwrap());
+}
+
+#[test]
+fn a_select_that_the_server_runs_late_sends_no_command_to_its_database() {
+    let node = Node::primary(options());
+    let address = node.address.to_string();
+    let tool = Tool {
+        name: "test",
+        note: |_| {},
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.unwrap().block_on(async {
+        let deployment = Deployment::at(&address, &Connection::default(), tool).unwrap();
+        let mut session = Session::open(&deployment, &address, Duration::from_secs(3))
+            .await
+            .unwrap();
+        node.pause();
+        assert!(session.select(1).await.unwrap_err().is_timeout());
+        node.resume();
+        let set = redis::cmd("SET").arg(("k", "v")).take();
+        session.query::<()>(0, &set).await.unwrap();
+    });
+    assert_eq!(node.ask("EXISTS k; SELECT 1; EXISTS k"), ":1; OK; :0");
 }

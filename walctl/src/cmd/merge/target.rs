@@ -206,9 +206,10 @@ impl Target {
                     std::thread::sleep(RETRY_FULL_AFTER);
                 }
                 Err(Failure::Unavailable(text)) => {
+                    // Some callers continue after the error, and must not reuse a failed connection.
+                    self.forget();
                     wait.get_or_insert_with(|| self.deployment.wait(self.deployment.timeout))
                         .tolerate(idem_tool_client::Error::new(text))?;
-                    self.forget();
                     std::thread::sleep(POLL_INTERVAL);
                 }
             }
