@@ -43,6 +43,8 @@ pub(super) struct Connection {
     session: Session,
     /// The node's clock minus its system clock.
     pub(super) clock_offset_ms: i64,
+    /// The node's `proto-max-bulk-len`.
+    pub(super) argument_bytes_max: Option<u64>,
 }
 
 impl Connection {
@@ -59,11 +61,15 @@ impl Connection {
                 "{address} does not report clock_offset_ms; use the walctl of its version"
             ))
         })?;
-        Ok(Connection {
+        let mut connection = Connection {
             runtime,
             session,
             clock_offset_ms,
-        })
+            argument_bytes_max: None,
+        };
+        let options: Vec<u8> = connection.call(redis::cmd("INFO").arg("comparison"))?;
+        connection.argument_bytes_max = Info::parse(options).data_option("proto-max-bulk-len");
+        Ok(connection)
     }
 
     /// As it was when the connection began.

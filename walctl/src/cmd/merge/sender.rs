@@ -139,8 +139,8 @@ fn exchange(
     let groups = target.group(unanswered, |request| request.offer.place())?;
     let mut first_failure = None;
     for ((primary, db), requests) in groups {
-        let bytes_max = target.argument_bytes_max;
         let connection = target.connection(&primary)?;
+        let bytes_max = connection.argument_bytes_max;
         let shift = connection.shift_from(source_offset_ms);
         let commands = requests.iter().map(|request| request.command(shift, bytes_max));
         let commands: Vec<Cmd> = commands.collect::<Result<_, _>>()?;
@@ -169,7 +169,7 @@ impl Request {
         let bytes = packed.len().max(key.len()) as u64;
         if let Some(bytes_max) = bytes_max.filter(|max| bytes > *max) {
             return Err(Failure::Rejected(format!(
-                "the record of {} needs {bytes} bytes, but the servers' proto-max-bulk-len is {bytes_max}; raise it, and run the command again",
+                "the record of {} needs {bytes} bytes, but the primary's proto-max-bulk-len is {bytes_max}; raise it, and run the command again",
                 Escaped(key)
             )));
         }

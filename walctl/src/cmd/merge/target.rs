@@ -27,8 +27,6 @@ pub(super) struct Target {
     /// The primary of each slot. Empty if a search is due.
     owners: Vec<Option<String>>,
     connections: BTreeMap<String, Connection>,
-    /// The servers' `proto-max-bulk-len`.
-    pub(super) argument_bytes_max: Option<u64>,
 }
 
 /// The primaries of all slots, as they were at one moment.
@@ -53,7 +51,6 @@ impl Target {
             deployment,
             owners: Vec::new(),
             connections: BTreeMap::new(),
-            argument_bytes_max: None,
         };
         target.retry(Target::search_if_due)?;
         Ok(target)
@@ -238,10 +235,6 @@ impl Target {
                 false => Failure::Unavailable(text),
             }
         })?;
-        self.argument_bytes_max = survey
-            .answering()
-            .filter_map(|(_, info)| info.data_option("proto-max-bulk-len"))
-            .max();
         let address = match survey.shard_node() {
             Some(address) => address,
             None => {
