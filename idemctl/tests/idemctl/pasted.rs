@@ -145,7 +145,8 @@ fn the_commands_for_operations_work_with_users_and_tls() {
     let since = node.number("server_time_usec") / 1000;
     node.ask("IDEM shop:2 BEGIN f o 600000; IDEM shop:2 COMPLETE f o receipt; DEL shop:2");
     let merge = command("walctl merge").replace("TIME", &since.to_string());
-    desk.paste(&format!("{} --yes", merge.replace("SOURCE", word(&node.data))));
+    let merge = format!("{} --yes", merge.replace("SOURCE", word(&node.data)));
+    check(&desk.paste(&merge), 0, "No record is missing");
     assert_eq!(node.ask("IDEM shop:2 BEGIN f other 1000"), "[completed receipt]");
 }
 

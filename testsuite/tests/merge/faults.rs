@@ -246,3 +246,21 @@ fn no_failed_read_leaves_records_out_of_a_successful_merge() {
         }
     }
 }
+
+/// The server itself cannot know that its volume was reverted.
+#[test]
+fn a_merge_offers_again_what_a_reverted_server_has_lost() {
+    let ((source, flag), mut target) = (source(), Node::primary(options()));
+    target.stop();
+    let image = files::tree(&target.data);
+    target.start();
+    limit_memory(&target);
+    let merge = start_merge(&source.data, &target, &flag);
+    wait_until_stuck(&merge, &target);
+    target.kill();
+    files::restore(&target.data, &image);
+    target.start();
+    assert_succeeds(&merge);
+    assert_replays(&target, 0..OPERATIONS);
+    merge.logged("offered again");
+}

@@ -31,7 +31,7 @@
 //!    the source's log up to its end, it rises at least to that end. If neither applies, it stays.
 //! 5. **Send the offers** ([`sender`], [`target`]). The removed records go first, because the servers most likely lack them.
 //!    Within each replay, pending records precede the results, and newer results older ones. The two clocks can differ, so [`Shift`](idem_protocol::idem::merge::Shift) moves each
-//!    time only in its safe direction.
+//!    time only in its safe direction. If a primary has restarted or changed meanwhile, steps 4 and 5 repeat.
 //! 6. **Give the verdict** ([`report`]). Each reason to believe that records can still be missing is an [*omission*](omissions), and
 //!    makes the exit code 12. [`coverage`] and [`lost_writes`] have the rules. walctl asks the servers again for this, because the merge has changed
 //!    what they lack, and a promotion or a DEL may have happened meanwhile.
@@ -256,16 +256,24 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     }
 
     let mut audit = open_list(args, &sources, &target)?;
-    for source in &sources {
-        source.raise_horizon(&primaries, &mut target)?;
-    }
     let mut sender = Sender::new(&mut target, &mut audit, out);
-    let mut unreadable = Vec::new();
-    for Preview { offers, .. } in &sources {
-        unreadable.extend(each_batch(offers, |batch| {
-            sender.send(batch, offers.clock_offset_ms())
-        })?);
-    }
+    let unreadable = loop {
+        for source in &sources {
+            source.raise_horizon(&primaries, sender.target)?;
+        }
+        let mut unreadable = Vec::new();
+        for Preview { offers, .. } in &sources {
+            unreadable.extend(each_batch(offers, |batch| {
+                sender.send(batch, offers.clock_offset_ms())
+            })?);
+        }
+        if !sender.may_have_lost_offers(&slots)? {
+            break unreadable;
+        }
+        note!(
+            "a primary has restarted or changed, so all records are offered again; the totals count each round"
+        );
+    };
     let (totals, corrections) = (sender.totals, sender.corrections);
     let mut omissions = find_omissions(&mut target, &mut |finding| audit.add(finding), &corrections)?;
     omissions.extend(unreadable.into_iter().map(Omission::unreadable));

@@ -1,5 +1,8 @@
 //! Sends batches of offers, and acts on the replies. An offer stays in its batch until a reply has settled it.
 
+use std::collections::BTreeSet;
+
+use idem_cli::info::Info;
 use idem_cli::text::Escaped;
 use idem_client::redis::{self, Cmd, Value};
 use idem_protocol::idem::merge::{Shift, Timed};
@@ -20,12 +23,21 @@ pub(super) struct Totals {
     pub(super) unchanged: u64,
 }
 
+/// A primary's process and its epoch. Only within those is it certain to keep what it has acknowledged.
+type Term = (Option<String>, Option<u64>);
+
+fn term(primary: &Info) -> Term {
+    (primary.run_id.clone(), primary.wal_epoch)
+}
+
 pub(super) struct Sender<'a> {
-    target: &'a mut Target,
+    pub(super) target: &'a mut Target,
     audit: &'a mut Audit,
     out: &'a mut Output,
     /// The results of this batch that the servers have answered with `unchanged`.
     known_results: Vec<Offer>,
+    /// The primaries that have answered offers since the last [`Sender::may_have_lost_offers`].
+    terms: BTreeSet<Term>,
     pub(super) totals: Totals,
     pub(super) corrections: Corrections,
 }
@@ -45,6 +57,7 @@ impl<'a> Sender<'a> {
             audit,
             out,
             known_results: Vec::new(),
+            terms: BTreeSet::new(),
             totals: Totals::default(),
             corrections: Corrections::default(),
         }
@@ -58,7 +71,7 @@ impl<'a> Sender<'a> {
         }));
         while !batch.is_empty() {
             self.target
-                .retry(|target| exchange(target, &mut batch, source_offset_ms))?;
+                .retry(|target| exchange(target, &mut batch, source_offset_ms, &mut self.terms))?;
             for request in std::mem::take(&mut batch) {
                 if let Some(contested) = self.settle(request)? {
                     batch.push(contested);
@@ -70,6 +83,12 @@ impl<'a> Sender<'a> {
         self.corrections
             .compare(&std::mem::take(&mut self.known_results), self.target);
         Ok(())
+    }
+
+    /// Whether a primary that has answered offers is gone. Its successor may run on an older disk, or may be a replica that was behind.
+    pub(super) fn may_have_lost_offers(&mut self, slots: &BTreeSet<u16>) -> Result<bool> {
+        let present = BTreeSet::from_iter(self.target.survey(slots)?.answering.values().map(term));
+        Ok(!std::mem::take(&mut self.terms).is_subset(&present))
     }
 
     /// Acts on a request's reply. Returns the request if it must be sent again.
@@ -134,6 +153,7 @@ fn exchange(
     target: &mut Target,
     batch: &mut [Request],
     source_offset_ms: Option<i64>,
+    terms: &mut BTreeSet<Term>,
 ) -> Result<(), Failure> {
     let unanswered = batch.iter_mut().filter(|request| request.reply.is_none());
     let groups = target.group(unanswered, |request| request.offer.place())?;
@@ -145,6 +165,7 @@ fn exchange(
         let commands = requests.iter().map(|request| request.command(shift, bytes_max));
         let commands: Vec<Cmd> = commands.collect::<Result<_, _>>()?;
         let replies = connection.exchange(db, commands.into_iter())?;
+        terms.insert(term(connection.info()));
         for (request, reply) in requests.into_iter().zip(replies) {
             match reply {
                 Value::ServerError(error) => {
