@@ -16,19 +16,36 @@ pub struct NotText {
 /// The text in `bytes`.
 ///
 /// # Errors
-/// The bytes are not valid in their encoding. The error does not quote them, because they may be a secret.
+/// The bytes are not valid in their encoding, or have a NUL, as UTF-16 without a mark does. The error does not quote them, because
+/// they may be a secret.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
-    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
-    if !is_malformed {
-        return Ok(text);
+    let (text, error) = decode_lossily(bytes);
+    error.map_or(Ok(text), Err)
+}
+
+/// The first line in `bytes`, without its line ending. The later bytes need not be text.
+///
+/// # Errors
+/// As for [`decode`].
+pub fn first_line(bytes: &[u8]) -> Result<String, NotText> {
+    match decode_lossily(bytes) {
+        (_, Some(error @ NotText { line: 1, .. })) => Err(error),
+        (text, _) => Ok(text.lines().next().unwrap_or_default().to_owned()),
     }
-    let lines_before = text
+}
+
+/// Also returns the first error.
+fn decode_lossily(bytes: &[u8]) -> (Cow<'_, str>, Option<NotText>) {
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    let is_invalid = |letter| letter == '\0' || (is_malformed && letter == char::REPLACEMENT_CHARACTER);
+    let error = text
         .lines()
-        .take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER));
-    Err(NotText {
-        line: lines_before.count() + 1,
-        encoding: encoding.name(),
-    })
+        .position(|line| line.contains(is_invalid))
+        .map(|index| NotText {
+            line: index + 1,
+            encoding: encoding.name(),
+        });
+    (text, error)
 }
 
 /// The bytes of a certificate or key file, as a PEM parser expects them.
@@ -46,11 +63,11 @@ pub fn decode_pem(bytes: &[u8]) -> Vec<u8> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{decode, decode_pem};
+    use super::{decode, decode_pem, first_line};
 
     proptest! {
         #[test]
-        fn a_byte_order_mark_changes_no_text(text in "[^\u{feff}]*") {
+        fn a_byte_order_mark_changes_no_text(text in "[^\0\u{feff}]*") {
             let marked = format!("\u{feff}{text}");
             let little = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
             let big = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_be_bytes));
@@ -65,11 +82,20 @@ mod tests {
     fn invalid_bytes_are_an_error_with_their_line() {
         for (bytes, expected) in [
             (&b"a\r\n# caf\xe9\r\nb"[..], "line 2 is not valid UTF-8"),
+            (b"a\0b\0", "line 1 is not valid UTF-8"),
             (b"\xff\xfea\0\n\0\n\0b", "line 3 is not valid UTF-16LE"),
         ] {
             let error = decode(bytes).unwrap_err().to_string();
             assert_eq!(error, format!("{expected}; save the file as UTF-8"));
         }
+    }
+
+    #[test]
+    fn only_the_first_line_of_a_password_file_must_be_text() {
+        for bytes in [&b"pw\r\n# caf\xe9\n"[..], b"\xff\xfep\0w\0\n\0x"] {
+            assert_eq!(first_line(bytes).unwrap(), "pw");
+        }
+        assert!(first_line(b"p\0w\0\n\0").is_err());
     }
 
     #[test]

@@ -125,15 +125,19 @@ fn with_user_timeout(client: Client, _timeout: Duration) -> RedisResult<Client> 
 /// Reads the PEM files of a client for the `redis` crate.
 ///
 /// # Errors
-/// A file is unreadable. The message names it.
+/// A file is unreadable, or not in PEM format. The message names it.
 #[cfg(feature = "tls")]
 pub fn read_certificates(
     [ca, cert, key]: [&Option<std::path::PathBuf>; 3],
 ) -> Result<redis::TlsCertificates, String> {
     let read = |path: &std::path::PathBuf| {
-        std::fs::read(path)
-            .map(|bytes| idem_protocol::text::decode_pem(&bytes))
-            .map_err(|error| format!("{}: {error}", path.display()))
+        let bytes = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let pem = idem_protocol::text::decode_pem(&bytes);
+        // The `redis` crate takes any other file for an empty list, and the server then gets the blame.
+        if !String::from_utf8_lossy(&pem).contains("-----BEGIN ") {
+            return Err(format!("{}: the file is not in PEM format", path.display()));
+        }
+        Ok(pem)
     };
     let [ca, cert, key] = [ca, cert, key].map(|path| path.as_ref().map(read).transpose());
     Ok(redis::TlsCertificates {

@@ -44,7 +44,7 @@ pub fn duration_ms(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a duration with a unit, such as 500ms, 90s, 5m, 2h or 1d".to_owned())
 }
 
-/// The numbers with 13 digits, from 2001 to 2286. No other unit and no compact date gives such a number for a time of our era.
+/// The numbers with 13 digits, from 2001 to 2286. No other unit and no compact date gives such a number for a recent time.
 const NUMBERS_MS: Range<u64> = 1_000_000_000_000..10_000_000_000_000;
 
 /// Parses Unix milliseconds or RFC 3339, truncated to milliseconds. The offset is required, so that the result does not
@@ -52,6 +52,7 @@ const NUMBERS_MS: Range<u64> = 1_000_000_000_000..10_000_000_000_000;
 ///
 /// A number must have 13 digits. Seconds would be a time in 1970, and so is the 0 that a shell makes of an unset variable.
 pub fn time(text: &str) -> Result<UnixMs, String> {
+    let text = text.trim();
     // bash prints `$EPOCHREALTIME` with the decimal separator of its locale.
     let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
     let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -133,6 +134,7 @@ mod tests {
         for (text, expected) in [
             ("1970-01-01T00:00:00Z", Some(0)),
             ("1767225600007", Some(1_767_225_600_007)),
+            (" 2026-01-01T00:00:00Z\r\n", Some(1_767_225_600_000)),
             ("1000000000000", Some(1_000_000_000_000)),
             ("9999999999999", Some(9_999_999_999_999)),
             ("2026-01-01T00:00:00Z", Some(1_767_225_600_000)),

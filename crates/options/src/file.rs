@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use idem_protocol::text::decode;
+use idem_protocol::text::{self, decode};
 use rustix::fs::{Mode, OFlags, open};
 
 /// Size limit of a configuration file. A file with every option needs under 1% of it.
@@ -66,5 +66,5 @@ fn first_line(file: File) -> io::Result<String> {
     }
     // In UTF-16, that byte is only half of a character.
     bytes.extend_from_slice(reader.buffer());
-    Ok(text_of(&bytes)?.lines().next().unwrap_or_default().to_owned())
+    text::first_line(&bytes).map_err(io::Error::other)
 }

@@ -90,6 +90,7 @@ fn bad_arguments_exit_with_64_and_name_the_problem() {
         ("status ADDR", "Connection refused"),
         ("status ADDR --user ada", "needs a password"),
         ("status ADDR --tls --cacert absent.crt", "absent.crt"),
+        ("status ADDR --tls --cacert /dev/null", "not in PEM format"),
         ("console ADDR", "Connection refused"),
         ("resolve ADDR k --owner o --completed absent", "absent"),
         (
