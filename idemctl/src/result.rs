@@ -20,7 +20,7 @@ use crate::operation::Attempt;
 pub(crate) const INPUT_BYTES_MAX: usize = 2 * RESULT_BYTES_MAX + 2;
 
 /// Reads a result from a file or stdin, as [`decode`] does.
-pub(crate) fn read(path: &Path, is_raw: bool) -> Result<Vec<u8>> {
+pub(crate) fn read(path: &Path, is_raw: bool, content_type: Option<&str>) -> Result<Vec<u8>> {
     let source: io::Result<Box<dyn Read>> = if path == Path::new("-") {
         Ok(Box::new(io::stdin()))
     } else {
@@ -32,17 +32,27 @@ pub(crate) fn read(path: &Path, is_raw: bool) -> Result<Vec<u8>> {
         "--completed takes a file, or - for stdin; cannot read {}",
         path.display()
     )))?;
-    decode(&bytes, is_raw).map_err(Error::new)
+    decode(&bytes, is_raw, content_type).map_err(Error::new)
 }
 
 /// The result in an operator's `input`, which may be cut off after more than [`INPUT_BYTES_MAX`]. Text becomes UTF-8 without a byte
 /// order mark, and keeps its line endings.
-pub(crate) fn decode(input: &[u8], is_raw: bool) -> std::result::Result<Vec<u8>, String> {
+pub(crate) fn decode(
+    input: &[u8],
+    is_raw: bool,
+    content_type: Option<&str>,
+) -> std::result::Result<Vec<u8>, String> {
     if is_raw || input.len() > INPUT_BYTES_MAX {
         return check_size(input).map(|()| input.to_vec());
     }
     let text = text::decode(input)
         .map_err(|error| format!("the result is not text: {error}, or pass --raw to store its bytes"))?;
+    // JSON is always UTF-8. In any other body, such as a CSV file or an image, those bytes can be meant.
+    if text.as_bytes() != input && content_type.is_some_and(|name| !name.to_lowercase().contains("json")) {
+        return Err(
+            "the body begins with a byte order mark; save it as UTF-8 without one, or pass --raw to store its bytes".into(),
+        );
+    }
     check_size(text.as_bytes()).map(|()| text.into_owned().into_bytes())
 }
 

@@ -102,7 +102,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
         )));
     }
     let encryption = args.key_file.read()?;
-    let bytes = result::read(&args.completed, args.raw)?;
+    let bytes = result::read(&args.completed, args.raw, args.content_type.as_deref())?;
     let mut primary = Primary::find(Deployment::new(&args.target, IDEMCTL)?).await?;
 
     let deadline_ms: i64 = primary.query(db, redis::cmd("PEXPIRETIME").arg(key)).await?;

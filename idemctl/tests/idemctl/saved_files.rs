@@ -15,7 +15,9 @@ use idem_harness::wait::{TIMEOUT, wait_until};
 use idem_protocol::idem::RESULT_BYTES_MAX;
 use serde_json::{Value, json};
 
-use crate::support::{abandon, abandoned_before, begin, check, idemctl, install, marked_owner};
+use crate::support::{
+    abandon, abandon_request, abandoned_before, begin, check, idemctl, install, marked_owner, run, shell,
+};
 
 const RECEIPT: &str = "{\n  \"payer\": \"Zoë 😀\"\n}\n";
 
@@ -273,4 +275,36 @@ fn an_answer_may_have_a_mark_and_crlf_but_is_never_misread() {
             }
         }
     }
+}
+
+#[test]
+fn only_a_json_body_loses_its_mark_without_a_question() {
+    let node = Node::primary(options());
+    abandon_request(&node, "k");
+    Form::Marked.write(&node.dir.path().join("body"), RECEIPT);
+    let resolve = format!(
+        "resolve ADDR k --owner {} --completed body --http-status 200 --content-type",
+        marked_owner("http-gateway-")
+    );
+    check(&idemctl(&node, &format!("{resolve} text/csv")), 1, "pass --raw");
+    check(
+        &idemctl(&node, &format!("{resolve} application/json")),
+        0,
+        "completed",
+    );
+}
+
+#[test]
+fn a_script_with_crlf_is_named_as_the_cause() {
+    let node = Node::primary(options());
+    abandon(&node, ["k:"]);
+    let dir = node.dir.path();
+    install(&dir.join("plain"), "echo not-done");
+    let convert = r"sed 's/$/\r/' plain > ask; chmod +x ask";
+    check(&run(shell(dir).arg(convert)), 0, "");
+    let output = idemctl(&node, "resolve ADDR --prefix k: --unnamed --yes --ask ./ask");
+    assert!(
+        output.code != Some(0) && output.stderr.contains("LF line endings"),
+        "{output:?}"
+    );
 }

@@ -74,7 +74,7 @@ pub(crate) struct Args {
     pub(super) http_status: Option<u16>,
     /// The Content-Type of that response.
     #[arg(long, value_name = "TYPE", requires = "http_status")]
-    content_type: Option<String>,
+    pub(super) content_type: Option<String>,
     /// Free the key, so that a retry runs the operation.
     #[arg(long)]
     pub(super) abort: bool,

@@ -64,7 +64,7 @@ impl Program<'_> {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
-            .map_err(Error::context(format!("cannot start {}", self.path.display())))?;
+            .map_err(|error| cannot_start(self.path, &error))?;
         let ran = tokio::time::timeout(TIMEOUT, exchange(child, input)).await;
         Ok(match ran {
             Err(_) => Err(format!(
@@ -102,8 +102,19 @@ impl Program<'_> {
             _ => return Err(unknown()),
         };
         // The result has its own byte order mark if the program has copied it from a file.
-        let bytes = result::decode(bytes, self.accepts_raw)?;
+        let bytes = result::decode(bytes, self.accepts_raw, response.and_then(|(_, name)| name))?;
         result::encode_checked(operation.attempt(), bytes, response, self.accepts_raw).map(Action::Complete)
+    }
+}
+
+/// The kernel reads a script's first line, and its error about that line seems to be about the file.
+pub(super) fn cannot_start(path: &Path, error: &std::io::Error) -> Error {
+    let message = Error::new(format!("cannot start {}: {error}", path.display()));
+    match path.is_file() && error.kind() != std::io::ErrorKind::PermissionDenied {
+        true => {
+            message.and("Check its line `#!`, and save it without a byte order mark and with LF line endings")
+        }
+        false => message,
     }
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn resolve_many(args: &Args, prefix: &[u8], out: Output) -> Res
     let result = args
         .completed
         .as_deref()
-        .map(|path| result::read(path, args.raw))
+        .map(|path| result::read(path, args.raw, args.content_type.as_deref()))
         .transpose()?;
     let mut primary = Primary::find(Deployment::new(&args.target, IDEMCTL)?).await?;
     let mut found = scan(&mut primary, &query).await?;

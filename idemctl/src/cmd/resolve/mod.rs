@@ -114,7 +114,7 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
 }
 
 fn read_input(args: &Args, path: &Path) -> Result<Vec<u8>> {
-    let bytes = result::read(path, args.raw)?;
+    let bytes = result::read(path, args.raw, args.content_type.as_deref())?;
     // An empty file without a status is not JSON, so `encode_input` reports it.
     let is_checked_later = args.http_status.is_none() && path.as_os_str() != "-" && path.is_file();
     if !args.raw && !is_checked_later && result::is_missing(&bytes, args.http_status) {

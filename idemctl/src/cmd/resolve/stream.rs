@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::action::{Action, Decision};
-use super::ask::{answer_text, note_of};
+use super::ask::{answer_text, cannot_start, note_of};
 use crate::exit::{Error, Result};
 use crate::operation::Operation;
 use crate::output::{escaped, key_word, note, to_json};
@@ -84,7 +84,7 @@ impl StreamProgram {
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
-            .map_err(Error::context(format!("cannot start {}", path.display())))?;
+            .map_err(|error| cannot_start(path, &error))?;
         let pipes = child
             .stdin
             .take()
@@ -134,9 +134,13 @@ impl StreamProgram {
                 let response = answer
                     .status
                     .map(|status| (status, answer.content_type.as_deref()));
-                result::decode(answer.result.unwrap_or_default().as_bytes(), is_raw)
-                    .and_then(|bytes| result::encode_checked(operation.attempt(), bytes, response, is_raw))
-                    .map(Action::Complete)
+                result::decode(
+                    answer.result.unwrap_or_default().as_bytes(),
+                    is_raw,
+                    answer.content_type.as_deref(),
+                )
+                .and_then(|bytes| result::encode_checked(operation.attempt(), bytes, response, is_raw))
+                .map(Action::Complete)
             }
             Verdict::NotDone => Ok(Action::Abort),
             Verdict::Unknown => Err("the program has answered `unknown`".to_owned()),
