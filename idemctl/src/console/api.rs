@@ -94,6 +94,8 @@ impl Api {
         let mut primary = self.primary().0;
         let (mut page, gap) =
             listing::page(&mut primary, &Filter::new(&search, &prefix, &worker), &after).await?;
+        // Unlike a restriction, a missing shard can return, and the page then asks again.
+        page["lacks_shard"] = gap.is_some().into();
         let restriction = self.is_restricted().then_some(RESTRICTED);
         page["gaps"] = Value::from_iter(gap.as_deref().into_iter().chain(restriction));
         Ok(page)

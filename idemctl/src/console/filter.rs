@@ -1,11 +1,11 @@
 //! Selects the operations of the list, by the search and the two filters.
 
-use super::pasted::readings;
+use super::pasted::{Reading, readings};
 use crate::operation::Operation;
 
 /// Each field has the readings of one text. A field without readings selects all operations.
 pub(super) struct Filter {
-    search: Vec<Vec<u8>>,
+    search: Vec<Reading>,
     prefix: Vec<Vec<u8>>,
     worker: Vec<Vec<u8>>,
 }
@@ -13,15 +13,16 @@ pub(super) struct Filter {
 impl Filter {
     /// An empty text selects all operations.
     pub(super) fn new(search: &str, prefix: &str, worker: &str) -> Filter {
-        let [search, prefix, worker] = [search, prefix, worker].map(|text| {
-            let all = readings(text).into_iter().map(|reading| reading.bytes);
-            // Nothing remains of a lone quote, and every key would contain that.
-            all.filter(|bytes| !bytes.is_empty()).collect()
-        });
+        // Nothing remains of a lone quote, and every key would contain that.
+        let read = |text| {
+            readings(text)
+                .into_iter()
+                .filter(|reading| !reading.bytes.is_empty())
+        };
         Filter {
-            search,
-            prefix,
-            worker,
+            search: read(search).collect(),
+            prefix: read(prefix).map(|reading| reading.bytes).collect(),
+            worker: read(worker).map(|reading| reading.bytes).collect(),
         }
     }
 
@@ -54,10 +55,10 @@ impl Filter {
 }
 
 /// `text` must not be empty.
-fn is_part(text: &[u8], operation: &Operation) -> bool {
+fn is_part(Reading { bytes: text, db }: &Reading, operation: &Operation) -> bool {
     let wholes = [&operation.key, &operation.label.name, &operation.label.note];
     let mut parts = wholes.into_iter().flat_map(|whole| whole.windows(text.len()));
-    parts.any(|part| part.eq_ignore_ascii_case(text))
+    db.is_none_or(|db| db == operation.db) && parts.any(|part| part.eq_ignore_ascii_case(text))
 }
 
 /// A library's owner ends with `@HOST:PID`, and stands for that process. Any other owner stands for itself.

@@ -25,7 +25,8 @@ pub(super) fn readings(typed: &str) -> Vec<Reading> {
         .and_then(|(word, db)| Some((word, Some(db.parse().ok()?))))
         .unwrap_or((trimmed, None));
     let unquoted = serde_json::from_str(word).unwrap_or_else(|_| without_quotes(word).to_owned());
-    let spaced = Vec::from_iter(unquoted.split_whitespace()).join(" ");
+    // A ticket writes an order's number as #1001.
+    let spaced = Vec::from_iter(unquoted.trim_start_matches('#').split_whitespace()).join(" ");
 
     let mut readings = Vec::new();
     for (text, db) in [

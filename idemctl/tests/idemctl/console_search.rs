@@ -63,7 +63,7 @@ fn a_pasted_text_finds_its_record_or_the_unfinished_operations_that_contain_it()
         ("freed", &["freed 0 aborted"], &[]),
         ("mail:1001", &[mail], &[mail]),
         ("twice", &twice, &twice),
-        ("twice --db 3", &twice[1..], &twice),
+        ("twice --db 3", &twice[1..], &twice[1..]),
         // The text as typed comes before its cleaned form.
         (" padded", &padded[..1], &padded),
         ("padded ", &padded[1..], &padded),
@@ -72,6 +72,7 @@ fn a_pasted_text_finds_its_record_or_the_unfinished_operations_that_contain_it()
         // Parts of a key, a note or a name.
         ("1001", &[], &[mail, order]),
         ("\t1001 ", &[], &[mail, order]),
+        ("#1001", &[], &[mail, order]),
         ("shop:charge:100", &[], &[order]),
         ("'web:{9AB", &[], &[request]),
         ("order\u{a0}77", &[], &[request]),

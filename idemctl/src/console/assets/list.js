@@ -37,7 +37,7 @@ export function refreshList(operations, nowMs, epoch) {
 
 function isDue() {
   const { query, found, loadedAt, tookMs } = shown;
-  const hasFailed = found.error || found.gaps?.length;
+  const hasFailed = found.error || found.lacks_shard;
   if (query === null || found.isLost || (hasFailed && asked.epoch !== server.epoch)) return true;
   // The time of a failed request is mostly a wait, and says little about the cost of a scan.
   const pauseMs = asked.figures === server.figures ? Math.max(LIST_MS_MIN, (hasFailed ? 3 : 20) * tookMs) : 3 * tookMs;

@@ -21,8 +21,8 @@ function normalized(fields) {
   return Object.fromEntries(present.map((name) => [name, String(fields[name])]));
 }
 
-/** @param {string} fragment */
-const parse = (fragment) => normalized(Object.fromEntries(new URLSearchParams(fragment)));
+/** @param {string} fragment A full stop or a star at its end belongs to the sentence around a link. */
+const parse = (fragment) => normalized(Object.fromEntries(new URLSearchParams(fragment.replace(/[.*]+$/, ""))));
 
 /** @returns {View} */
 export const view = () => parse(location.hash.slice(1));
@@ -42,7 +42,7 @@ export function linkedView(text) {
  * @param {View} next
  */
 export function go(next, { replaces = false } = {}) {
-  const fragment = String(new URLSearchParams(normalized(next)));
+  const fragment = String(new URLSearchParams(normalized(next))).replaceAll(".", "%2E").replaceAll("*", "%2A");
   const isRepeated = fragment === location.hash.slice(1);
   history[replaces || isRepeated ? "replaceState" : "pushState"](null, "", fragment ? `/#${fragment}` : "/");
   showView(isRepeated);
