@@ -110,7 +110,7 @@ impl Commands {
         let is_needed =
             self.rights < Rights::Administer && commands.any(|command| command.contains(OTHER_USER));
         is_needed.then(|| Remark {
-            title: "Login: too few rights for the commands with USER".to_owned(),
+            title: "Login: your user may not run the commands with USER".to_owned(),
             lines: vec![format!(
                 "Name a user with the rules of `operator` in security.md instead, and put its password into {PASSWORD_VARIABLE}."
             )],
@@ -122,7 +122,7 @@ impl Commands {
         let connect = &self.flags.connect;
         let mut flags = OTHER_USER.to_owned();
         if self.rights >= needs {
-            // A pipe cannot be read again. The command then asks for the password in its error.
+            // A pipe cannot be read again. The pasted command then fails, and names the missing password.
             let password_file = connect.password_file.clone().filter(|path| path.is_file());
             flags = user_flag(connect) + &path_flag("password-file", &password_file);
         }
