@@ -284,7 +284,8 @@ fn the_record_of_a_retry_does_not_pass_for_the_removed_one() {
 #[test]
 fn a_deletion_that_has_left_the_log_gives_no_all_clear_while_the_server_remembers_it() {
     let node = Node::primary(options());
-    fill(&node, 0..2);
+    // To remove a file without live results, the server would replace the snapshots that the second merge needs.
+    fill(&node, 0..20);
     node.ask("DEL op:0");
     outrun_the_log(&node);
     node.settle_with_new_snapshots();
